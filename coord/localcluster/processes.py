@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -19,6 +20,11 @@ from pathlib import Path
 
 POLL_SECONDS = 0.02
 REAP_TIMEOUT_MS = 3_000
+_IN_NEW_SESSION = (
+    sys.executable,
+    "-ISc",
+    "import os, sys; os.setsid(); os.execv(sys.argv[1], sys.argv[1:])",
+)
 
 
 class ProcessState(StrEnum):
@@ -38,8 +44,16 @@ class ProcessRecord:
 
 def spawn_detached(argv: Sequence[str], log: Path, env: Mapping[str, str]) -> ProcessRecord:
     """Start `argv` in its own session. Standard output and standard error are appended to `log`."""
+    try:
+        pid = _spawn(argv, log, env, setsid=True)
+    except NotImplementedError:  # Pythons that are built for old C libraries, such as conda's
+        pid = _spawn([*_IN_NEW_SESSION, *argv], log, env, setsid=False)
+    return record_of(pid)
+
+
+def _spawn(argv: Sequence[str], log: Path, env: Mapping[str, str], *, setsid: bool) -> int:
     append = os.O_WRONLY | os.O_CREAT | os.O_APPEND
-    pid = os.posix_spawn(
+    return os.posix_spawn(
         argv[0],
         list(argv),
         dict(env),
@@ -48,11 +62,10 @@ def spawn_detached(argv: Sequence[str], log: Path, env: Mapping[str, str]) -> Pr
             (os.POSIX_SPAWN_OPEN, 1, str(log), append, 0o644),
             (os.POSIX_SPAWN_DUP2, 1, 2),
         ],
-        setsid=True,
+        setsid=setsid,
         setsigmask=[],
         setsigdef=[signal.SIGINT],  # which may be ignored in this process
     )
-    return record_of(pid)
 
 
 def record_of(pid: int) -> ProcessRecord:

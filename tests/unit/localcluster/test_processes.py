@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -107,3 +108,19 @@ def test_a_process_id_nobody_has_is_down() -> None:
     nobody = ProcessRecord(2**22 - 1, "x")
     assert process_state(nobody) is ProcessState.DOWN
     assert not send_signal(nobody, signal.SIGTERM)
+
+
+def test_a_python_that_cannot_spawn_into_a_session_gets_one_too(
+    spawn: Spawn, log: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    posix_spawn = os.posix_spawn
+
+    def like_conda(*arguments: Any, setsid: bool, **options: Any) -> int:
+        if setsid:
+            raise NotImplementedError("posix_spawn: setsid unavailable on this platform")
+        return posix_spawn(*arguments, **options)
+
+    monkeypatch.setattr(os, "posix_spawn", like_conda)
+    record = spawn("import os; print(os.getsid(0))")
+    assert wait_gone([record], 20_000) == []
+    assert log.read_text().split() == [str(record.pid)]
