@@ -15,8 +15,11 @@ import os
 from importlib import metadata
 
 VARIABLE = "GRPC_EXPERIMENTS"
-POLL_IN_PLACE = "-event_engine_client,-event_engine_listener"
-KNOWN_TO = ("1.85.",)  # others may not have the choice, and would complain of the name
+# By version: gRPC complains of names that it does not know. From 1.86 on, servers have no choice.
+POLL_IN_PLACE = {
+    "1.85": "-event_engine_client,-event_engine_listener",
+    "1.86": "-event_engine_client",
+}
 
 
 def poll_in_place(version: str | None = None) -> bool:
@@ -24,9 +27,10 @@ def poll_in_place(version: str | None = None) -> bool:
     may call this, before gRPC is imported: a library leaves the environment of its process alone.
     `version` is that of grpcio, for tests."""
     version = version or metadata.version("grpcio")
-    if VARIABLE in os.environ or not version.startswith(KNOWN_TO):
+    choice = POLL_IN_PLACE.get(version.rpartition(".")[0])
+    if VARIABLE in os.environ or choice is None:
         return False
-    os.environ[VARIABLE] = POLL_IN_PLACE
+    os.environ[VARIABLE] = choice
     return True
 
 

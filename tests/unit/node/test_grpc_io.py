@@ -14,7 +14,7 @@ from coord.node.grpc_io import POLL_IN_PLACE, VARIABLE, poll_in_place
 def test_a_known_version_is_told_to_poll_in_place(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv(VARIABLE, raising=False)
     assert poll_in_place("1.85.3")
-    assert os.environ[VARIABLE] == POLL_IN_PLACE
+    assert os.environ[VARIABLE] == POLL_IN_PLACE["1.85"]
 
 
 def test_what_the_user_chose_stands(monkeypatch: pytest.MonkeyPatch) -> None:
