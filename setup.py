@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import os
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from setuptools import Extension, setup
+from setuptools.command.build_ext import build_ext
 
 REQUIRES = ["mypy[mypyc]>=1.14", "sortedcontainers>=2.4"]
 CORE = Path("coord") / "core"
@@ -34,10 +36,29 @@ def extensions() -> list[Extension]:
     return built
 
 
+class ParallelBuild(build_ext):
+    """Compile the C files of one extension on all cores. setuptools only runs whole extensions side
+    by side, and the core is a single one."""
+
+    def build_extensions(self) -> None:
+        compile_files = self.compiler.compile
+
+        def in_parallel(sources: list[str], **options: Any) -> list[str]:
+            with ThreadPoolExecutor(os.cpu_count()) as pool:
+                return list(pool.map(lambda one: compile_files([one], **options)[0], sources))
+
+        self.compiler.compile = in_parallel
+        super().build_extensions()
+
+
 def wanted() -> dict[str, Any]:
     if os.environ.get("COORD_COMPILE") != "1":
         return {}
-    return {"setup_requires": REQUIRES, "ext_modules": extensions()}
+    return {
+        "setup_requires": REQUIRES,
+        "ext_modules": extensions(),
+        "cmdclass": {"build_ext": ParallelBuild},
+    }
 
 
 if __name__ == "__main__":
