@@ -28,7 +28,6 @@ from coord.replication.problem_log import ProblemLog
 from coord.replication.replica import Replica
 from coord.replication.responsive_clock import ResponsiveClock
 
-APPLY_PAUSE_S = 0.001  # time for a follower to write the entry that told it of the commit
 RECHECK_S = 0.005  # interval of the check whether a majority takes long
 BACKLOG_ENTRIES = 64  # with so many entries to apply, there is no time to lose
 
@@ -120,19 +119,18 @@ class ReplicaDriver:
         return outcome
 
     def _after(self) -> None:
-        """Wake the readers whose index is applied, and go on applying committed entries."""
+        """Wake the readers whose index is applied, and go on applying committed entries.
+
+        A follower applies them after it has acknowledged the next ones, while the leader is busy
+        with those. Otherwise the leader would wait for it. With a slow disk, ticks apply them."""
         replica = self.replica
         if replica is None:
             return
         applied = replica.engine.applied_index
         self._callers.wake(applied)
         behind = replica.engine.commit_index - applied
-        if behind >= BACKLOG_ENTRIES:
+        if behind and (behind >= BACKLOG_ENTRIES or not replica.owes_acknowledgement):
             self._schedule_work()
-        elif behind and not self._work_scheduled:
-            # The journal's thread needs the interpreter first, because others wait for its writes.
-            self._work_scheduled = True
-            self.running_loop().call_later(APPLY_PAUSE_S, self._work)
 
     # Events
 

@@ -28,6 +28,11 @@ class Outbox:
         self._held: deque[tuple[int, str, Message]] = deque()
         self._held_votes: list[tuple[str, Message]] = []
 
+    @property
+    def holds_promises(self) -> bool:
+        """True if messages wait until the log is durable."""
+        return bool(self._held)
+
     def make(self, kind: str, **fields: Any) -> Message:
         """Return a new message of the present term."""
         return {"type": kind, "term": self._journal.getCurrentTerm(), **fields}

@@ -231,6 +231,11 @@ class Replica:
         """The Raft role; LEARNER unless this node may vote."""
         return self.context.role
 
+    @property
+    def owes_acknowledgement(self) -> bool:
+        """True if the leader waits for an answer of this node, which waits for its disk."""
+        return self.context.outbox.holds_promises
+
     def age_ms(self) -> int | None:
         """Return the maximum age of the applied state, or None if nothing is known about it yet."""
         return self.staleness.age_ms(self.engine.applied_index)
