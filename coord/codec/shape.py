@@ -20,6 +20,10 @@ SCANNED_BYTES: Final = 32 * 1024
 """The size up to which a request is not scanned, because its number of parts is harmless."""
 
 _TEXTS: Final = (FieldDescriptor.TYPE_STRING, FieldDescriptor.TYPE_BYTES)
+# The first byte of a part has wire type 2. So there are no more parts than such bytes, which are
+# far quicker to count than parts, unless these are large.
+_NO_PART_BEGINS: Final = bytes(byte for byte in range(256) if byte & 7 != 2)
+_SIFTED_BYTES: Final = 256 * 1024
 _MAX_DEPTH: Final = 100  # the limit of protobuf itself
 
 _Parts = dict[int, Any]  # number of a field with parts -> the parts' own fields, a _Parts again
@@ -32,9 +36,11 @@ def check_bytes(kind: int, raw: bytes) -> None:
     Bytes that are not a valid message pass: the parser will report the error."""
     if len(raw) <= SCANNED_BYTES:
         return
-    parts, most = _parts_of(ROWS[kind].request.DESCRIPTOR), ROWS[kind].max_parts
+    descriptor, most = ROWS[kind].request.DESCRIPTOR, ROWS[kind].max_parts
+    if len(raw) <= _SIFTED_BYTES and len(raw.translate(None, _NO_PART_BEGINS)) <= most:
+        return
     try:
-        left = _scan(parts, raw, 0, len(raw), most, _MAX_DEPTH)
+        left = _scan(_parts_of(descriptor), raw, 0, len(raw), most, _MAX_DEPTH)
     except IndexError:
         return
     if left < 0:
