@@ -9,12 +9,14 @@ its own rider.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
 from coord.client.session import TOO_MANY
+from coord.client.transport.alarm import Alarm
 from coord.client.transport.errors import (
     BusyError,
     ClientClosedError,
@@ -27,7 +29,7 @@ from coord.client.transport.errors import (
     ResourceExhaustedError,
     UnavailableError,
 )
-from coord.client.transport.retry import Deadline
+from coord.client.transport.retry import SHARED_CALL_GRACE_S, Deadline, latest
 
 MAX_BATCH_ITEMS = 1_000
 MAX_BATCH_BYTES = 2 * 1024 * 1024
@@ -65,6 +67,8 @@ class Batcher(Generic[Item, Result]):
         self._send = send
         self._queue: deque[_Rider[Item, Result]] = deque()
         self._queued_bytes = 0
+        self._sent: list[_Rider[Item, Result]] = []
+        self._alarm = Alarm(self._end_late)
         self._room = asyncio.Event()
         self._driver: asyncio.Task[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -75,7 +79,7 @@ class Batcher(Generic[Item, Result]):
     ) -> Sequence[Result]:
         """Return one result for each item. The `items` stay together in one call. If the caller is
         cancelled before they were sent, they are not sent."""
-        if self._closed or self._queue:
+        if self._closed or self._is_full(size_bytes):
             await self._wait_for_room(size_bytes, deadline)
         loop = self._loop
         if loop is None:
@@ -86,18 +90,17 @@ class Batcher(Generic[Item, Result]):
         self._queued_bytes += size_bytes
         if self._driver is None or self._driver.done():
             self._driver = loop.create_task(self._drive())
-        # The timer is a moment longer than the call itself, whose error says more.
-        timer = loop.call_later(deadline.remaining_s + 0.1, _time_is_over, rider)
+        self._alarm.ring_by(deadline.at_s + SHARED_CALL_GRACE_S)
         try:
             return await answer
         finally:
-            timer.cancel()
             if not rider.sent:
                 self._forget(rider)
 
     async def close(self) -> None:
         """End with the call that is under way. Calls that still wait fail as never sent."""
         self._closed = True
+        self._alarm.cancel()
         closed = ClientClosedError("the client is closed", "CLIENT_CLOSED")
         for rider in tuple(self._queue):
             self._forget(rider)
@@ -106,13 +109,27 @@ class Batcher(Generic[Item, Result]):
             self._driver.cancel()
             await asyncio.wait({self._driver})
 
+    def _is_full(self, size_bytes: int) -> bool:
+        """Return whether another rider has to wait. A single one may have any size."""
+        if self._queued_bytes + size_bytes > MAX_QUEUED_BYTES:
+            return bool(self._queue)
+        return len(self._queue) >= MAX_QUEUED_RIDERS
+
+    def _end_late(self, now_s: float) -> float:
+        """Fail the riders whose time is over. Return when that of the next one is."""
+        next_s = math.inf
+        for rider in (*self._sent, *self._queue):
+            due_s = rider.deadline.at_s + SHARED_CALL_GRACE_S
+            if due_s <= now_s:
+                _fail(rider, _too_late(rider.sent, rider.deadline))
+            elif due_s < next_s:
+                next_s = due_s
+        return next_s
+
     async def _wait_for_room(self, size_bytes: int, deadline: Deadline) -> None:
         if self._closed:
             raise ClientClosedError("the client is closed", "CLIENT_CLOSED")
-        while self._queue and (
-            self._queued_bytes + size_bytes > MAX_QUEUED_BYTES
-            or len(self._queue) >= MAX_QUEUED_RIDERS
-        ):
+        while self._is_full(size_bytes):
             self._room.clear()
             try:
                 await asyncio.wait_for(self._room.wait(), deadline.remaining_s)
@@ -129,7 +146,7 @@ class Batcher(Generic[Item, Result]):
 
     async def _drive(self) -> None:
         while self._queue:
-            riders = self._take()
+            riders = self._sent = self._take()
             try:
                 await self._deliver(riders)
             except asyncio.CancelledError:
@@ -140,6 +157,8 @@ class Batcher(Generic[Item, Result]):
             except Exception as error:
                 for rider in riders:
                     _fail(rider, error)
+        self._sent = []
+        self._alarm.cancel()
 
     def _take(self) -> list[_Rider[Item, Result]]:
         riders: list[_Rider[Item, Result]] = []
@@ -161,9 +180,7 @@ class Batcher(Generic[Item, Result]):
         riders = [rider for rider in riders if not rider.answer.done()]
         if not riders:
             return
-        deadline = riders[0].deadline
-        for rider in riders[1:]:
-            deadline = deadline.later(rider.deadline)
+        deadline = latest([rider.deadline for rider in riders])
         try:
             results = await self._send([i for r in riders for i in r.items], deadline)
         except _MAY_BE_OF_ONE as error:
@@ -185,7 +202,7 @@ def _fail_all(riders: Sequence[_Rider[Item, Result]], error: CoordError) -> None
 
 
 def _distribute(riders: Sequence[_Rider[Item, Result]], results: Sequence[Result]) -> None:
-    expected = sum(len(rider.items) for rider in riders)
+    expected = sum([len(rider.items) for rider in riders])
     if len(results) != expected:
         raise RuntimeError(f"{len(results)} results for {expected} items")
     start = 0
@@ -200,10 +217,6 @@ def _fail(rider: _Rider[Item, Result], error: BaseException) -> None:
     if not rider.answer.done():
         rider.answer.set_exception(error)
         rider.answer.exception()  # the caller may be gone
-
-
-def _time_is_over(rider: _Rider[Item, Result]) -> None:
-    _fail(rider, _too_late(rider.sent, rider.deadline))
 
 
 def _too_late(sent: bool, deadline: Deadline) -> CoordError:

@@ -12,20 +12,23 @@ already, and it answers a repeat with the same ones.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from coord import clock
 from coord.client.session import Session, SessionKeeper
 from coord.client.tasks.convert import gang_of, handover_from
 from coord.client.tasks.methods import CLAIM
+from coord.client.transport.alarm import Alarm
 from coord.client.transport.errors import (
     ClientClosedError,
     CoordError,
     OutcomeUnknownError,
     SessionExpiredError,
 )
-from coord.client.transport.retry import Caller, Deadline
+from coord.client.transport.retry import SHARED_CALL_GRACE_S, Caller, Deadline, latest
 from coord.client.types import ClaimedTask
 from coord.pb import task_pb2 as pb
 
@@ -33,8 +36,7 @@ MAX_CLAIM_TASKS = 1_000
 MIN_POLL_TIMEOUT_MS = 2_000
 
 
-@dataclass(frozen=True, slots=True)
-class ClaimTerms:
+class ClaimTerms(NamedTuple):
     """The terms of a claim. Claims whose terms are all equal can share a call."""
 
     queues: tuple[str, ...]
@@ -46,11 +48,10 @@ class ClaimTerms:
 @dataclass(slots=True, eq=False)
 class _Waiting:
     max_tasks: int
-    wait: Deadline | None
+    waits_until_s: float
     deadline: Deadline
     answer: asyncio.Future[list[ClaimedTask]]
     asked: bool = False  # a call for it is under way, or was
-    timer: asyncio.TimerHandle | None = None
 
 
 Release = Callable[[Sequence[ClaimedTask]], Awaitable[None]]
@@ -68,7 +69,9 @@ class ClaimLine:
         self._release = release
         self._line: dict[_Waiting, None] = {}  # in order of arrival
         self._driver: asyncio.Task[None] | None = None
-        self._unwanted = asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+        self._alarm = Alarm(self._end_late)
+        self._polling: asyncio.Timeout | None = None  # of a call that waits at the cluster
         self._giving_back: set[asyncio.Future[None]] = set()
 
     @property
@@ -80,19 +83,13 @@ class ClaimLine:
 
     async def claim(self, max_tasks: int, wait_ms: int, timeout_ms: int) -> list[ClaimedTask]:
         """Return up to `max_tasks` tasks, or none when there was no task within `wait_ms`."""
-        loop = asyncio.get_running_loop()
         deadline = Deadline(wait_ms + timeout_ms)
-        waiting = _Waiting(
-            max_tasks, Deadline(wait_ms) if wait_ms else None, deadline, loop.create_future()
-        )
+        until_s = deadline.at_s - timeout_ms / 1_000
+        waiting = _Waiting(max_tasks, until_s, deadline, self._loop.create_future())
         self._line[waiting] = None
-        self._unwanted.clear()
         if self._driver_is_done():
-            self._driver = loop.create_task(self._drive())
-        if wait_ms:
-            waiting.timer = loop.call_later(wait_ms / 1_000, _wait_is_over, loop, waiting)
-        else:
-            _wait_is_over(loop, waiting)
+            self._driver = self._loop.create_task(self._drive())
+        self._alarm.ring_by(self._due_s(waiting))
         answer = waiting.answer
         try:
             return await answer
@@ -101,17 +98,15 @@ class ClaimLine:
                 self._give_back(answer.result())
             raise
         finally:
-            if waiting.timer is not None:
-                waiting.timer.cancel()
-            self._leave(waiting)
-            if not self._line:
-                self._unwanted.set()
+            if waiting in self._line:
+                self._leave(waiting)
 
     async def close(self) -> None:
         closed = ClientClosedError("the client is closed", "CLIENT_CLOSED")
         for waiting in tuple(self._line):
             _fail(waiting, closed)
         self._line.clear()
+        self._alarm.cancel()
         pending = {*self._giving_back, *([self._driver] if self._driver else [])}
         for task in pending:
             task.cancel()
@@ -134,11 +129,9 @@ class ClaimLine:
 
     async def _poll(self, asked: Sequence[_Waiting]) -> list[ClaimedTask]:
         """Make one call for all of them, under one sequence however often it is repeated."""
-        deadline = asked[0].deadline
-        for waiting in asked[1:]:
-            deadline = deadline.later(waiting.deadline)
-        wait_ms = min((w.wait.remaining_ms if w.wait else 0) for w in asked)
-        wait_ms = min(wait_ms, clock.poll_ms())
+        deadline = latest([waiting.deadline for waiting in asked])
+        left_s = min([waiting.waits_until_s for waiting in asked]) - clock.now_s()
+        wait_ms = max(0, min(int(left_s * 1_000), clock.poll_ms()))
         while True:
             session = await self._keeper.get(deadline)
             try:
@@ -157,7 +150,7 @@ class ClaimLine:
             request = pb.ClaimRequest(
                 header=ticket.header(),
                 queues=self._terms.queues,
-                max_tasks=min(sum(w.max_tasks for w in asked), MAX_CLAIM_TASKS),
+                max_tasks=min(sum([w.max_tasks for w in asked]), MAX_CLAIM_TASKS),
                 lease_ttl_ms=self._terms.lease_ttl_ms,
                 wait_ms=wait_ms,
                 worker=self._terms.worker,
@@ -169,23 +162,16 @@ class ClaimLine:
     async def _call_while_wanted(
         self, request: pb.ClaimRequest, deadline: Deadline
     ) -> pb.ClaimResponse:
-        call = asyncio.ensure_future(self._call(request, deadline))
-        unwanted = asyncio.ensure_future(self._unwanted.wait())
-        try:
-            await asyncio.wait({call, unwanted}, return_when=asyncio.FIRST_COMPLETED)
-            if call.done() or not request.wait_ms:
-                return await call
-            call.cancel()
-            await asyncio.wait({call})
-            if not call.cancelled():
-                return call.result()
-            request.wait_ms = 0
-            timeout = Deadline(max(deadline.remaining_ms, MIN_POLL_TIMEOUT_MS))
-            return await self._call(request, timeout)
-        finally:
-            for task in (call, unwanted):
-                task.cancel()
-            await asyncio.wait({call, unwanted})
+        if request.wait_ms and self._line:
+            try:
+                async with asyncio.timeout(None) as self._polling:
+                    return await self._call(request, deadline)
+            except TimeoutError:
+                deadline = Deadline(max(deadline.remaining_ms, MIN_POLL_TIMEOUT_MS))
+            finally:
+                self._polling = None
+        request.wait_ms = 0
+        return await self._call(request, deadline)
 
     async def _call(self, request: pb.ClaimRequest, deadline: Deadline) -> pb.ClaimResponse:
         try:
@@ -201,7 +187,7 @@ class ClaimLine:
         for waiting in tuple(self._line):
             own = tasks[begin : begin + waiting.max_tasks]
             begin += len(own)
-            if own or (waiting in served and _is_over(waiting)):
+            if own or (waiting in served and self._has_waited(waiting)):
                 if not waiting.answer.done():
                     waiting.answer.set_result(own)
                 else:
@@ -210,32 +196,39 @@ class ClaimLine:
         self._give_back(tasks[begin:])
 
     def _leave(self, waiting: _Waiting) -> None:
+        """Take a caller out of the line. After the last one, cut the poll short."""
         self._line.pop(waiting, None)
+        if not self._line:
+            self._alarm.cancel()
+            if self._polling is not None and not self._polling.expired():
+                self._polling.reschedule(self._loop.time())
+
+    def _has_waited(self, waiting: _Waiting) -> bool:
+        return not self._terms.waits or waiting.waits_until_s <= clock.now_s()
+
+    def _due_s(self, waiting: _Waiting) -> float:
+        """Return when a caller is told that there is nothing. If a call is made for it, it waits
+        for the answer. Without one it got no task, and neither did those before it in the line."""
+        if waiting.asked or not self._terms.waits:
+            return waiting.deadline.at_s + SHARED_CALL_GRACE_S
+        return waiting.waits_until_s
+
+    def _end_late(self, now_s: float) -> float:
+        """Answer the callers whose time is over. Return when that of the next one is."""
+        next_s = math.inf
+        for waiting in self._line:
+            due_s = self._due_s(waiting)
+            if due_s > now_s:
+                next_s = min(next_s, due_s)
+            elif not waiting.answer.done():
+                waiting.answer.set_result([])
+        return next_s
 
     def _give_back(self, tasks: Sequence[ClaimedTask]) -> None:
         if tasks:
             giving = asyncio.ensure_future(self._release(tasks))
             self._giving_back.add(giving)
             giving.add_done_callback(self._giving_back.discard)
-
-
-def _is_over(waiting: _Waiting) -> bool:
-    return waiting.wait is None or waiting.wait.remaining_s == 0.0
-
-
-def _wait_is_over(loop: asyncio.AbstractEventLoop, waiting: _Waiting) -> None:
-    """End the wait of a caller. If a call is under way, the caller still gets its answer. Without
-    one it got no task, and neither did those before it in the line."""
-    if waiting.asked or waiting.wait is None:
-        left_s = waiting.deadline.remaining_s + 0.1
-        waiting.timer = loop.call_later(left_s, _answer_nothing, waiting)
-    else:
-        _answer_nothing(waiting)
-
-
-def _answer_nothing(waiting: _Waiting) -> None:
-    if not waiting.answer.done():
-        waiting.answer.set_result([])
 
 
 def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> ClaimedTask:
@@ -259,7 +252,7 @@ def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> 
         claimed_at_s,
         task.lost_leases,
         dict(resources) if resources else {},
-        gang_of(task),
+        gang_of(task) if task.HasField("gang") else None,
         handover_from(task.handover) if task.HasField("handover") else None,
         task.workflow if task.HasField("workflow") else None,
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import fields
 from operator import attrgetter
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
@@ -13,7 +13,16 @@ from coord.client.journal_types import Handover, JournalEntry, JournalState
 from coord.client.scheduling_types import Blocker
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
-from coord.client.types import EndingTask, Gang, ItemResult, LostTask, Task, TaskSpec, TaskState
+from coord.client.types import (
+    EndingTask,
+    Gang,
+    ItemResult,
+    LostTask,
+    Task,
+    TaskOptions,
+    TaskSpec,
+    TaskState,
+)
 from coord.pb import common_pb2, journal_pb2, scheduling_pb2, work_pb2
 from coord.pb import task_pb2 as pb
 
@@ -27,6 +36,7 @@ Msg = TypeVar("Msg", bound=Message)
 _OWN = [one for one in fields(TaskSpec) if one.name not in NEEDS]
 _PLAIN = tuple(one.name for one in _OWN if one.name != "labels")
 _NUMBERS = tuple(one.name for one in _OWN if one.type == "int")
+_TEXTS = frozenset(one.name for one in _OWN if one.type == "str")
 _DEFAULTS = (0,) * len(_NUMBERS)
 _plain_of = attrgetter(*_PLAIN)
 _numbers_of = attrgetter(*_NUMBERS)
@@ -59,6 +69,14 @@ def groups(messages: Sequence[Msg]) -> Iterator[tuple[Sequence[Msg], int]]:
 def size_of(message: Message) -> int:
     """Return the bytes that a message takes in a request."""
     return message.ByteSize() + ITEM_OVERHEAD_BYTES
+
+
+def task_message(queue: str, payload: bytes, options: TaskOptions) -> pb.TaskSpec:
+    """Return the message of a task with these options."""
+    if options.keys() <= _TEXTS:  # a `TaskSpec` would take ten times as long as the message
+        texts: Any = options
+        return pb.TaskSpec(queue=queue, payload=payload, **texts)
+    return spec_message(TaskSpec.of(queue, payload, options))
 
 
 def spec_message(spec: TaskSpec) -> pb.TaskSpec:

@@ -21,6 +21,7 @@ from coord.client.tasks.convert import (
     size_of,
     spec_message,
     task_from,
+    task_message,
 )
 from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
@@ -82,9 +83,8 @@ class Tasks(HeldTasks):
         """Submit one task; see TaskSpec for the fields. With `refuse_infeasible`, the call raises
         FailedPreconditionError (INFEASIBLE) if no connected worker could ever take the task, or if
         a limit is too small for it; otherwise it would wait."""
-        spec = TaskSpec.of(queue, payload, options)
+        message = task_message(queue, payload, options)
         deadline = self._core.deadline(timeout_ms)
-        message = spec_message(spec)
         submits = self._strict_submits if refuse_infeasible else self._submits
         return (await submits.ask((message,), size_of(message), deadline))[0]
 

@@ -14,7 +14,8 @@ import asyncio
 import contextlib
 import random
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from operator import attrgetter
 from typing import Any
 
 from coord import clock
@@ -44,32 +45,36 @@ MIN_ATTEMPT_S = 0.005
 # Nodes refuse some 50 ms before a deadline. An attempt that could not hear of that would turn a
 # refusal into an unknown outcome.
 LAST_ATTEMPT_S = 0.06
+# Callers that share a call wait a moment longer than the call itself, whose error says more.
+SHARED_CALL_GRACE_S = 0.1
 _TURNS_TO_END = 1_000  # of the event loop, in which calls tell their callers that they have ended
 
 
 class Deadline:
-    """A moment on the monotonic clock. `timeout_ms` is how far away it was when the deadline was
-    made."""
+    """The moment `at_s` on the monotonic clock. `timeout_ms` is how far away it was when the
+    deadline was made."""
 
-    __slots__ = ("_at_s", "timeout_ms")
+    __slots__ = ("at_s", "timeout_ms")
 
     def __init__(self, timeout_ms: int) -> None:
         if timeout_ms <= 0:
             raise ValueError(f"timeout_ms must be positive, not {timeout_ms}")
         self.timeout_ms = timeout_ms
-        self._at_s = clock.now_s() + timeout_ms / 1_000
+        self.at_s = clock.now_s() + timeout_ms / 1_000
 
     @property
     def remaining_s(self) -> float:
         """The seconds that are left; 0.0 when the time is over."""
-        return max(0.0, self._at_s - clock.now_s())
+        return max(0.0, self.at_s - clock.now_s())
 
     @property
     def remaining_ms(self) -> int:
         return int(self.remaining_s * 1_000)
 
-    def later(self, other: Deadline) -> Deadline:
-        return self if self._at_s >= other._at_s else other
+
+def latest(deadlines: Iterable[Deadline]) -> Deadline:
+    """Return the deadline that ends last."""
+    return max(deadlines, key=attrgetter("at_s"))
 
 
 class Caller:

@@ -1,0 +1,41 @@
+"""One timer for the deadlines of many callers, nearly all of which are answered long before."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable
+
+from coord import clock
+
+# Each look takes time for every caller, so deadlines that are this close are met together.
+_MIN_GAP_S = 0.01
+
+
+class Alarm:
+    """An alarm on the clock of `coord.clock`. `look(now_s)` ends what is due, and returns the next
+    deadline, or infinity."""
+
+    def __init__(self, look: Callable[[float], float]) -> None:
+        self._look = look
+        self._due_s = math.inf
+        self._timer: asyncio.TimerHandle | None = None
+
+    def ring_by(self, at_s: float) -> None:
+        """Look at this time at the latest."""
+        if at_s < self._due_s:
+            self.cancel()
+            self._due_s = at_s
+            self._timer = asyncio.get_running_loop().call_later(at_s - clock.now_s(), self._ring)
+
+    def cancel(self) -> None:
+        """Forget all deadlines."""
+        self._due_s = math.inf
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    def _ring(self) -> None:
+        now_s = max(clock.now_s(), self._due_s)  # timers may be a little early
+        self.cancel()
+        self.ring_by(max(self._look(now_s), now_s + _MIN_GAP_S))
