@@ -257,6 +257,10 @@ class SimNode(ABC):
     def disconnected(self, peer_id: str) -> None: ...
     @abstractmethod
     def leads(self) -> bool: ...
+    def has_lease(self) -> bool:
+        """Return whether this node would answer a read without asking anybody."""
+        return False
+
     @abstractmethod
     def leader_hint(self) -> str | None: ...
     @abstractmethod

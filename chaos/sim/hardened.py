@@ -56,6 +56,7 @@ class HardenedNode(SimNode):
         self.replica: Replica | None = None
         self.settings = replace(
             SETTINGS,
+            election=replace(SETTINGS.election, promise_s=plan.lease_s),
             snapshot_chunk_bytes=plan.chunk_bytes,
             batch_bytes=plan.batch_bytes,
             max_in_flight_bytes=plan.batch_bytes * 4,
@@ -139,6 +140,9 @@ class HardenedNode(SimNode):
 
     def leads(self) -> bool:
         return self.replica is not None and self.replica.engine.role is Role.LEADER
+
+    def has_lease(self) -> bool:
+        return self.leads() and self._up().account.current().lease.holds()
 
     def leader_hint(self) -> str | None:
         return self.replica.engine.leader_id if self.replica is not None else None

@@ -28,7 +28,7 @@ progress.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from typing import Any
 
@@ -89,6 +89,12 @@ class Invariants:
         if known != node.node_id:
             raise Violation(f"two leaders in term {node.term}: {known} and {node.node_id}")
         self._complete(node)
+
+    def leases(self, leader: SimNode, nodes: Iterable[SimNode]) -> None:
+        """Check that the leases of earlier leaders are over."""
+        for node in nodes:
+            if node.has_lease() and node.term < leader.term:
+                raise Violation(f"{leader.node_id} leads while {node.node_id} has a leader lease")
 
     def _complete(self, node: SimNode) -> None:
         """Check that a leader has all entries that were committed in earlier terms.

@@ -68,6 +68,7 @@ class Profile:
     large: bool = False  # whether requests and replies go up to every limit
     workflows: float = 0.0  # share of the operations that are kept for workflows and their tasks
     chunk_bytes: int = 700  # size of the pieces in which a snapshot is sent
+    lease_s: float = 0.0  # of leaders
 
 
 PROFILES: dict[str, Profile] = {
@@ -99,6 +100,9 @@ PROFILES: dict[str, Profile] = {
                 chunk_bytes=64 * 1024),
         Profile("workflows", (*KILLS, *LINKS, *MEMBERS, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.05, storm_s=5.0, spares=2, workflows=0.8),
+        Profile("leader-lease", (*TIMES, *TIMES, *LINKS, *KILLS, *MEMBERS, "isolate", "new_disk",
+                "transfer", "transfer"), (600, 4_000), think_s=0.1, calm_s=8.0, spares=2,
+                lease_s=0.6),
         # Each of the following profiles brings about a single defect of the published engine with
         # as few faults as possible.
         Profile("only-links", ("isolate", "kill_leader", "cut", "slow", "reset", "reset"), (300,),
@@ -179,6 +183,7 @@ class SimPlan:
     large: bool = False
     workflows: float = 0.0
     chunk_bytes: int = 700
+    lease_s: float = 0.0
     level: int = 0
     guarded: bool = False  # whether the rules of access hold
     pipeline: int = 40  # entries in flight
@@ -258,6 +263,7 @@ def make_plan(
         large=chosen.large,
         workflows=chosen.workflows,
         chunk_bytes=chosen.chunk_bytes,
+        lease_s=chosen.lease_s,
         level=level,
         guarded=level >= 5 and Random(f"rules/{seed}/{nodes}").random() < GUARDED_SHARE,
     )

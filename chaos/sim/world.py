@@ -257,6 +257,7 @@ class World:
         self.note(f"{node.node_id} {'leads' if leads else 'follows'} in term {node.term}")
         if leads:
             self.guard(self.invariants.leader, node)
+            self.guard(self.invariants.leases, node, self.nodes.values())
 
     def node_stamped(self, node: SimNode, data: bytes) -> None:
         self.invariants.stamped(data, self.clock.now)

@@ -218,7 +218,22 @@ class ServerConfig(BaseSettings):
         50,
         10,
         10_000,
-        "How often a leader is heard at least; less than a third of `election_timeout_ms`.",
+        "How often a busy leader is heard at least; less than a third of `election_timeout_ms`.",
+    )
+    idle_heartbeat_interval_ms: int = _milliseconds(
+        0,
+        0,
+        20_000,
+        "The same while nothing is written; 0: a quarter of `election_timeout_ms`. Stale reads "
+        "then report ages of up to three such intervals.",
+    )
+    leader_lease_ms: int = _milliseconds(
+        0,
+        0,
+        60_000,
+        "How long a leader may answer reads without asking its followers; 0: never. At most "
+        "`election_timeout_ms`. It trusts clocks to differ in rate by 20 % at most, and a failover "
+        "takes so much longer.",
     )
     leader_wait_ms: int = _milliseconds(
         2_000, 0, 60_000, "How long a call waits for a leader before it is refused."
@@ -325,16 +340,23 @@ class ServerConfig(BaseSettings):
             raise ValueError("data_dir: is missing; allowed: a directory of this node's own")
         if self.in_memory and len(self.members) > 1:
             raise ValueError("in_memory: is for one node; allowed: false with several members")
-        if self.heartbeat_interval_ms * 3 >= self.election_timeout_ms:
-            raise ValueError(
-                f"heartbeat_interval_ms: found {self.heartbeat_interval_ms}; allowed: less than "
-                f"a third of election_timeout_ms ({self.election_timeout_ms})"
-            )
+        self._check_times()
         if self.members:
             self._check_members()
         self._fill_in_addresses()
         self._check_security()
         return self
+
+    def _check_times(self) -> None:
+        timeout = f"election_timeout_ms ({self.election_timeout_ms})"
+        for name in ("heartbeat_interval_ms", "idle_heartbeat_interval_ms"):
+            found = getattr(self, name)
+            if found * 3 >= self.election_timeout_ms:
+                raise ValueError(f"{name}: found {found}; allowed: less than a third of {timeout}")
+        if self.leader_lease_ms > self.election_timeout_ms:
+            raise ValueError(
+                f"leader_lease_ms: found {self.leader_lease_ms}; allowed: at most {timeout}"
+            )
 
     def _check_members(self) -> None:
         ids = [member.node_id for member in self.members]

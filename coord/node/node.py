@@ -348,7 +348,12 @@ def _replication_config(config: ServerConfig) -> ReplicationConfig:
         reserve_bytes=config.journal_reserve_bytes,
         replica=ReplicaSettings(
             heartbeat_s=config.heartbeat_interval_ms / 1000,
-            election=ElectionTimes(min_s=election_s, max_s=election_s * _ELECTION_SPREAD),
+            idle_heartbeat_s=config.idle_heartbeat_interval_ms / 1000 or election_s / 4,
+            election=ElectionTimes(
+                min_s=election_s,
+                max_s=election_s * _ELECTION_SPREAD,
+                promise_s=config.leader_lease_ms / 1000,
+            ),
             max_entry_bytes=max(config.max_entry_bytes, config.max_message_bytes) + _ENTRY_SLACK,
             transfer_s=config.transfer_timeout_ms / 1000,
             snapshot_entries=config.snapshot_entries,

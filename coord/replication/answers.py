@@ -65,17 +65,23 @@ class Answers:
             progress.staleness.answered(peer_id, message, self._staleness)
         return True
 
+    def _confirm(self, peer_id: str, message: Message) -> None:
+        """Count an answer for the lease, and for the reads that wait."""
+        if "promise_ms" in message:
+            self._progress().lease.promised(peer_id, message["read"], message["promise_ms"])
+        self._reads.confirmed_by(peer_id, message["read"])
+
     def _on_seen(self, peer_id: str, message: Message) -> None:
         if self._hears(peer_id, message):
             note_full = set.add if message.get("full") else set.discard
             note_full(self._progress().full, peer_id)
-            self._reads.confirmed_by(peer_id, message["read"])
+            self._confirm(peer_id, message)
             self._reading.begin()
 
     def _on_ack(self, peer_id: str, message: Message) -> None:
         if not self._hears(peer_id, message):
             return
-        self._reads.confirmed_by(peer_id, message["read"])
+        self._confirm(peer_id, message)
         progress = self._progress()
         if message["success"]:  # the entries have been synced
             progress.full.discard(peer_id)

@@ -1,10 +1,10 @@
 """The driver of the replica on a real node: it feeds the replica with time, messages and finished
 writes on the event loop.
 
-One timer ticks the replica. Messages, connections and finished writes call it as they come. Entries
-that are proposed within one turn of the loop are sent together at the end of the turn. Long tasks
-(applying a backlog of entries, a snapshot, a digest) run in slices. Any exception of the replica
-goes to `failed`, and the replica is not called again.
+One timer ticks the replica, less often while it is idle. Messages, connections and finished writes
+call it as they come. Entries that are proposed within one turn of the loop are sent together at the
+end of the turn. Long tasks (applying a backlog of entries, a snapshot, a digest) run in slices. Any
+exception of the replica goes to `failed`, and the replica is not called again.
 """
 
 from __future__ import annotations
@@ -43,6 +43,7 @@ class ReplicaDriver:
         clock: ResponsiveClock,
         tick_s: float,
         callers: Callers,
+        problems: ProblemLog,
         failed: Callable[[BaseException], None],
         log: Any,
     ) -> None:
@@ -59,7 +60,10 @@ class ReplicaDriver:
         self._detached = False
         self._flush_scheduled = False
         self._work_scheduled = False
-        self._recheck_scheduled = False
+        self._problems = problems
+        self._tick_timer: asyncio.TimerHandle | None = None
+        self._resting_since: float | None = None  # the last tick, if the next one is an idle one
+        self._recheck_timer: asyncio.TimerHandle | None = None
         self._background_due = 0.0  # earliest time of the next slice of a snapshot or digest
 
     # Lifecycle
@@ -79,6 +83,8 @@ class ReplicaDriver:
         """Stop calling the replica."""
         self._detached = True
         self.active = None
+        if self._tick_timer is not None:
+            self._tick_timer.cancel()
 
     def usable(self) -> Replica:
         """Return the replica. Raises NotLeaderError if this node takes no part."""
@@ -131,18 +137,37 @@ class ReplicaDriver:
         behind = replica.engine.commit_index - applied
         if behind and (behind >= BACKLOG_ENTRIES or not replica.owes_acknowledgement):
             self._schedule_work()
+        if self._recheck_timer is not None and not replica.leading.waits:
+            self._recheck_timer.cancel()
+            self._recheck_timer = None
+        if self._resting_since is not None and not replica.is_idle:
+            self._tick_in(self._resting_since + self._tick_s - self._now)
 
     # Events
 
-    async def tick_forever(self, problems: ProblemLog) -> None:
+    def start_ticking(self) -> None:
         """Tick the replica while this node takes part."""
-        while (replica := self.active) is not None:
-            await asyncio.sleep(self._tick_s)
-            self._clock.step()
-            if self.active is not None:
-                self._call(replica.tick)
-            self._schedule_work()
-            problems.look_at(replica)
+        self._tick_in(self._tick_s)
+
+    def _tick_in(self, delay_s: float) -> None:
+        self._resting_since = None
+        if self._tick_timer is not None:
+            self._tick_timer.cancel()
+        self._tick_timer = self.running_loop().call_later(delay_s, self._tick)
+
+    def _tick(self) -> None:
+        replica = self.active
+        if replica is None:
+            return
+        self._clock.step()
+        self._call(replica.tick)
+        if replica.is_idle:
+            self._tick_in(max(self._tick_s, replica.context.settings.idle_heartbeat_s))
+            self._resting_since = self._now
+        else:
+            self._tick_in(self._tick_s)
+        self._schedule_work()
+        self._problems.look_at(replica)
 
     def on_message(self, peer_id: str, message: Any) -> None:
         """Pass a message to the replica. An InvalidMessageError goes on to the transport, which
@@ -213,13 +238,12 @@ class ReplicaDriver:
             self._call(replica.flush)
         self._send_now()
         replica = self.active
-        if not self._recheck_scheduled and replica is not None and replica.leading.waits:
-            self._recheck_scheduled = True
-            self.running_loop().call_later(RECHECK_S, self._recheck)
+        if self._recheck_timer is None and replica is not None and replica.leading.waits:
+            self._recheck_timer = self.running_loop().call_later(RECHECK_S, self._recheck)
 
     def _recheck(self) -> None:
         """Ask further followers if those that were asked take long."""
-        self._recheck_scheduled = False
+        self._recheck_timer = None
         self._flush()
 
     def _send_now(self) -> None:

@@ -24,13 +24,15 @@ from random import Random
 @dataclass(frozen=True, slots=True)
 class ElectionTimes:
     """The election timeouts, in seconds. `min_s` < `max_s`; `fast_max_s` bounds the wait after the
-    connection to the leader broke."""
+    connection to the leader broke. `promise_s` <= `min_s` is the time for which a leader may rely
+    on this node (`coord.replication.leader_lease`)."""
 
     min_s: float = 0.6
     max_s: float = 1.0
     fast_min_s: float = 0.01
     fast_max_s: float = 0.12
     round_s: float = 0.1  # an election without outcome is retried after one to two of these
+    promise_s: float = 0.0
 
 
 class Election:
@@ -39,6 +41,7 @@ class Election:
     def __init__(self, times: ElectionTimes, rng: Random, now: float) -> None:
         self._times = times
         self._rng = rng
+        self._promised_until = now + times.promise_s  # the run before may have promised it
         self._heard_at = -math.inf
         self._deadline = now + self._random(times.min_s, times.max_s)
         self._rounds = 0  # pre-vote rounds since a leader was heard
@@ -49,6 +52,7 @@ class Election:
     def heard_leader(self, now: float) -> None:
         """Restart the election timeout: a valid append of the current leader has arrived."""
         self._heard_at = now
+        self._promised_until = now + self._times.promise_s
         self._rounds = 0
         self._wanted_term = None
         self._gave_way_to.clear()
@@ -63,7 +67,9 @@ class Election:
     def lost_leader(self, now: float) -> None:
         """Shorten the wait: as far as this node can see, the leader is certainly gone."""
         self._heard_at = -math.inf
-        fast = now + self._random(self._times.fast_min_s, self._times.fast_max_s)
+        fast = max(now, self._promised_until) + self._random(
+            self._times.fast_min_s, self._times.fast_max_s
+        )
         self._deadline = min(self._deadline, fast)
 
     def may_stand(self, now: float) -> None:
@@ -72,8 +78,13 @@ class Election:
             self.lost_leader(now)
 
     def leader_is_fresh(self, now: float) -> bool:
-        """Return whether a leader was heard within the minimum election timeout."""
-        return now - self._heard_at < self._times.min_s
+        """Return whether a leader was heard within the minimum election timeout, or may still rely
+        on this node."""
+        return now - self._heard_at < self._times.min_s or now < self._promised_until
+
+    def silence_s(self, now: float) -> float:
+        """Return the time since a leader was heard; infinity if none is known."""
+        return now - self._heard_at
 
     def expired(self, now: float) -> bool:
         return now >= self._deadline

@@ -47,6 +47,8 @@ class Following:
         self._state_check = state_check
         self._presence_s = context.settings.heartbeat_s / 2  # unless the leader asks for a reply
         self._max_unsynced_bytes = context.settings.max_unsynced_bytes
+        promise_ms = int(context.settings.election.promise_s * 1000)
+        self._promise = {"promise_ms": promise_ms} if promise_ms else {}  # in each answer
         self._answering = (0, 0)  # number of the append, and its read number
         self._echoed = (0.0, 0)  # time of the last answer to the leader, and its read number
         self.handlers: dict[str, Callable[[str, Message], None]] = {
@@ -128,6 +130,7 @@ class Following:
             reset=answer.reset,
             read=read,
             mark=self._staleness.mark(),
+            **self._promise,
         )
         if answer.success:
             self._outbox.promise(peer_id, ack)
@@ -149,5 +152,6 @@ class Following:
                 read=read,
                 mark=self._staleness.mark(),
                 full=self._context.write_block_reason is not None,
+                **self._promise,
             )
             self._outbox.transmit(peer_id, seen)

@@ -81,6 +81,7 @@ class LeadershipTransfer:
             self._pending = None
             pending.done(None)
         elif caught_up and not pending.told:
+            self._context.account.current().lease.give_up()
             pending.told = self._outbox.transmit(pending.target, self._outbox.make("timeout_now"))
 
     def _is_settled(self, last_index: int) -> bool:

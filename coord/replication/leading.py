@@ -86,14 +86,14 @@ class Leading:
         return self._reconfiguration.change(change)
 
     def read(self, done: ReadDone) -> None:
-        """Ask for a linearizable read; `flush` begins it.
+        """Ask for a linearizable read. Unless it is done at once, `flush` begins it.
 
         Raises NotLeaderError, or WriteBlockedError if no read is possible until a disk has room."""
         if self._engine.role is not Role.LEADER:
             raise NotLeaderError(self._engine.leader_id)
         if self.reads_wait_for_room:
             raise WriteBlockedError(WriteBlock.DISK_FULL)
-        self.reads.ask(done)
+        self._reading.ask(done)
 
     def transfer(self, target: str | None, done: TransferDone) -> str:
         """Begin a leadership transfer. Return the id of the target.
@@ -120,6 +120,17 @@ class Leading:
         were asked take long."""
         behind = self._engine.commit_index < self._journal.last_index
         return self._engine.role is Role.LEADER and (behind or self.reads.under_way)
+
+    @property
+    def is_idle(self) -> bool:
+        """True if nothing is under way, and all connected followers have been told everything."""
+        if self.reads.under_way or self._transfer.under_way:
+            return False
+        flow, last = self._account.current().flow, self._journal.last_index
+        return all(
+            self._engine.match_index(peer_id) == last == flow(peer_id).last_commit_sent
+            for peer_id in self._context.connected
+        )
 
     @property
     def reads_wait_for_room(self) -> bool:
@@ -150,14 +161,17 @@ class Leading:
 
     # Events
 
+    def before_heartbeats(self) -> None:
+        """Begin a round of bounded staleness, which the heartbeats of this tick can confirm."""
+        progress, commit_index = self._account.current(), self._engine.commit_index
+        if commit_index >= self._engine.own_term_index:  # the same condition as for reads
+            progress.staleness.begin(commit_index, self._staleness, progress.last_sent())
+
     def tick(self, now: float) -> None:
         """Do the periodic work of a leader."""
         progress = self._account.current()
         self._sending.tick(progress, now)
         self._reading.begin()
-        commit_index = self._engine.commit_index
-        if commit_index >= self._engine.own_term_index:  # the same condition as for reads
-            progress.staleness.begin(commit_index, self._staleness, progress.last_sent())
         self._snapshots.tick_senders(progress, now)
         self._abdicate_if_blocked()
         self._transfer.advance()

@@ -8,9 +8,9 @@ append          the entries or heartbeat of a leader: prev_index, prev_term, ent
                 read (ReadIndex), fresh (a confirmed timestamp of the follower, which bounds the
                 age of its state)
 ack             the answer of a follower once its promise is durable: append, next, success, reset,
-                read, mark (a timestamp on the follower's clock)
+                read, mark (a timestamp on the follower's clock), promise_ms (for a leader lease)
 seen            the answer of a follower before that: it is alive and follows, and promises nothing:
-                append, read, mark, full (its disk is full)
+                append, read, mark, promise_ms, full (its disk is full)
 vote_request    last_index, last_term, forced (by a leadership transfer)
 vote            a vote, granted for `term`
 pre_vote        the question whether the receiver would vote for the sender in term `wanted`:
@@ -188,8 +188,8 @@ def is_members(fields: object) -> TypeGuard[Message]:
 # These fields may be missing, because peers of an older version do not send them.
 _OPTIONAL: Mapping[str, Mapping[str, _Check]] = {
     "append": {"fresh": _is_confirmed_mark},
-    "ack": {"mark": _is_number},
-    "seen": {"mark": _is_number, "full": _is_flag},
+    "ack": {"mark": _is_number, "promise_ms": _is_number},
+    "seen": {"mark": _is_number, "full": _is_flag, "promise_ms": _is_number},
 }
 
 

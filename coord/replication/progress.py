@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
+from coord.replication.leader_lease import LeaderLease
 from coord.replication.membership import Electorate
 from coord.replication.message_filter import PeerFlow
 from coord.replication.port import Role
@@ -23,6 +24,7 @@ class LeaderProgress:
     term: int
     staleness: StalenessRounds
     thrifty: ThriftyReplication
+    lease: LeaderLease
     boots: dict[str, int] = field(default_factory=dict)  # the latest run heard of each peer
     flows: dict[str, PeerFlow] = field(default_factory=dict)
     heard_at: dict[str, float] = field(default_factory=dict)
@@ -32,7 +34,7 @@ class LeaderProgress:
     wants_snapshot: set[str] = field(default_factory=set)
 
     def flow(self, peer_id: str) -> PeerFlow:
-        return self.flows.setdefault(peer_id, PeerFlow())
+        return self.flows.get(peer_id) or self.flows.setdefault(peer_id, PeerFlow())
 
     def last_sent(self) -> dict[str, int]:
         """Return the number of the last append to each peer that was sent one."""
@@ -54,7 +56,9 @@ class LeaderAccount:
         engine: HardenedEngine,
         connected: Collection[str],
         settings: ReplicaSettings,
+        real_now: Callable[[], float],
     ) -> None:
+        self._real_now = real_now
         self._electorate = electorate
         self._engine = engine
         self._connected = connected
@@ -104,4 +108,5 @@ class LeaderAccount:
     def _new(self, term: int) -> LeaderProgress:
         enough = self._electorate.is_majority
         thrifty = ThriftyReplication(enough, self._settings.thrifty_delay_s)
-        return LeaderProgress(term, StalenessRounds(enough), thrifty)
+        lease = LeaderLease(enough, self._settings.election.promise_s, self._real_now)
+        return LeaderProgress(term, StalenessRounds(enough), thrifty, lease)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.replication.port import Role
-from coord.replication.read_index import ReadIndex
+from coord.replication.read_index import ReadDone, ReadIndex
 from coord.replication.replica_context import ReplicaContext
 
 
@@ -34,6 +34,17 @@ class Reading:
         able = sum(peer in self._context.connected and peer not in full for peer in voters)
         return able + (not own and self._electorate.votes) < self._electorate.quorum
 
+    def ask(self, done: ReadDone) -> None:
+        """Answer a read at once if this leader has its lease. Otherwise it waits for a round."""
+        lease, reads = self._progress().lease, self._reads
+        if not lease.holds():
+            reads.ask(done)
+            return
+        if not reads.under_way and lease.needs_renewal():
+            reads.ask(lambda _: None)
+            self.begin()
+        done(self._engine.commit_index)
+
     def begin(self) -> None:
         """Begin a round of reads if some are waiting. An entry of this term has to be committed
         first (Raft section 8)."""
@@ -45,6 +56,7 @@ class Reading:
                 reads.fail_waiting()
             return
         reads.begin_round(engine.commit_index)
+        self._progress().lease.round_begins(reads.number)
         reads.finish()
         if reads.under_way:
             thrifty = self._progress().thrifty

@@ -130,11 +130,13 @@ class Replica:
     # Inputs
 
     def tick(self) -> None:
-        """Do the periodic work. To be called about every 50 ms."""
+        """Do the periodic work. To be called about every 50 ms, or as `is_idle` says."""
         now = self.context.now()
         self._admission.tick()
         if self.admission.votes:
             self._voting.tick()
+        if self.engine.role is Role.LEADER:
+            self.leading.before_heartbeats()
         self.engine.tick()
         if self.engine.role is Role.LEADER:
             self.leading.tick(now)
@@ -230,6 +232,16 @@ class Replica:
     def role(self) -> Role:
         """The Raft role; LEARNER unless this node may vote."""
         return self.context.role
+
+    @property
+    def is_idle(self) -> bool:
+        """True if a tick for each `idle_heartbeat_s` is enough, until the next input."""
+        context = self.context
+        if self.engine.applied_index < self.journal.last_index or not self.admission.votes:
+            return False
+        if self.engine.role is Role.LEADER:
+            return self.leading.is_idle
+        return context.election.silence_s(context.now()) < 2 * context.settings.idle_heartbeat_s
 
     @property
     def owes_acknowledgement(self) -> bool:

@@ -58,7 +58,9 @@ class ReplicaContext:
             engine_port,
             EngineSettings(settings.heartbeat_s, settings.election.max_s, settings.batch_bytes),
         )
-        self.account = LeaderAccount(self.electorate, self.engine, self.connected, settings)
+        self.account = LeaderAccount(
+            self.electorate, self.engine, self.connected, settings, ports.real_now
+        )
 
     @property
     def role(self) -> Role:

@@ -62,15 +62,16 @@ class PySyncObjReplicator:
         self._rng = rng or Random()
         self._wall = wall
         self._security = security
-        self._clock = ResponsiveClock(clock, config.tick_s * 3)
+        longest_tick_s = max(config.tick_s * 3, config.replica.idle_heartbeat_s)
+        self._clock = ResponsiveClock(clock, longest_tick_s)
         self._log = log.bind(node_id=config.self_id)
         self._limiter = LogLimiter(clock, burst=20, interval_s=2.0)
-        self._problems = ProblemLog(self._log, self._limiter, clock)
+        problems = ProblemLog(self._log, self._limiter, clock)
         self._levels = Levels(config.replica.highest_level)
         self._run_id = secrets.token_hex(8)
         self._callers = Callers()
         self._driver = ReplicaDriver(
-            self._clock, config.tick_s, self._callers, self.fail, self._log
+            self._clock, config.tick_s, self._callers, problems, self.fail, self._log
         )
         self._storage: OpenStorage | None = None
         self._log_storage: LogStorage | None = None
@@ -178,10 +179,8 @@ class PySyncObjReplicator:
         driver.attach(replica, links.transport)
         links.transport.set_peers(replica.known_peers.addresses)
         await links.transport.start()
-        self._tasks = [
-            asyncio.create_task(driver.tick_forever(self._problems), name="replica-tick"),
-            asyncio.create_task(watch_directory(storage.check_in_place, self.fail)),
-        ]
+        driver.start_ticking()
+        self._tasks = [asyncio.create_task(watch_directory(storage.check_in_place, self.fail))]
 
     def _ports(self, links: PeerLinks, log_storage: LogStorage) -> NodePorts:
         return NodePorts(

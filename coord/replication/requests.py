@@ -42,7 +42,8 @@ class Requests:
                 future.set_result(index)
 
         driver.take(replica.read, done)
-        driver.schedule_flush()
+        if not future.done():
+            driver.schedule_flush()
         index = await future
         if index is None and replica.leading.reads_wait_for_room:
             raise WriteBlockedError(WriteBlock.DISK_FULL)

@@ -18,6 +18,7 @@ class ReplicaSettings:
     stay in the log, so that a node that was away for a short time needs no snapshot."""
 
     heartbeat_s: float = 0.1
+    idle_heartbeat_s: float = 0.1  # while nothing is written; the same bound
     thrifty_delay_s: float = 0.02  # for followers outside of the quorum; 0: no delay
     election: ElectionTimes = field(default_factory=ElectionTimes)
     batch_bytes: int = MEBIBYTE

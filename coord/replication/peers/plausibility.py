@@ -48,8 +48,8 @@ _T, _I, _R, _C = Kind.TERM, Kind.INDEX, Kind.RUN, Kind.COUNT
 STAMP: Final[Mapping[str, Kind]] = {"term": _T, "boot": _R, "number": _C}
 NUMBERS: Final[Mapping[str, Mapping[str, Kind]]] = {
     "append": {"prev_index": _I, "prev_term": _T, "commit": _I, "append": _C, "read": _C},
-    "ack": {"append": _C, "next": _I, "read": _C, "mark": Kind.CLOCK},
-    "seen": {"append": _C, "read": _C, "mark": Kind.CLOCK},
+    "ack": {"append": _C, "next": _I, "read": _C, "mark": Kind.CLOCK, "promise_ms": Kind.CLOCK},
+    "seen": {"append": _C, "read": _C, "mark": Kind.CLOCK, "promise_ms": Kind.CLOCK},
     "vote_request": {"last_index": _I, "last_term": _T},
     "vote": {},
     "pre_vote": {"last_index": _I, "last_term": _T, "wanted": _T},
@@ -90,7 +90,12 @@ def _values(kind: str, *counted: Kind) -> Callable[[Message], tuple[int, ...]]:
 
 _VALUES: Final = {kind: _values(kind, _T, _I, _C, Kind.SIZE) for kind in NUMBERS}
 # The usual maximum of the fields that are measured differently, or that may be missing.
-_LATEST: Final = {"mark": LATEST_CLOCK_MS, "created_wall_ms": LATEST_CLOCK_MS, "known": MAX_AHEAD}
+_LATEST: Final = {
+    "promise_ms": LATEST_CLOCK_MS,
+    "mark": LATEST_CLOCK_MS,
+    "created_wall_ms": LATEST_CLOCK_MS,
+    "known": MAX_AHEAD,
+}
 _OTHERS: Final = {
     kind: [(name, _LATEST[name]) for name in fields if name in _LATEST]
     for kind, fields in NUMBERS.items()
