@@ -68,6 +68,7 @@ class Session:
         self.ttl_ms = ttl_ms
         self.lost = asyncio.Event()
         self.alive_until_s = alive_at_s + ttl_ms / 1_000
+        self.renewed_at_s = alive_at_s
         self._watchers: set[LostEvent] = set()
         self._next_sequence = 1
         self._held: dict[int, bool] = {}  # sequence -> may be given up when the window is full
@@ -78,6 +79,9 @@ class Session:
     def alive(self, sent_at_s: float) -> None:
         """Note that the cluster has answered a sign of life that was sent at this time. The session
         lives for a TTL from then."""
+        if self.lost.is_set() or sent_at_s < self.renewed_at_s:
+            return
+        self.renewed_at_s = sent_at_s
         if self._doubt_timer is not None:
             self._doubt_timer.cancel()
         for event in tuple(self._watchers):
@@ -86,6 +90,10 @@ class Session:
         self.alive_until_s = sent_at_s + self.ttl_ms / 1_000
         left_s = self.alive_until_s - clock.now_s()
         self._doubt_timer = asyncio.get_running_loop().call_later(left_s, self._doubt)
+
+    def is_worth_renewing(self) -> bool:
+        """Return whether half of the time between two renewals has passed."""
+        return clock.now_s() - self.renewed_at_s >= self.ttl_ms / 6_000
 
     def end(self) -> None:
         if self._doubt_timer is not None:
@@ -206,6 +214,7 @@ class SessionKeeper:
         self._trouble: CoordError | None = None  # why no session is open yet
         self._closed = False
         self._stuck: tuple[str, ...] | None = None  # None = nothing was ever reported
+        self._reported: tuple[str, ...] | None = None  # what the cluster has confirmed of that
         self._report_due = asyncio.Event()
         self.offer: WorkerOffer | None = None  # declared anew with every session
 
@@ -332,10 +341,17 @@ class SessionKeeper:
         self._stuck = tuple(task_ids)
         self._report_due.set()
 
-    async def _wait_to_report(self, period_s: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(period_s):
-                await self._report_due.wait()
+    async def _wait_to_report(self, session: Session, period_s: float) -> None:
+        """Wait for a period, or until there is news. Renewals by a work stream prolong the wait,
+        unless the cluster has yet to hear which tasks are stuck."""
+        while period_s > 0 and not self._report_due.is_set():
+            renewed_at_s = session.renewed_at_s
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(period_s):
+                    await self._report_due.wait()
+            if session.renewed_at_s == renewed_at_s or self._stuck != self._reported:
+                break
+            period_s = session.renewed_at_s + session.ttl_ms / 3_000 - clock.now_s()
         self._report_due.clear()
 
     def _sign_of_life(self, session: Session) -> pb.KeepAliveRequest:
@@ -346,12 +362,13 @@ class SessionKeeper:
 
     async def _keep_alive(self, session: Session) -> None:
         period_s = session.ttl_ms / 3_000
+        self._reported = None
         if self._stuck:
             self._report_due.set()
         while not session.lost.is_set():
-            await self._wait_to_report(period_s)
+            await self._wait_to_report(session, period_s)
             sent_at_s = clock.now_s()
-            request = self._sign_of_life(session)
+            request, stuck = self._sign_of_life(session), self._stuck
             try:
                 await self._caller.call(KEEP_ALIVE, request, Deadline(max(session.ttl_ms, 1_000)))
             except SessionExpiredError:
@@ -364,6 +381,7 @@ class SessionKeeper:
                 period_s = 0.05  # out of reach for a whole TTL; the session may still be there
                 continue
             period_s = session.ttl_ms / 3_000
+            self._reported = stuck
             session.alive(sent_at_s)
 
 

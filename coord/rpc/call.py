@@ -118,7 +118,10 @@ class Call:
 
     `message` is the request as a message, if one is available; it must not be changed. `response`
     is the message from which the response bytes were made, if this node answered a request that was
-    a message. It does not contain the header of coord.v1."""
+    a message. It does not contain the header of coord.v1.
+
+    `prolong` is called with the time when a claim has waited on this node in vain. It returns how
+    many ms the claim is to wait further, which is far cheaper than another call."""
 
     __slots__ = (
         "_context",
@@ -133,6 +136,7 @@ class Call:
         "metadata",
         "on_stream",
         "path",
+        "prolong",
         "response",
     )
 
@@ -148,6 +152,7 @@ class Call:
         self.response: Message | None = None
         self.caller = STRANGER
         self.path = ""
+        self.prolong: Callable[[float], int] | None = None
         self._context = context
         self._room = room
         self._reserved = 0

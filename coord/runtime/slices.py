@@ -32,6 +32,11 @@ class TurnBudget:
         self._has_room = asyncio.Event()
         self._has_room.set()
 
+    @property
+    def is_spent(self) -> bool:
+        """True if `room` would wait."""
+        return self._spent >= self._most
+
     async def room(self) -> None:
         """Return in a turn in which there is room for more work, mostly at once."""
         while not self._has_room.is_set():

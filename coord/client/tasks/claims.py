@@ -101,12 +101,15 @@ class ClaimLine:
             if waiting in self._line:
                 self._leave(waiting)
 
-    async def close(self) -> None:
+    def _dismiss(self) -> None:
         closed = ClientClosedError("the client is closed", "CLIENT_CLOSED")
         for waiting in tuple(self._line):
             _fail(waiting, closed)
         self._line.clear()
         self._alarm.cancel()
+
+    async def close(self) -> None:
+        self._dismiss()
         pending = {*self._giving_back, *([self._driver] if self._driver else [])}
         for task in pending:
             task.cancel()
@@ -121,6 +124,8 @@ class ClaimLine:
             try:
                 tasks = await self._poll(asked)
             except Exception as error:
+                if self._caller.is_closed:  # whatever was claimed goes back to its queue
+                    self._dismiss()
                 for waiting in asked:
                     _fail(waiting, error.copy() if isinstance(error, CoordError) else error)
                     self._leave(waiting)

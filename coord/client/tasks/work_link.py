@@ -189,7 +189,9 @@ class WorkLink:
         self._session, self._connection, self._leaving = session, connection, False
         version = self._discovery.access.version
         rpc = await connection.open_stream(PATH, deadline.remaining_s)
-        stream = WorkStream(rpc, self._hello(session), self._fill, self._take)
+        stream = WorkStream(
+            rpc, self._hello(session), self._fill, self._take, session.is_worth_renewing
+        )
         self._stream = stream
         if self._stopping:
             stream.stop()
@@ -273,7 +275,7 @@ class WorkLink:
                 self._slots.fill((task.task_id, task.fencing_token))
                 since_s = assignment.since_clock_ms / 1000
                 self._listener.arrived(task, session.session_id, since_s)
-        self._tell_of_leases(message)
+        self._tell_of_leases(message, session)
         for sequence in message.unused:
             self._settle(sequence)
         if message.closing:
@@ -288,7 +290,9 @@ class WorkLink:
         if len(self._handed) <= _FEW_SEQUENCES:
             stream.write_soon()
 
-    def _tell_of_leases(self, message: work_pb2.ServerMessage) -> None:
+    def _tell_of_leases(self, message: work_pb2.ServerMessage, session: Session) -> None:
+        if message.alive_clock_ms:
+            session.alive(message.alive_clock_ms / 1000)
         for lost in message.lost:
             self._listener.lost(lost_task(lost))
         for ending in message.ending:

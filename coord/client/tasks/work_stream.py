@@ -23,6 +23,7 @@ from coord.pb import work_pb2 as pb
 PATH: Final = "/coord.v1.Work/Work"
 # The worker sends something after this part of the silence that a node allows.
 _SPEAK_AFTER: Final = 0.8
+_IN_STEP_WITHIN: Final = 0.1  # of that period
 MAX_MESSAGE_BYTES: Final = 4 * 1024 * 1024  # of requests that travel together
 _FIELDS: Final = {
     EMIT.path: "emit",
@@ -37,7 +38,8 @@ class WorkStream:
     """One stream. `rpc` was opened on a channel. `fill` adds what the worker grants to a message
     that is about to be written, and returns whether it has added anything. `take` is given what the
     node says, except for answers. `stopping` means that the node was asked to send no more tasks,
-    `stopped` that it will send none."""
+    `stopped` that it will send none. `renews` tells whether a message that only breaks the silence
+    is to renew the session too."""
 
     def __init__(
         self,
@@ -45,7 +47,9 @@ class WorkStream:
         hello: pb.WorkerHello,
         fill: Callable[[pb.WorkerMessage], bool],
         take: Callable[[pb.ServerMessage], None],
+        renews: Callable[[], bool],
     ) -> None:
+        self._renews = renews
         self.usable = True
         self.stopping = self.stopped = False
         self._told_stop = False
@@ -130,11 +134,22 @@ class WorkStream:
         elif not says and not self._clock_due:
             return None
         message.clock_ms = int(clock.now_s() * 1000)
+        message.keep_alive = self._clock_due and self._renews()
         self._clock_due = False
+        self._keep_silent()
+        return message
+
+    def _keep_silent(self) -> None:
+        """Speak again after a period, unless there is something to say before."""
         if self._clock_timer is not None:
             self._clock_timer.cancel()
         self._clock_timer = self._loop.call_later(self._clock_period_s, self._say_clock)
-        return message
+
+    def _fall_in_step(self, renewed_s: float) -> None:
+        """Count the period from a renewal that came in time. Workers whose renewals shared a log
+        entry then speak together again, and wake the node once."""
+        if clock.now_s() - renewed_s < self._clock_period_s * _IN_STEP_WITHIN:
+            self._keep_silent()
 
     def _add_requests(self, message: pb.WorkerMessage) -> bool:
         """Add a request of each kind, as long as they are not too large together."""
@@ -162,6 +177,8 @@ class WorkStream:
                 message = pb.ServerMessage.FromString(data)
                 for answer in message.answers:
                     self._pending.answer(answer.sequence, answer, answer.results)
+                if message.alive_clock_ms:
+                    self._fall_in_step(message.alive_clock_ms / 1000)
                 self.stopped |= message.stopped
                 self._take(message)
             self._end(None if await self._rpc.code() is grpc.StatusCode.OK else _broken())

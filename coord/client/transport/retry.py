@@ -86,6 +86,11 @@ class Caller:
         self._closed = False
         self._under_way: Counter[asyncio.Task[Any]] = Counter()
 
+    @property
+    def is_closed(self) -> bool:
+        """True once the client is being closed."""
+        return self._closed
+
     async def close(self) -> None:
         """End the calls under way, and refuse all others except `last` ones."""
         self._closed = True

@@ -63,9 +63,17 @@ class Claiming:
         if not turn:
             turn = await self._look_closer(call, claimant, request_id.sequence)
         in_front = False
-        while turn or (
-            turn := await park(backend.claim_queue, claimant, until - loop.time(), first=in_front)
-        ):
+        while True:
+            turn = turn or await park(
+                backend.claim_queue, claimant, until - loop.time(), first=in_front
+            )
+            if not turn:
+                more_ms = 0 if call.prolong is None else call.prolong(loop.time())
+                if more_ms <= 0:
+                    return backend.respond(call, KIND, command, Claimed(()))
+                backend.authorize(call, command)
+                until, in_front = backend.wait_until(call, more_ms), False
+                continue
             if isinstance(turn, bool):
                 turn = await self._propose(call, command, request_id, claimant)
             reply = accepted(turn)
@@ -73,7 +81,6 @@ class Claiming:
             if reply.tasks:
                 return await self._respond(call, request_id, reply)
             turn, in_front = False, True
-        return backend.respond(call, KIND, command, Claimed(()))
 
     async def _propose(
         self, call: Call, command: ClaimTasks, request_id: RequestId, claimant: Claimant
@@ -115,16 +122,18 @@ class Claiming:
         lookup = StateLookup(backend.state, backend.clock.now_ms(), call.namespace)
         response = ClaimResponse(lookup)
         for handed_out in tasks:
-            await self._reading.room()
-            self._reading.spend(response.add(handed_out))
+            if self._reading.is_spent:
+                await self._reading.room()
+            if work := response.add(handed_out):
+                self._reading.spend(work)
         call.response = response.message
         return backend.show(response.message)
 
     def _fitting(self, reply: Claimed) -> tuple[int, int]:
         """Return how many of the tasks fit, and the bytes that they take."""
         state, size = self._backend.state, 0
-        for number, (task_id, *_) in enumerate(reply.tasks):
-            task = state.tasks.get(serial_of(task_id))
+        for number, handed_out in enumerate(reply.tasks):
+            task = state.tasks.get(serial_of(handed_out[0]))
             added = 0 if task is None else len(task.payload) + len(task.checkpoint) + 256
             if task is not None and task.flow is not None:
                 added += state.task_tables.flows.input_size(state.level, task)

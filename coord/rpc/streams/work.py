@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from coord import clock
@@ -28,6 +28,7 @@ from coord.core.base.refusal import Reason, session_not_found
 from coord.core.base.request import Event, EventKind
 from coord.core.tasks.commands import ClaimTasks
 from coord.core.validate import validate
+from coord.pb import session_pb2
 from coord.pb import task_pb2 as tasks
 from coord.pb import work_pb2 as pb
 from coord.rpc.dispatcher import Dispatcher
@@ -56,6 +57,7 @@ _REQUESTS: Final = {
     "heartbeat": f"{_TASKS}Heartbeat",
 }
 _ENDS_LEASES: Final = frozenset({"complete", "fail", "release"})
+_RENEWAL: Final = 0  # in place of a sequence: renewals of the session have none
 _NEEDS: Final = (Need(Verb.WORK, Thing.QUEUE, queue_of),)  # to hear of a lease
 _ANSWERS: Final = pb.ServerMessage.ANSWERS_FIELD_NUMBER
 _RESULTS: Final = pb.WorkAnswer.RESULTS_FIELD_NUMBER
@@ -75,6 +77,7 @@ class WorkStreams(StreamService["_WorkerStream"]):
         self.dispatcher = dispatcher
         self.rules = backend.rules
         self.claim = dispatcher.method(f"{_TASKS}Claim")
+        self.keep_alive = dispatcher.method("/coord.v1.Sessions/KeepAlive")
         self.requests = {kind: dispatcher.method(path) for kind, path in _REQUESTS.items()}
         self.leases = LeaseWatch(lambda: backend.state)
         self.max_message_bytes = dispatcher.max_message_bytes
@@ -130,6 +133,19 @@ class WorkStreams(StreamService["_WorkerStream"]):
             leader_address="" if here else leadership.leader_address(),
             term=0 if leadership.leader_id is None else leadership.term,
         )
+
+
+class _Wait:
+    """The `Call.prolong` of a claim. At `empty_at` it had brought nothing, so its leases begin
+    later."""
+
+    def __init__(self, asked_at: float, left_ms: Callable[[], int]) -> None:
+        self.empty_at = asked_at
+        self._left_ms = left_ms
+
+    def __call__(self, now: float) -> int:
+        self.empty_at = now
+        return self._left_ms()
 
 
 class _WorkerStream(Stream):
@@ -212,6 +228,8 @@ class _WorkerStream(Stream):
         for kind in _REQUESTS:
             if message.HasField(kind):
                 self._begin(kind, getattr(message, kind))
+        if message.keep_alive and _RENEWAL not in self._requests:
+            self._requests[_RENEWAL] = self._loop.create_task(self._renew(message.clock_ms))
         self._grant(message)
 
     def _greet(self, hello: pb.WorkerHello) -> None:
@@ -256,7 +274,7 @@ class _WorkerStream(Stream):
             )
         if sequence in self._requests:
             raise errors.invalid(f"request {sequence} is under way", f"{kind}.header")
-        if len(self._requests) >= MAX_OPEN_REQUESTS:
+        if len(self._requests) - (_RENEWAL in self._requests) >= MAX_OPEN_REQUESTS:
             raise errors.invalid(f"more than {MAX_OPEN_REQUESTS} requests are under way", kind)
         self._requests[sequence] = self._loop.create_task(self._serve(kind, sequence, request))
 
@@ -275,6 +293,15 @@ class _WorkerStream(Stream):
                 for item in request.items:
                     self._unwatch(item.task_id, item.fencing_token)
         self._handle.put(wire.field(_ANSWERS, data))
+
+    async def _renew(self, clock_ms: int) -> None:
+        dispatcher = self._streams.dispatcher
+        request = session_pb2.KeepAliveRequest(session_id=self.session_id)
+        call = dispatcher.call(request, self._handle.context)
+        outcome = await dispatcher.serve(self._streams.keep_alive, call)
+        del self._requests[_RENEWAL]
+        if not isinstance(outcome, CallError):
+            self._put(pb.ServerMessage(alive_clock_ms=clock_ms))
 
     # ---- claims
 
@@ -305,6 +332,7 @@ class _WorkerStream(Stream):
                 asked_at = self._loop.time()
                 request = self._claim_request(sequence, slots, wait_ms)
                 call = dispatcher.call(request, self._handle.context)
+                call.prolong = wait = _Wait(asked_at, self._wait_left_ms)
                 outcome = await dispatcher.serve(self._streams.claim, call)
             except asyncio.CancelledError:
                 if not self._stopping or sequence in self._doubtful:
@@ -321,7 +349,7 @@ class _WorkerStream(Stream):
             # lost by now.
             waited = self._loop.time() - asked_at >= wait_ms / 2000
             if claimed.tasks or not waited:
-                since = clock.lease_start_s(asked_at, self._loop.time())
+                since = clock.lease_start_s(wait.empty_at, self._loop.time())
                 self._assign(sequence, claimed, outcome, since)
                 return
             if self._stopping:
@@ -331,15 +359,21 @@ class _WorkerStream(Stream):
     async def _patience_ms(self) -> int:
         """Return how long a claim may wait now. This first waits until the worker has been heard
         from recently."""
-        assert self._hello is not None
-        silence_ms = clock.silence_ms(self._hello.lease_ttl_ms)
         while not self._stopping:
-            left_ms = silence_ms - int((self._loop.time() - self._clock[1]) * 1000)
+            left_ms = self._wait_left_ms()
             if left_ms > 0:
                 return left_ms
             self._heard.clear()
             await self._heard.wait()
         return 0
+
+    def _wait_left_ms(self) -> int:
+        """Return how long claims may wait from now on; not at all unless it is positive."""
+        assert self._hello is not None
+        if self._stopping:
+            return 0
+        silent_ms = int((self._loop.time() - self._clock[1]) * 1000)
+        return clock.silence_ms(self._hello.lease_ttl_ms) - silent_ms
 
     def _claim_request(self, sequence: int, slots: int, wait_ms: int) -> tasks.ClaimRequest:
         hello = self._hello
