@@ -68,9 +68,10 @@ class Bench:
         return replace(job, **values)
 
     def run(self, system: System, job: Job) -> Metrics:
-        """Run the job in a client process. Return its figures and the CPU time used meanwhile."""
-        outcome, cores = self.watch(system, job)
-        return outcome.metrics() | cores
+        """Run the job in a client process. Return its figures, and the CPU time and the longest
+        pause of the servers meanwhile."""
+        outcome, cores = self.watch(system, job, system.watch_pauses)
+        return outcome.metrics() | cores | system.longest_pauses()
 
     def watch(
         self, system: System, job: Job, on_begin: Callable[[], None] | None = None

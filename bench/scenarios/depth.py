@@ -38,6 +38,7 @@ FIGURES: tuple[tuple[str, str, dict[str, Any], str], ...] = (
     ("lock + unlock, 1 caller", "lock", {}, "p50_ms"),
     ("lock + unlock, 32 callers", "lock", {"callers": 32}, "per_second"),
 )
+FILLING = "on the way there"
 END_TO_END = f"end to end, {SLOTS} slots"
 
 
@@ -45,11 +46,12 @@ def _anew(system: System) -> System:
     return CoordSystem(system.nodes) if isinstance(system, CoordSystem) else type(system)()
 
 
-def _fill(bench: Bench, system: System, tasks: int) -> None:
+def _fill(bench: Bench, system: System, tasks: int) -> Metrics:
     batch = min(tasks, FILL_BATCH)
-    if batch > 0:
-        values = {"name": QUEUE, "batch": batch, "count": tasks // batch, "callers": 4}
-        bench.run(system, bench.job(system, "fill", **values))
+    if batch <= 0:
+        return {}
+    values = {"name": QUEUE, "batch": batch, "count": tasks // batch, "callers": 4}
+    return bench.run(system, bench.job(system, "fill", **values))
 
 
 def _depth(bench: Bench, system: System) -> Mapping[str, Metrics]:
@@ -61,7 +63,7 @@ def _depth(bench: Bench, system: System) -> Mapping[str, Metrics]:
         there, grown = 0, 0
         for pending in bench.timing.pending:
             before = _largest(own)
-            _fill(bench, own, pending - there)
+            filling = _fill(bench, own, pending - there)
             bench.settle(own)
             grown += _largest(own) - before
             there = pending
@@ -69,6 +71,7 @@ def _depth(bench: Bench, system: System) -> Mapping[str, Metrics]:
             now = _figures(bench, own, empty, everything=everything)
             if empty:
                 now = {name: one | _slower(name, empty[name], one) for name, one in now.items()}
+                now[FILLING] = filling
                 if isinstance(own, CoordSystem):
                     now[CYCLE] |= {"bytes_each": grown / pending - PAYLOAD_BYTES}
             else:
@@ -111,7 +114,7 @@ SCENARIO = Scenario(
     "Headline figures on a deep queue",
     "per_second",
     "per second",
-    ("p50_ms", "p99_ms", "times_slower", "bytes_each"),
+    ("p50_ms", "p99_ms", "times_slower", "bytes_each", "pause_ms"),
     (
         Point(
             "depth",

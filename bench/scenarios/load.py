@@ -8,10 +8,14 @@ from typing import Any
 from bench.bench import Bench, Metrics
 from bench.scenarios.base import Measure, Point, Scenario
 from bench.systems.base import System
+from bench.systems.coord import CoordSystem
 
 LATENCIES = ("p50_ms", "p99_ms", "p999_ms")
-CORES = ("server_cores", "client_cores")
+CORES = ("server_cores", "client_cores", "pause_ms")
 CYCLE_CALLERS = 64
+UNARY = "64 callers, etcd's protocol"
+UNARY_LEASED = "the same with a leader lease"
+LEASE_MS = 200
 
 
 def load(label: str, operation: str, **values: Any) -> Measure:
@@ -55,7 +59,13 @@ def _at_share(percent: int) -> Measure:
 def _unary_get(bench: Bench, system: System) -> Mapping[str, Metrics]:
     """Read through etcd's protocol, with the same client code for both systems."""
     job = bench.job(system, "unary_get", driver="etcd", callers=64)
-    return {"64 callers, etcd's protocol": bench.run(system, job)}
+    return {UNARY: bench.run(system, job)}
+
+
+def _leased_get(bench: Bench, system: System) -> Mapping[str, Metrics]:
+    assert isinstance(system, CoordSystem)
+    with bench.fresh(CoordSystem(system.nodes, {"leader_lease_ms": LEASE_MS})) as leased:
+        return {UNARY_LEASED: _unary_get(bench, leased)[UNARY]}
 
 
 CYCLE = frozenset({"cycle"})
@@ -89,7 +99,7 @@ SCENARIOS = (
         "Latency of one durable write, one caller",
         "p50_ms",
         "ms",
-        ("p99_ms", "p999_ms", "max_ms"),
+        ("p99_ms", "p999_ms", "max_ms", "pause_ms"),
         _points("commit", "put", ("put 100 B, 1 caller", {"callers": 1})),
         higher_is_better=False,
     ),
@@ -98,7 +108,7 @@ SCENARIOS = (
         "Task cycle at a fixed rate (latency from the moment it was due)",
         "p99_ms",
         "ms",
-        ("p50_ms", "p999_ms", "offered_per_second", "unfinished"),
+        ("p50_ms", "p999_ms", "offered_per_second", "unfinished", "pause_ms"),
         tuple(Point("open", _at_share(percent), CYCLE) for percent in (50, 80)),
         higher_is_better=False,
     ),
@@ -122,7 +132,10 @@ SCENARIOS = (
         "per_second",
         "operations/s",
         (*LATENCIES, *CORES),
-        (Point("unary", _unary_get, frozenset({"unary_get"})),),
+        (
+            Point("unary", _unary_get, frozenset({"unary_get"})),
+            Point("unary", _leased_get, frozenset(), only=frozenset({"coord"})),
+        ),
     ),
     Scenario(
         "lock",
@@ -137,7 +150,7 @@ SCENARIOS = (
         "Task cycle by size of payload and result, 16 callers",
         "per_second",
         "tasks/s",
-        LATENCIES,
+        (*LATENCIES, "pause_ms"),
         _points(
             "payload",
             "cycle",

@@ -4,33 +4,16 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 import socket
 import subprocess
-import sys
-import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
+from bench.state.probes import AT_ONCE, BEGIN, ask_probe, probed_command, wait_for
 from coord.localcluster.probe import ask_nodes
 from coord.pb import cluster_pb2 as pb
-
-T = TypeVar("T")
-
-_ROOT = Path(__file__).resolve().parents[2]
-
-
-def wait_for(what: str, look: Callable[[], T | None], timeout_s: float) -> T:
-    """Poll until `look` returns a value. TimeoutError names what did not appear."""
-    until = time.monotonic() + timeout_s
-    while time.monotonic() < until:
-        found = look()
-        if found is not None:
-            return found
-        time.sleep(0.02)
-    raise TimeoutError(f"waited {timeout_s:.0f} s for {what}")
 
 
 def free_port() -> int:
@@ -50,21 +33,13 @@ class ProbedNode:
     process: subprocess.Popen[bytes] | None = None
 
     @property
-    def report(self) -> Path:
-        return self.folder / "probe.json"
-
-    @property
     def pid(self) -> int:
         assert self.process is not None, "start it first"
         return self.process.pid
 
     def take(self) -> dict[str, Any]:
         """Return the measurements of the probe since the last call."""
-        self.report.unlink(missing_ok=True)
-        os.kill(self.pid, signal.SIGUSR1)
-        wait_for("the probe", lambda: self.report.exists() or None, 60)
-        found: dict[str, Any] = json.loads(self.report.read_text(encoding="utf-8"))
-        return found
+        return ask_probe(self.pid, self.folder, BEGIN)
 
     def cpu_s(self) -> float:
         """Return the processor time that the process has used so far."""
@@ -110,17 +85,7 @@ class ProbedCluster:
         config.write_text(self._config(node, {**self.settings, **settings}), encoding="utf-8")
         with (node.folder / "node.log").open("ab") as log:
             node.process = subprocess.Popen(
-                [
-                    sys.executable,
-                    "-m",
-                    "bench.state.probed_node",
-                    str(node.report),
-                    str(config),
-                ],
-                cwd=_ROOT,
-                env={**os.environ, "PYTHONPATH": str(_ROOT)},
-                stdout=log,
-                stderr=log,
+                [*probed_command(config), AT_ONCE], stdout=log, stderr=log
             )
 
     def start_all(self, **settings: Any) -> None:

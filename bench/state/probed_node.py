@@ -1,12 +1,12 @@
 """`coord serve` with a probe that measures the pauses of its event loop and their causes.
 
-    python -m bench.state.probed_node REPORT CONFIG
+    python -m bench.state.probed_node CONFIG [--at-once]
 
-On SIGUSR1 the probe writes its measurements since the last signal to REPORT (JSON) and starts
-again. A gap is the time by which a 1 ms sleep was late. `cpu_ms` is the processor time that this
-process used during the gap, and `loop_ms` is the part of the event loop's thread; the rest is disk
-work of other threads. So a gap that another process caused can be distinguished from one that the
-node caused.
+`bench.state.probes` has the signals that begin and end a measurement. With `--at-once`, the first
+one begins with the process. A gap is the time between two looks, which are due every 5 ms, so it is
+at most that much longer than the pause in it. `cpu_ms` is the processor time that this process used
+during the gap, and `loop_ms` is the part of the event loop's thread; the rest is disk work of other
+threads. So a gap that another process caused can be distinguished from one that the node caused.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ import asyncio
 import gc
 import json
 import os
-import signal
 import sys
 import time
 from dataclasses import asdict, dataclass, field
@@ -23,11 +22,12 @@ from heapq import nlargest
 from pathlib import Path
 from typing import Any
 
+from bench.state.probes import AT_ONCE, BEGIN, END, REPORT
 from coord.node.config import load_config
 from coord.node.node import Node
 from coord.node.serve import run
 
-_SLEEP_S = 0.001
+_LOOK_S = 0.005  # more looks would slow the node down
 _LONG_MS = 20.0
 _SHOWN = 8
 
@@ -56,30 +56,36 @@ class Probe:
         self._gaps = Gaps()
         self._since = time.monotonic()
         self._collecting_since = 0.0
-        self._watching: asyncio.Task[None] | None = None
+        self._timer: asyncio.TimerHandle | None = None
 
-    def start(self) -> None:
+    def start(self, *, at_once: bool) -> None:
         gc.callbacks.append(self._on_collection)
         loop = asyncio.get_running_loop()
-        loop.add_signal_handler(signal.SIGUSR1, self._write)
-        self._watching = loop.create_task(self._watch())
+        loop.add_signal_handler(BEGIN, self._begin)
+        loop.add_signal_handler(END, self._end)
+        if at_once:
+            self._begin()
 
-    async def _watch(self) -> None:
-        while True:
-            wall, cpu, own = time.perf_counter(), time.process_time(), time.thread_time()
-            await asyncio.sleep(_SLEEP_S)
-            late_ms = (time.perf_counter() - wall - _SLEEP_S) * 1e3
-            # A sleep of 1 ms may take one timer tick longer without any cause in the process.
-            cpu_ms = min(late_ms, (time.process_time() - cpu) * 1e3)
-            own_ms = min(late_ms, (time.thread_time() - own) * 1e3)
-            gaps = self._gaps
-            gaps.looks += 1
-            gaps.wall_ms = max(gaps.wall_ms, late_ms)
-            gaps.cpu_ms = max(gaps.cpu_ms, cpu_ms)
-            gaps.loop_ms = max(gaps.loop_ms, own_ms)
-            if late_ms > _LONG_MS:
-                longest = [*gaps.long, (round(late_ms, 1), round(cpu_ms, 1), round(own_ms, 1))]
-                gaps.long = nlargest(_SHOWN, longest)
+    def _begin(self) -> None:
+        self._end()
+        self._look(_clocks())
+
+    def _end(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._write()
+
+    def _look(self, before: tuple[float, float, float]) -> None:
+        now, gaps = _clocks(), self._gaps
+        wall_ms, cpu_ms, own_ms = [(b - a) * 1e3 for a, b in zip(before, now, strict=True)]
+        gaps.looks += 1
+        gaps.wall_ms = max(gaps.wall_ms, wall_ms)
+        gaps.cpu_ms = max(gaps.cpu_ms, min(wall_ms, cpu_ms))
+        gaps.loop_ms = max(gaps.loop_ms, own_ms)
+        if wall_ms > _LONG_MS:
+            longest = [*gaps.long, (round(wall_ms, 1), round(cpu_ms, 1), round(own_ms, 1))]
+            gaps.long = nlargest(_SHOWN, longest)
+        self._timer = asyncio.get_running_loop().call_later(_LOOK_S, self._look, now)
 
     def _on_collection(self, phase: str, info: dict[str, Any]) -> None:
         if phase == "start":
@@ -99,17 +105,21 @@ class Probe:
         os.replace(beside, self._report)
 
 
+def _clocks() -> tuple[float, float, float]:
+    return time.perf_counter(), time.process_time(), time.thread_time()
+
+
 def _rss_bytes() -> int:
     fields = Path("/proc/self/statm").read_text(encoding="ascii").split()
     return int(fields[1]) * os.sysconf("SC_PAGESIZE")
 
 
-def main(report: str, config: str) -> int:
+def main(config: str, *options: str) -> int:
     """Serve with the probe until told to stop."""
-    probe, start = Probe(Path(report)), Node.start
+    probe, start = Probe(Path(config).with_name(REPORT)), Node.start
 
     async def start_with_probe(node: Node) -> None:
-        probe.start()
+        probe.start(at_once=AT_ONCE in options)
         await start(node)
 
     Node.start = start_with_probe  # type: ignore[method-assign, assignment]

@@ -58,6 +58,13 @@ class System(ABC):
         """Return one line with the version, the replicas, and the data on disk before an
         acknowledgement."""
 
+    def watch_pauses(self) -> None:  # noqa: B027
+        """Begin to measure for how long the servers answer nobody, if they can tell."""
+
+    def longest_pauses(self) -> dict[str, float]:
+        """End that measurement, and return its figures."""
+        return {}
+
     @contextmanager
     def workers(self, slots: int, queue: str, directory: Path) -> Iterator[dict[str, str]]:
         """Run worker processes with `slots` slots in total. Yields the data that a client needs in

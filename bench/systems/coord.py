@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -11,6 +12,7 @@ from typing import Any
 
 from bench.errors import BenchError
 from bench.place import ROOT, Child
+from bench.state.probes import BEGIN, END, ask_probe, probed_command
 from bench.systems.base import System
 from coord.core.base.build import COMPILED
 from coord.localcluster import LocalCluster, LocalClusterError, free_base_port
@@ -68,6 +70,7 @@ class CoordSystem(System):
             base,
             settings=self.settings,
             secure=self._secure,
+            node_command=probed_command,
         )
         try:
             self._cluster.up()
@@ -106,6 +109,22 @@ class CoordSystem(System):
 
     def pids(self) -> list[int]:
         return list(self.cluster.pids.values())
+
+    def watch_pauses(self) -> None:
+        for pid in self._probes():
+            os.kill(pid, BEGIN)
+
+    def longest_pauses(self) -> dict[str, float]:
+        """Return the longest pause of any node: in its processor time, and on the clock, which
+        includes the time in which others had the cores."""
+        found = [ask_probe(pid, folder, END) for pid, folder in self._probes().items()]
+        return {
+            "pause_ms": max(one["cpu_ms"] for one in found),
+            "pause_wall_ms": max(one["wall_ms"] for one in found),
+        }
+
+    def _probes(self) -> dict[int, Path]:
+        return {pid: self.cluster.log_path(node).parent for node, pid in self.cluster.pids.items()}
 
     def configuration(self) -> str:
         version = metadata.version("coord-store")

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from bench.state.nodes import ProbedCluster, wait_for
+from bench.state.nodes import ProbedCluster
+from bench.state.probes import wait_for
 from bench.systems.coord import CoordSystem
 
 ELECTED_S = 30.0
@@ -46,6 +47,9 @@ class ProbedSystem(CoordSystem):
 
     def pids(self) -> list[int]:
         return [node.pid for node in self.probed.nodes if node.process is not None]
+
+    def _probes(self) -> dict[int, Path]:
+        return {node.pid: node.folder for node in self.probed.nodes if node.process is not None}
 
     def term(self) -> int:
         """Return the highest term, once there is a leader."""

@@ -12,7 +12,7 @@ import secrets
 import shutil
 import signal
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -67,7 +67,8 @@ class LocalCluster:
     exists they must agree with it. Client ports are base_port, base_port + 1, ...; peer ports lie
     `peer_offset` above. `settings` are further configuration entries of every node. A `secure` one
     has TLS and rules; `credentials_file` is for its administrator. Every method blocks until what
-    it says is true, or raises LocalClusterError.
+    it says is true, or raises LocalClusterError. `node_command` returns the command that runs a
+    node with a configuration.
     """
 
     def __init__(
@@ -79,7 +80,9 @@ class LocalCluster:
         settings: Mapping[str, launch.Setting] | None = None,
         *,
         secure: bool = False,
+        node_command: Callable[[Path], list[str]] = launch.node_command,
     ) -> None:
+        self._node_command = node_command
         self.directory = Path(directory).expanduser().absolute()
         self._nodes = nodes
         self._base_port = base_port
@@ -394,7 +397,7 @@ class LocalCluster:
             settings |= self._secured.settings_of(node.node_id)
         config = launch.write_config(folder, cluster, node, settings)
         return spawn_detached(
-            launch.node_command(config),
+            self._node_command(config),
             folder / "node.log",
             launch.node_environment(os.environ),
         )
