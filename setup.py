@@ -7,7 +7,9 @@ headers.
 
 from __future__ import annotations
 
+import ast
 import os
+import shutil
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -18,6 +20,46 @@ from setuptools.command.build_ext import build_ext
 
 REQUIRES = ["mypy[mypyc]>=1.14", "sortedcontainers>=2.4"]
 CORE = Path("coord") / "core"
+COPY = Path("build") / "sources"
+RECORD = "dataclass(slots=True)"
+
+
+def with_constructors(source: str) -> str:
+    """Return a module with the constructors of its data classes written out.
+
+    mypyc leaves them to `dataclasses`, whose interpreted code is five times slower with a compiled
+    class than with a plain one. Each takes the empty line behind its class: line numbers stay."""
+    lines = [*source.split("\n"), ""]
+    for node in ast.parse(source).body:
+        if not isinstance(node, ast.ClassDef) or node.bases:
+            continue
+        fields = [one for one in node.body if isinstance(one, ast.AnnAssign)]
+        is_record = [ast.unparse(one) for one in node.decorator_list] == [RECORD]
+        is_plain = not any(word in ast.unparse(node) for word in ("init__", "ClassVar", "kw_only"))
+        if is_record and is_plain and fields and node.end_lineno:
+            lines[node.decorator_list[0].lineno - 1] = "@dataclass(slots=True, init=False)"
+            lines[node.end_lineno] = constructor(fields)
+    return "\n".join(lines)
+
+
+def constructor(fields: list[ast.AnnAssign]) -> str:
+    """Return the `__init__` that `dataclasses` would make for these fields, in one line."""
+    parameters, body = ["self"], []
+    for one in fields:
+        name, kind = ast.unparse(one.target), ast.unparse(one.annotation)
+        options = {} if one.value is None else {"default": ast.unparse(one.value)}
+        if isinstance(one.value, ast.Call) and ast.unparse(one.value.func) == "field":
+            options = {str(each.arg): ast.unparse(each.value) for each in one.value.keywords}
+        default, factory, value = options.get("default"), options.get("default_factory"), name
+        if options.get("init") == "False":
+            value = default or f"({factory})()"
+        elif factory:
+            parameters.append(f"{name}: {kind} | None = None")
+            value = f"({factory})() if {name} is None else {name}"
+        else:
+            parameters.append(f"{name}: {kind} = {default}" if default else f"{name}: {kind}")
+        body.append(f"self.{name} = {value}")
+    return f"    def __init__({', '.join(parameters)}) -> None: {'; '.join(body)}"
 
 
 def extensions() -> list[Extension]:
@@ -28,7 +70,12 @@ def extensions() -> list[Extension]:
         if "egg_info" in sys.argv:
             return []
         raise
-    sources = sorted(str(path) for path in CORE.rglob("*.py") if path.name != "__init__.py")
+    shutil.rmtree(COPY, ignore_errors=True)
+    shutil.copytree("coord", COPY / "coord", ignore=shutil.ignore_patterns("*.so", "__pycache__"))
+    paths = sorted(path for path in (COPY / CORE).rglob("*.py") if path.name != "__init__.py")
+    for path in paths:
+        path.write_text(with_constructors(path.read_text(encoding="utf-8")), encoding="utf-8")
+    sources = [str(path) for path in paths]
     # One C file for each module: a single one of 38 MB takes the compiler a third longer.
     built: list[Extension] = mypycify(
         sources, opt_level="2", debug_level="0", multi_file=True, group_name="coord_core"
