@@ -147,7 +147,7 @@ class Flows:
             if box is None or signal_id not in box.by_id:
                 raise Violation(f"the accepted signal {signal_id} of {workflow_id} was lost")
         if not tables.left:  # otherwise they are not up to date
-            for _, workflow_id in tables.by_name:
+            for _, workflow_id in [one.name for one in tables.workflows.values()]:
                 for wrong in mistakes(state, workflow_id):
                     raise Violation(f"workflow {workflow_id}: {wrong}")
 

@@ -21,10 +21,10 @@ from typing import Final
 # The first number is how many new objects start a young collection, the second how many young
 # collections start one of the middle generation. Each collection takes a few ms at most. The third
 # number prevents automatic full collections.
-_THRESHOLDS: Final = (5_000, 5, 1_000_000_000)
+_THRESHOLDS: Final = (4_000, 2, 1_000_000_000)
 _PERIOD_S: Final = 30.0
-# Collections of the middle generation. Each can have added some 30,000 objects to the old
-# generation, so collecting those takes some 20 ms.
+# Collections of the middle generation. Each can have added some 16,000 objects to the old
+# generation, so collecting those takes some 15 ms.
 _QUICK_COLLECTIONS: Final = 2
 
 

@@ -22,6 +22,7 @@ from typing import Any, Final, Generic, TypeVar
 from sortedcontainers import SortedDict
 
 from coord.core.base.invariants import InvariantViolation, invariant
+from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.weight import weight_of
 
@@ -84,7 +85,7 @@ class Table(Generic[K, V]):
         self.place = place
         self._encode = encode
         self._decode = decode
-        self._rows: dict[K, V] = {}
+        self._rows: ShardedDict[K, V] = ShardedDict()
         self.get = self._rows.get  # bound once: it is called several times for each request
         self._keys: SortedKeys[K] = SortedKeys()
         self._views: tuple[View[K, V], ...] = ()
@@ -94,7 +95,7 @@ class Table(Generic[K, V]):
         return [self]
 
     def __len__(self) -> int:
-        return len(self._rows)
+        return self._rows.size
 
     def __contains__(self, key: K) -> bool:
         return key in self._rows
@@ -136,12 +137,13 @@ class Table(Generic[K, V]):
 
     def insert(self, key: K, record: V) -> None:
         """Add a record under a new key."""
-        if key in self._rows:
+        before = self._rows.size
+        self._rows.put(key, record)
+        if self._rows.size == before:
             raise InvariantViolation("inserted key is new", (self.name, key))
         if self._views:
             for view in self._views:
                 view.keep_absence(key)
-        self._rows[key] = record
         self._keys.add(key)
 
     def edit(self, key: K) -> V:
@@ -155,7 +157,7 @@ class Table(Generic[K, V]):
     def replace(self, key: K, record: V) -> None:
         """Replace the record object of an existing key."""
         self.edit(key)
-        self._rows[key] = record
+        self._rows.put(key, record)
 
     def remove(self, key: K) -> V:
         """Remove and return a record. Raises KeyError if there is none."""
@@ -170,7 +172,7 @@ class Table(Generic[K, V]):
         none."""
         key = self._keys.first()
         record = self.edit(key)
-        del self._rows[key]
+        self._rows.pop(key)
         self._keys.pop_first()
         return key, record
 
@@ -199,7 +201,7 @@ class Table(Generic[K, V]):
         keys = []
         for row in rows:
             key, record = decode(row)
-            records[key] = record
+            records.put(key, record)
             keys.append(key)
         invariant(len(records) == before + len(keys), "loaded keys are new", self.name)
         self._keys.update(keys)
@@ -220,8 +222,8 @@ class View(Generic[K, V]):
         self._budget = budget
         self._cursor: K | None = None
         self._at_start = True
-        self._done = not table._rows
-        self._last: K | None = table._keys.last() if table._rows else None
+        self._done = not len(table)
+        self._last: K | None = table._keys.last() if len(table) else None
         # Pre-images ahead of the cursor. None means that the key had no record at the freeze.
         self._saved: Any = {} if self._done else SortedDict()
 

@@ -25,6 +25,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 
 # A kind is a number that a domain assigns to one sort of timer. It also decides the order of timers
@@ -47,7 +48,6 @@ class Timers:
         "_crowd",
         "_crowds",
         "_deadlines",
-        "_filed",
         "_max_stale",
         "_max_unsorted",
         "_near",
@@ -61,11 +61,10 @@ class Timers:
     def __init__(self, max_unsorted: int = _MAX_UNSORTED, max_stale: int = _MAX_STALE) -> None:
         self._max_unsorted = max_unsorted
         self._max_stale = max_stale
-        self._deadlines: dict[TimerKey, int] = {}
-        # The time under which a key is filed; never later than its deadline.
-        self._filed: dict[TimerKey, int] = {}
-        self._stale = 0  # how many keys are not filed under their deadline
-        self._slots: dict[int, dict[TimerKey, None]] = {}
+        self._deadlines: ShardedDict[TimerKey, int] = ShardedDict()
+        # The keys that are filed before their deadline, with the time under which they are.
+        self._stale: dict[TimerKey, int] = {}
+        self._slots: dict[int, dict[TimerKey, int]] = {}  # with the times they are filed at
         self._crowds: dict[int, SortedKeys[Entry]] = {}  # keys that did not fit; none is empty
         self._order: SortedKeys[int] = SortedKeys()  # the numbers of all slots
         self._opened = -1  # the last opened slot; keys filed there or before are near
@@ -80,35 +79,23 @@ class Timers:
     def arm(self, kind: int, ident: Any, deadline_ms: int) -> None:
         """Set or move the deadline of a key."""
         key = (kind, ident)
-        filed = self._filed.get(key)
-        if filed is None:
-            self._deadlines[key] = deadline_ms
+        before = self._deadlines.put(key, deadline_ms)
+        if before is None:
             self._file(key, deadline_ms)
             return
-        was_stale = self._deadlines[key] != filed
-        self._deadlines[key] = deadline_ms
-        if deadline_ms == filed:
-            self._stale -= was_stale
-        elif (
-            deadline_ms < filed
-            or deadline_ms - filed > _FAR_MS
-            or (self._stale >= self._max_stale and not was_stale)
-        ):
-            self._stale -= was_stale
+        filed = self._stale.pop(key, before)
+        if 0 < deadline_ms - filed <= _FAR_MS and len(self._stale) < self._max_stale:
+            self._stale[key] = filed
+        elif deadline_ms != filed:
             self._take_out(key, filed)
             self._file(key, deadline_ms)
-        elif not was_stale:
-            self._stale += 1
 
     def disarm(self, kind: int, ident: Any) -> None:
         """Remove the deadline of a key, if it has one."""
         key = (kind, ident)
-        deadline_ms = self._deadlines.pop(key, None)
+        deadline_ms = self._deadlines.discard(key)
         if deadline_ms is not None:
-            filed = self._filed.pop(key)
-            if deadline_ms != filed:
-                self._stale -= 1
-            self._take_out(key, filed)
+            self._take_out(key, self._stale.pop(key, deadline_ms))
 
     def deadline_of(self, kind: int, ident: Any) -> int | None:
         return self._deadlines.get((kind, ident))
@@ -117,21 +104,21 @@ class Timers:
         """Return the earliest deadline, if it is not after `until_ms`. Otherwise return a time
         after `until_ms`, but not after that deadline, at which to ask again. Return None if no key
         has a deadline."""
-        if not self._deadlines:
+        if not self._deadlines.size:
             return None
         due = self._first_due(until_ms)
         return due[0] if due is not None else self._quiet_until
 
     def pop_due(self, now_ms: int) -> TimerKey | None:
         """Remove and return the first key whose deadline is not after `now_ms`."""
-        if not self._deadlines:
+        if not self._deadlines.size:
             return None
         due = self._first_due(now_ms)
         if due is None:
             return None
         key = due[1]
         self._pop_nearest()
-        del self._filed[key], self._deadlines[key]
+        self._deadlines.pop(key)
         return key
 
     def _first_due(self, until_ms: int) -> Entry | None:
@@ -160,7 +147,7 @@ class Timers:
             if deadline_ms == at_ms:
                 return nearest
             self._pop_nearest()
-            self._stale -= 1
+            del self._stale[key]
             self._file(key, deadline_ms)
 
     def _nearest(self) -> Entry | None:
@@ -181,25 +168,24 @@ class Timers:
         """Open the first slot. All earlier slots are finished."""
         number = self._order.pop_first()
         self._opened = number
-        filed = self._filed
-        self._near.update([(filed[key], key) for key in self._slots.pop(number)])
+        self._near.update([(at_ms, key) for key, at_ms in self._slots.pop(number).items()])
         crowd = self._crowds.pop(number, None)
         if crowd is not None:
             self._crowd = crowd
 
     def _file(self, key: TimerKey, at_ms: int) -> None:
-        self._filed[key] = at_ms
-        self._quiet_until = min(self._quiet_until, at_ms)
+        if at_ms < self._quiet_until:  # noqa: PLR1730 - `min` takes five times as long
+            self._quiet_until = at_ms
         number = at_ms >> _SLOT_BITS
         if number <= self._opened:
             self._near.add((at_ms, key))
             return
         keys = self._slots.get(number)
         if keys is None:
-            self._slots[number] = {key: None}
+            self._slots[number] = {key: at_ms}
             self._order.add(number)
         elif len(keys) < self._max_unsorted:
-            keys[key] = None
+            keys[key] = at_ms
         else:
             crowd = self._crowds.get(number)
             if crowd is None:

@@ -25,7 +25,8 @@ def add_entry(tables: JournalTables, task: Task, entry: Entry) -> int:
     """Add an entry to the journal of a task, and return its number."""
     journal = tables.journals.get(task.serial)
     if journal is None:
-        journal = tables.journals[task.serial] = Journal()
+        journal = Journal()
+        tables.journals.put(task.serial, journal)
     number = journal.last + 1
     journal.note(number, entry)
     tables.entries.insert((task.serial, number), entry)

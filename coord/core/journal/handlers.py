@@ -135,7 +135,7 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
             tasks.left_journals_size -= entry_size(entry.key, entry.outcome)
         if len(ids) < left:
             tasks.left_journals.pop_first()
-            tables.journals.pop(serial, None)
+            tables.journals.discard(serial)
         left -= max(1, len(ids))
     return max_steps - left // _ROWS_FOR_A_STEP
 
@@ -146,7 +146,8 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
     for (serial, number), entry in tables.entries.items():
         journal = tables.journals.get(serial)
         if journal is None:
-            journal = tables.journals[serial] = Journal()
+            journal = Journal()
+            tables.journals.put(serial, journal)
         sizes[serial] += entry_size(entry.key, entry.outcome)
         journal.note(number, entry)
     for serial, size in sizes.items():

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from coord.core.base.limits import Limits
+from coord.core.base.sharded import ShardedDict
 from coord.core.base.table import Table
 from coord.core.journal.records import Entry, EntryId, Journal, decode_entry, encode_entry
 from coord.core.tasks.tables import TaskTables
@@ -22,7 +23,7 @@ class JournalTables:
             "journal", encode_entry, decode_entry, place=300
         )
         # ---- derived
-        self.journals: dict[int, Journal] = {}  # by the serials of tasks
+        self.journals: ShardedDict[int, Journal] = ShardedDict()  # by the serials of tasks
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""

@@ -154,7 +154,7 @@ def create_task(
         queue.use.add(1, 0)
     queue.submitted_total += 1
     if spec.idempotency_key:
-        queue.known_keys[spec.idempotency_key] = serial
+        queue.known_keys.put(spec.idempotency_key, serial)
     ready_at_ms = now_ms + options.delay_ms
     if needs is not None and needs.concurrency_strategy:
         enter_by_strategy(ctx, tables, queue, task, needs, ready_at_ms, replaced)

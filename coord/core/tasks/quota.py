@@ -223,7 +223,7 @@ def _look_up(
     Refuse it if that is another task."""
     at = (spec.queue, spec.idempotency_key)
     digest = spec_digest(spec)
-    serial = 0 if queue is None else queue.known_keys.get(spec.idempotency_key, 0)
+    serial = 0 if queue is None else queue.known_keys.get(spec.idempotency_key) or 0
     if serial:
         noted = _noted_digest(tables, serial)
         if not noted or noted == digest:

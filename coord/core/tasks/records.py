@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.request import Labels, labels_in_row
+from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.backlog import Backlog
@@ -317,7 +318,7 @@ class Queue:
     completed: SortedKeys[int] = field(default_factory=SortedKeys)
     dead: SortedKeys[int] = field(default_factory=SortedKeys)
     cancelled: SortedKeys[int] = field(default_factory=SortedKeys)
-    known_keys: dict[str, int] = field(default_factory=dict)  # idempotency key -> serial
+    known_keys: ShardedDict[str, int] = field(default_factory=ShardedDict)  # serials by their keys
     # (since_ms, serial) of ready tasks, flattened, oldest first; may hold tasks gone meanwhile.
     arrivals: deque[int] = field(default_factory=deque)
     old_arrivals: deque[int] = field(default_factory=deque)  # before those: what trimming has kept

@@ -166,7 +166,7 @@ def forget_first(
     if leave_stone:
         _leave_stone(tables, queue, line, task, early)
     else:
-        del queue.known_keys[task.idempotency_key]
+        queue.known_keys.pop(task.idempotency_key)
 
 
 def _leave_stone(tables: TaskTables, queue: Queue, line: Retained, task: Task, early: bool) -> None:
@@ -191,7 +191,7 @@ def drop_first_stone(tables: TaskTables, queue: Queue, line: Retained) -> None:
     stone = tables.tombstones.remove(line.stones.popleft())
     queue.stones -= 1
     add_size(tables, queue, -tombstone_size(stone))
-    del queue.known_keys[stone.idempotency_key]
+    queue.known_keys.pop(stone.idempotency_key)
 
 
 def drop_early(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
@@ -219,7 +219,7 @@ def rebuild_stones(ctx: Context, tables: TaskTables) -> None:
         line_of(queue, stone.retention_ms).stones.append(stone.serial)
         queue.stones += 1
         add_size(tables, queue, tombstone_size(stone))
-        queue.known_keys[stone.idempotency_key] = stone.serial
+        queue.known_keys.put(stone.idempotency_key, stone.serial)
     for queue in tables.queues.values():
         for retention_ms in list(queue.retained):
             arm_line(ctx, tables, queue, retention_ms)

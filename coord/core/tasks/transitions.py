@@ -193,7 +193,7 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     take_off(tables, queue, task)
     leave_journal(tables, task)
     if task.idempotency_key:
-        del queue.known_keys[task.idempotency_key]
+        queue.known_keys.pop(task.idempotency_key)
     if task.flow is None:
         del tables.finished[serial]
     elif task.state is COMPLETED:
@@ -566,7 +566,7 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
         if task.needs is not None:
             task.needs = tables.share_needs(task.needs)
         if task.idempotency_key:
-            queue.known_keys[task.idempotency_key] = task.serial
+            queue.known_keys.put(task.idempotency_key, task.serial)
     _load_orders(tables)
     _load_accounts(tables)
     enter_all(ctx, tables, tasks)

@@ -165,7 +165,8 @@ def _check_derived(tables: FlowTables) -> None:
     size = counted_size(tables)
     invariant(tables.size == size, "bytes of workflows", (tables.size, size))
     names = {one.name: one.serial for one in tables.workflows.values() if one.retention_ms}
-    invariant(tables.by_name == names, "names of workflows", tables.by_name)
+    known = dict(tables.by_name.items())
+    invariant(known == names, "names of workflows", known)
     index = AttributeIndex()
     for serial in names.values():
         workflow = tables.workflows[serial]

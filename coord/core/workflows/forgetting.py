@@ -34,7 +34,7 @@ def begin_to_forget(ctx: Context, tables: FlowTables, workflow: Workflow) -> Non
     parent, place, _ = workflow.parent
     if parent:
         tables.jobs.append(Job(JobKind.CHILD_ENDED, parent, place, workflow.serial))
-    del tables.by_name[workflow.name]
+    tables.by_name.pop(workflow.name)
     tables.attributes.remove(workflow, tables.stored(workflow).definition.name)
     tables.jobs.append(Job(JobKind.FORGET, workflow.serial))
 

@@ -20,7 +20,7 @@ def find_definition(tables: FlowTables, namespace: str, name: str) -> Stored | N
 
 def find_workflow(tables: FlowTables, namespace: str, name: str) -> Workflow | None:
     """Return a workflow by its id, for reading only; None if there is none."""
-    return tables.workflows.get(tables.by_name.get((namespace, name), 0))
+    return tables.workflows.get(tables.by_name.get((namespace, name)) or 0)
 
 
 def definition_here(ctx: Context, tables: FlowTables, name: str) -> Stored | Rejected:

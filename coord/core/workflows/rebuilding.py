@@ -38,7 +38,7 @@ def rebuild(ctx: Context, tables: FlowTables) -> None:
     for serial, workflow in tables.workflows.items():
         tables.stored(workflow).instances += 1
         if workflow.retention_ms:
-            tables.by_name[workflow.name] = serial
+            tables.by_name.put(workflow.name, serial)
             tables.attributes.add(workflow, tables.stored(workflow).definition.name)
         if workflow.state not in TERMINAL and workflow.state is not WorkflowState.RUNNING:
             tables.halted.add(serial)

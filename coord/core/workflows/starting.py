@@ -83,7 +83,7 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
     )
     tables.workflows.insert(serial, workflow)
     tables.size += workflow_size(workflow)
-    tables.by_name[start.name] = serial
+    tables.by_name.put(start.name, serial)
     tables.attributes.add(workflow, definition.name)
     stored.instances += 1
     note(ctx, tables, workflow, EventKind.STARTED, actor=start.by, detail=definition.name)

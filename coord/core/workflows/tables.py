@@ -8,6 +8,7 @@ from itertools import chain
 from typing import Any
 
 from coord.core.base.names import Name
+from coord.core.base.sharded import ShardedDict
 from coord.core.base.table import Table
 from coord.core.journal.tables import JournalTables
 from coord.core.locks.tables import LockTables
@@ -113,7 +114,7 @@ class FlowTables:
             "workflow_outcomes", encode_outcome, decode_outcome, place=580
         )
         # ---- derived
-        self.by_name: dict[Name, int] = {}  # the serials of workflows
+        self.by_name: ShardedDict[Name, int] = ShardedDict()  # the serials of workflows
         self.attributes = AttributeIndex()
         self.versions: dict[Name, list[str]] = {}  # digests by name of the definition, newest last
         self.halted: set[int] = set()  # workflows whose ready tasks nobody gets

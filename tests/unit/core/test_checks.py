@@ -80,7 +80,7 @@ DAMAGE: dict[str, Callable[[State], object]] = {
     "attempts are bounded": lambda s: setattr(s.tasks[3], "attempt", 4),
     "queue of a task exists": lambda s: setattr(s.tasks[3], "queue", in_default("nowhere")),
     "task is in the index of its state": task_state(3, TaskState.DEAD),
-    "idempotency key names its task": lambda s: s.queues[Q].known_keys.clear(),
+    "idempotency key names its task": lambda s: s.queues[Q].known_keys.pop("a"),
     "total time-out is not over": lambda s: setattr(s.tasks[3], "dies_at_ms", 5),
     "retention timer": lambda s: s.ctx.timers.disarm(TASK_TIMER, 5),
     "scheduled task has a timer": lambda s: s.ctx.timers.disarm(TASK_TIMER, 4),

@@ -110,8 +110,8 @@ def test_same_as_a_plain_dictionary(bound: int, steps: list[tuple[str, int, int,
             for _, key in due:
                 del model[key]
         assert len(timers) == len(model)
-        stale = sum(timers._filed[key] != at_ms for key, at_ms in model.items())
-        assert timers._stale == stale <= bound
+        assert all(filed_ms < model[key] for key, filed_ms in timers._stale.items())
+        assert len(timers._stale) <= bound
 
 
 def test_what_was_disarmed_is_not_kept_until_its_time() -> None:
@@ -138,7 +138,7 @@ def test_what_was_renewed_is_moved_in_its_time_and_not_all_at_once() -> None:
     assert 500 < (timers.next_deadline_ms(500) or 0) <= 1_000
     assert len(timers._near) == 0
     assert timers.pop_due(1_009) is None
-    assert 10 <= sum(at_ms >= 50_000 for at_ms in timers._filed.values()) <= 64
+    assert 10 <= 500 - len(timers._stale) <= 64
     assert 1_009 < (timers.next_deadline_ms(1_009) or 0) <= 1_010
     assert timers.next_deadline_ms(FOREVER_MS) == 50_000
 
