@@ -157,7 +157,7 @@ class Session:
             raise BusyError(TOO_MANY, "BUSY", retryable=True) from None
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Ticket:
     """One sequence of one session. It is held until it is settled, by the end of the `with`
     block."""
@@ -169,18 +169,20 @@ class Ticket:
         return common_pb2.RequestHeader(
             session_id=self.session.session_id,
             sequence=self.sequence,
-            acked_below=min(self.session.acked_below(), self.sequence),
+            acked_below=self._acked_below(),
         )
 
     def metadata(self) -> Metadata:
         """The sequence as call metadata, for services whose messages have no header of this
         project."""
-        header = self.header()
         return (
-            ("coord-session", str(header.session_id)),
-            ("coord-sequence", str(header.sequence)),
-            ("coord-acked-below", str(header.acked_below)),
+            ("coord-session", str(self.session.session_id)),
+            ("coord-sequence", str(self.sequence)),
+            ("coord-acked-below", str(self._acked_below())),
         )
+
+    def _acked_below(self) -> int:
+        return min(self.session.acked_below(), self.sequence)
 
     def settle(self) -> None:
         """Settle the sequence: its outcome is known, or given up."""

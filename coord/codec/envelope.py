@@ -148,6 +148,8 @@ class BatchCache:
 
     def take(self, data: bytes) -> Batch | None:
         """Remove and return the batch of these bytes, or return None if it is unknown."""
+        if not self._batches:  # as on followers, which need not hash the entry then
+            return None
         batch = self._batches.pop(data, None)
         if batch is not None:
             self._bytes -= len(data)

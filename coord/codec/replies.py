@@ -54,7 +54,7 @@ class ReplyEncoder:
         if term == self._term and revision == self._revision:
             return
         self._term, self._revision = term, revision
-        self._header = wire.field(_HEADER_FIELD, self.header().SerializeToString())
+        self._header = b""  # made when it is needed: etcd's responses have another
 
     def header(self) -> common_pb2.ResponseHeader:
         """Return the header of coord.v1 responses."""
@@ -75,6 +75,8 @@ class ReplyEncoder:
     def with_header(self, message: Message) -> bytes:
         """Return the bytes of a coord.v1 response with the header, which `message` itself does not
         contain."""
+        if not self._header:
+            self._header = wire.field(_HEADER_FIELD, self.header().SerializeToString())
         return self._header + message.SerializeToString()
 
     def encode(self, kind: int, command: Any, reply: Any, lookup: Lookup) -> bytes:

@@ -130,6 +130,13 @@ class EngineJournal:
             return self._entries[position][2]
         return None
 
+    def entries_from(self, index: int, count: int | None) -> list[Entry]:
+        """Return up to `count` entries from `index` on, or none if the log begins later."""
+        position = index - self._entries[0][1]
+        if position < 0:
+            return []
+        return self._entries[position : None if count is None else position + count]
+
     def batch_from(self, index: int, max_bytes: int) -> list[Entry]:
         """Return entries from `index` on: at least one if there is one, then as many as fit into
         `max_bytes` and into one message."""

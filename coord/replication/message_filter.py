@@ -30,7 +30,7 @@ class LogView(Protocol):
 NewEntry = Sequence[Any]  # a pair of term and command, as in messages
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Append:
     """A well-formed append of a leader. Entry i has index `prev_index + 1 + i`."""
 
@@ -41,7 +41,7 @@ class Append:
     entries: Sequence[NewEntry]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Answer:
     """A reply to an append.
 
@@ -54,7 +54,7 @@ class Answer:
     reset: bool
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Verdict:
     """The decision about an append. `to_engine` goes to the engine. If `answer` is set, the caller
     sends it; otherwise the engine answers."""

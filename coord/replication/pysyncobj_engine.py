@@ -274,7 +274,8 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
 
     def commit(self) -> None:
         """Commit and apply what a majority has, if that is more than before. Leader only."""
-        if self._agreed_index() > self._SyncObj__raftCommitIndex:
+        commit_index = self._SyncObj__raftCommitIndex
+        if self._journal.synced_index > commit_index and self._agreed_index() > commit_index:
             self.tick()
 
     def apply_committed(self) -> None:
@@ -429,7 +430,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
 
     def match_index(self, peer_id: str) -> int:
         """Return the last index up to which this peer is known to match durably. Leader only."""
-        return int(self._SyncObj__raftMatchIndex.get(self._node(peer_id), 0))
+        return int(self._SyncObj__raftMatchIndex.get(self._nodes.get(peer_id), 0))
 
     def forget_match(self, peer_id: str) -> None:
         """Forget the match index of this peer: its data may be gone. Leader only."""
@@ -437,7 +438,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
 
     def next_index(self, peer_id: str) -> int:
         """Return the index of the next entry to send to this peer. Leader only."""
-        return int(self._SyncObj__raftNextIndex.get(self._node(peer_id), 0))
+        return int(self._SyncObj__raftNextIndex.get(self._nodes.get(peer_id), 0))
 
     # Seams of the library
 
@@ -451,7 +452,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def _agreed_index(self) -> int:
         """Return the last index that a majority has. This leader counts only what it has synced."""
         matching = self._SyncObj__raftMatchIndex
-        reached = sorted(matching.get(node, 0) for node in self._SyncObj__otherNodes)
+        reached = sorted([matching.get(node, 0) for node in self._SyncObj__otherNodes])
         needed = (len(reached) + 1) // 2
         others = reached[-needed] if needed else self._journal.last_index
         return int(min(others, self._journal.synced_index))
@@ -505,10 +506,11 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         count: int | None = None,
         maxSizeBytes: int | None = None,  # noqa: N803
     ) -> list[Entry]:
-        if maxSizeBytes is not None and fromIDx is not None:
+        if fromIDx is None:
+            return []
+        if maxSizeBytes is not None:
             return self._journal.batch_from(fromIDx, self._settings.batch_bytes)
-        entries: list[Entry] = super()._SyncObj__getEntries(fromIDx, count, None)
-        return entries
+        return self._journal.entries_from(fromIDx, count)
 
     def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802
         """Apply a slice of the committed entries.
@@ -530,7 +532,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def _end_of_slice(self, commit_index: int) -> int:
         """Return where the present slice ends: after at least one entry, and a few ms of work."""
         applied = self.applied_index
-        if commit_index <= applied:
+        if commit_index <= applied + 1:
             return commit_index
         fitting = len(self._journal.batch_from(applied + 1, APPLY_SLICE_BYTES))
         return min(commit_index, applied + min(max(fitting, 1), APPLY_SLICE_ENTRIES))

@@ -26,6 +26,7 @@ from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.task_supply import TaskSupply
 from coord.runtime.ticker import Ticker
 
+_FINISHED: Final = EventKind.TASK_FINISHED
 _OPENING: Final = frozenset({SchedulingEvent.LIMIT_FREED, SchedulingEvent.KEY_OPENED})
 """Events after which a limit may let tasks through that it has held."""
 
@@ -65,6 +66,8 @@ class Driver(Part, Generic[OutcomeT]):
     def on_applied(self, events: Iterable[Event]) -> None:
         """See `Part.on_applied`."""
         for event in events:
+            if event.kind is _FINISHED:  # most events, and nobody here waits for them
+                continue
             if event.kind is EventKind.TASK_READY:
                 self.claims.look((cast(Name, event.subject),))
             elif event.kind in _OPENING:

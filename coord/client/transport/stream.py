@@ -62,8 +62,8 @@ class CallStream:
         then."""
         self._last_number = number = self._last_number + 1
         call = pb.StreamCall(id=number, method=path, request=raw, timeout_ms=int(timeout_s * 1000))
-        if metadata:
-            call.metadata.update(metadata)
+        for key, value in metadata:
+            call.metadata[key] = value
         self._pending.add(number, call)
         self._write_soon()
         try:

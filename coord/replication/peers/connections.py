@@ -132,8 +132,10 @@ class _Connection(asyncio.Protocol):
 
     def flush(self) -> None:
         """Write the queued data."""
+        if not self._unsent:
+            return
         pieces, self._unsent, self._unsent_bytes = self._unsent, [], 0
-        if pieces and self.is_open and self._transport is not None:
+        if self.is_open and self._transport is not None:
             # TLS would encrypt each piece by itself.
             self._transport.writelines(pieces if self.certificate is None else [b"".join(pieces)])
 

@@ -11,6 +11,7 @@ are counted.
 from __future__ import annotations
 
 import struct
+from collections.abc import Callable
 from typing import Any, NoReturn, TypeVar
 from zlib import crc32
 
@@ -40,6 +41,12 @@ def pack(message: object) -> bytes:
     """Encode a message as msgpack. Raises ValueError or TypeError if that is impossible."""
     data: bytes = msgpack.packb(message)
     return data
+
+
+def packer() -> Callable[[object], bytes]:
+    """Return a `pack` for one thread, which keeps its buffer from one message to the next."""
+    kept: Callable[[object], bytes] = msgpack.Packer().pack
+    return kept
 
 
 def unpack(payload: memoryview | bytes, *, max_width: int = _MAX_SMALL_LIST) -> Any:

@@ -29,7 +29,7 @@ import structlog
 
 from coord.replication.levels import Levels, too_low
 from coord.replication.peers.connections import Incoming, OutgoingConnection
-from coord.replication.peers.frames import pack
+from coord.replication.peers.frames import packer
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError, Welcome, check_hello
 from coord.replication.peers.log import PeerLog
 from coord.replication.peers.runs import OwnRun, PeerRuns
@@ -128,6 +128,7 @@ class PeerTransport:
         self._cluster_id = cluster_id
         self._own_run = own_run
         self._listen_address = listen_address
+        self._pack = packer()
         self._limits = limits or TransportLimits()
         self._rng = rng or random.Random()
         self._security = security
@@ -240,7 +241,7 @@ class PeerTransport:
         peer = self._peers.get(peer_id)
         if peer is None or peer.outgoing is None:
             return False
-        return peer.outgoing.send(pack(message), self._limits.send_buffer_bytes)
+        return peer.outgoing.send(self._pack(message), self._limits.send_buffer_bytes)
 
     def flush(self) -> None:
         """Write the messages of this turn of the loop now, instead of at its end."""

@@ -10,7 +10,7 @@ from coord.journal import Admission
 Entry = tuple[bytes, int, int]  # command, index, term
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class AppendEntry:
     """Append one entry to the log."""
 
