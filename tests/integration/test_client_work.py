@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import AsyncIterator
 
 import pytest
@@ -19,9 +20,12 @@ from coord.client import (
     TaskState,
     Work,
 )
+from coord.client.session import Session
+from coord.client.tasks import work_stream
 from coord.client.types import ClaimedTask
 from coord.core.base.names import in_default
 from coord.replication.port import Member
+from coord.rpc.call import Call
 from tests.support.cut_link import link_to
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, work_streams
 from tests.support.waiting import eventually
@@ -241,3 +245,44 @@ async def test_a_worker_leaves_a_node_that_goes_and_one_that_does_not_lead() -> 
                 await leader.server.announce_leaving()
                 await eventually(lambda: len(work_streams(leader.server).streams) == 0)
                 await eventually(lambda: len(work_streams(follower.server).streams) == 1)
+
+
+@pytest.mark.parametrize("node_renews", [True, False])
+async def test_one_message_keeps_an_idle_worker_with_its_session_and_its_claim(
+    node_renews: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Older nodes do not renew sessions on the stream. Then the client does it by a call."""
+    on_stream: Counter[str] = Counter()
+    as_calls: Counter[str] = Counter()
+
+    def count(path: str, call: Call) -> None:
+        (as_calls if call.message is None else on_stream)[path.rpartition("/")[2]] += 1
+
+    monkeypatch.setattr(work_stream, "_SPEAK_AFTER", 0.55)  # leaves time to a slow machine
+    if not node_renews:
+        monkeypatch.setattr(Session, "is_worth_renewing", lambda _: False)
+    async with (
+        local_node(wiring={"interceptors": [count]}) as node,
+        Client(node.address, session_ttl_ms=4_500) as client,
+        client.tasks.work(["q"], lease_ttl_ms=4_500) as work,
+    ):
+        await work.connected()
+        began_s = time.monotonic()
+        await eventually(lambda: on_stream["KeepAlive"] + 2 * as_calls["KeepAlive"] >= 3)
+        assert (on_stream["Claim"], as_calls["KeepAlive"]) == (1, 0 if node_renews else 2)
+        await submit(client, 1)
+        (task,) = await take(work)
+        assert began_s + 1 < task.claimed_at_s <= time.monotonic()
+
+
+@pytest.mark.parametrize("wait_ms", [0, 5_000])
+async def test_a_result_and_a_plain_claim_beside_it_share_a_log_entry(
+    client: Client, node: LocalNode, wait_ms: int
+) -> None:
+    await submit(client, 2)
+    (task,) = await client.tasks.claim(["q"])
+    before = node.log_index()
+    _, claimed = await asyncio.gather(
+        client.tasks.complete(task), client.tasks.claim(["q"], wait_ms=wait_ms)
+    )
+    assert (len(claimed), node.log_index()) == (1, before + 1)

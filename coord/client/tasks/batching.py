@@ -157,6 +157,8 @@ class Batcher(Generic[Item, Result]):
             except Exception as error:
                 for rider in riders:
                     _fail(rider, error)
+            if self._queue:
+                await let_callers_go_on()
         self._sent = []
         self._alarm.cancel()
 
@@ -194,6 +196,14 @@ class Batcher(Generic[Item, Result]):
             _fail_all(riders, error)
         else:
             _distribute(riders, results)
+
+
+async def let_callers_go_on() -> None:
+    """Let the callers that were just answered make their next calls, before the next batch is
+    taken. They would miss it by a turn of the loop, and wait for a whole round trip. That takes two
+    turns, since calls of other kinds are answered later in the present one."""
+    await asyncio.sleep(0)
+    await asyncio.sleep(0)
 
 
 def _fail_all(riders: Sequence[_Rider[Item, Result]], error: CoordError) -> None:

@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from coord import clock
 from coord.client.session import Session, SessionKeeper
+from coord.client.tasks.batching import let_callers_go_on
 from coord.client.tasks.convert import gang_of, handover_from
 from coord.client.tasks.methods import CLAIM
 from coord.client.transport.alarm import Alarm
@@ -131,6 +132,8 @@ class ClaimLine:
                     self._leave(waiting)
             else:
                 self._hand_out(tasks, asked)
+            if self._line:
+                await let_callers_go_on()
 
     async def _poll(self, asked: Sequence[_Waiting]) -> list[ClaimedTask]:
         """Make one call for all of them, under one sequence however often it is repeated."""

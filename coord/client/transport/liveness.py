@@ -13,7 +13,9 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Callable
+from itertools import count
 
+from coord.client.transport.alarm import Deadlines
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.errors import CoordError, DeadlineError
 from coord.pb import cluster_pb2 as pb
@@ -34,21 +36,23 @@ class Liveness:
         self._on_mute = on_mute
         self._open: Counter[str] = Counter()  # watched calls under way, by address
         self._checks: dict[str, asyncio.Task[None]] = {}
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self._numbers = count()
+        self._doubts: Deadlines[tuple[Connection, int]] = Deadlines(lambda key: self._doubt(key[0]))
 
-    def begin(self, connection: Connection) -> asyncio.TimerHandle:
-        """Watch a call that has gone out. `end` must follow."""
+    def begin(self, connection: Connection) -> int:
+        """Watch a call that has gone out. `end` must follow, with the number returned."""
         self._open[connection.address] += 1
-        if self._loop is None:
-            self._loop = asyncio.get_running_loop()
-        return self._loop.call_later(DOUBT_AFTER_S, self._doubt, connection)
+        watch = next(self._numbers)
+        self._doubts.add((connection, watch), DOUBT_AFTER_S)
+        return watch
 
-    def end(self, connection: Connection, watch: asyncio.TimerHandle) -> None:
+    def end(self, connection: Connection, watch: int) -> None:
         """Stop watching a call that is over, however it ended."""
-        watch.cancel()
+        self._doubts.discard((connection, watch))
         self._open[connection.address] -= 1
 
     async def close(self) -> None:
+        self._doubts.clear()
         checks = list(self._checks.values())
         for check in checks:
             check.cancel()

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Generic, TypeVar
 
+from coord.client.transport.alarm import Deadlines
 from coord.client.transport.errors import CoordError, DeadlineError, UnavailableError, from_status
 
 Request = TypeVar("Request")
@@ -22,6 +23,7 @@ class Pending(Generic[Request, Result]):
     def __init__(self) -> None:
         self.queue: dict[int, Request] = {}
         self._answers: dict[int, asyncio.Future[Result]] = {}
+        self._deadlines: Deadlines[int] = Deadlines(self._time_is_over)
 
     def __len__(self) -> int:
         """Return the number of requests without an answer."""
@@ -34,11 +36,11 @@ class Pending(Generic[Request, Result]):
 
     async def wait(self, number: int, timeout_s: float) -> Result:
         """Wait for the result, and return it. Raises CoordError."""
-        timer = asyncio.get_running_loop().call_later(timeout_s, self._time_is_over, number)
+        self._deadlines.add(number, timeout_s)
         try:
             return await self._answers[number]
         finally:
-            timer.cancel()
+            self._deadlines.discard(number)
 
     def drop(self, number: int) -> bool:
         """Drop a request for which nobody waits any more. Return whether it was written and not
@@ -67,6 +69,7 @@ class Pending(Generic[Request, Result]):
             if not waiting.done():
                 waiting.set_exception((unsent if number in self.queue else sent).copy())
         self._answers.clear()
+        self._deadlines.clear()
         self.queue.clear()
 
     def _time_is_over(self, number: int) -> None:

@@ -11,10 +11,8 @@ state. A read has no outcome beside its reply, so of its attempts only the last 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import random
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Coroutine, Iterable
 from operator import attrgetter
 from typing import Any
 
@@ -84,7 +82,7 @@ class Caller:
         self.discovery = discovery
         self._attempt_timeout_s = attempt_timeout_s
         self._closed = False
-        self._under_way: Counter[asyncio.Task[Any]] = Counter()
+        self._under_way: dict[_Attempts, asyncio.Task[Any]] = {}
 
     @property
     def is_closed(self) -> bool:
@@ -94,7 +92,7 @@ class Caller:
     async def close(self) -> None:
         """End the calls under way, and refuse all others except `last` ones."""
         self._closed = True
-        for task in tuple(self._under_way):
+        for task in dict.fromkeys(self._under_way.values()):
             task.cancel()
         for _ in range(_TURNS_TO_END):
             if not self._under_way:
@@ -127,27 +125,26 @@ class Caller:
             attempts.failed(after)
         if last:
             return await self._call(method, request, attempts, wait_ms, metadata)
-        with self._until_closed(attempts):
-            return await self._call(method, request, attempts, wait_ms, metadata)
+        return await self._until_closed(
+            attempts, self._call(method, request, attempts, wait_ms, metadata)
+        )
 
-    @contextlib.contextmanager
-    def _until_closed(self, attempts: _Attempts) -> Iterator[None]:
-        """Await something. Only the end of the client interrupts it."""
+    async def _until_closed(self, attempts: _Attempts, call: Coroutine[Any, Any, Rep]) -> Rep:
+        """Await a call, which the end of the client interrupts."""
         if self._closed:
+            call.close()
             raise attempts.closed()
         task = asyncio.current_task()
         assert task is not None
-        self._under_way[task] += 1
+        self._under_way[attempts] = task
         try:
-            yield
+            return await call
         except asyncio.CancelledError:
             if not self._closed or task.uncancel():
                 raise  # the caller itself was cancelled
             raise attempts.closed() from None
         finally:
-            self._under_way[task] -= 1
-            if not self._under_way[task]:
-                del self._under_way[task]
+            del self._under_way[attempts]
 
     async def _call(
         self,
@@ -185,8 +182,9 @@ class Caller:
         """Return the reply of the first endpoint whose state is not too old. Raises TooStaleError
         when all that answered have refused."""
         attempts = _Attempts(deadline, repeatable=True, reads=True)
-        with self._until_closed(attempts):
-            return await self._call_nearest(method, request, attempts, stale)
+        return await self._until_closed(
+            attempts, self._call_nearest(method, request, attempts, stale)
+        )
 
     async def _call_nearest(
         self, method: ClientMethod[Req, Rep], request: Req, attempts: _Attempts, stale: Stale
