@@ -119,12 +119,13 @@ class Leading:
         `flush` must then be called every few ms, so that further followers are asked if those that
         were asked take long."""
         behind = self._engine.commit_index < self._journal.last_index
-        return self._engine.role is Role.LEADER and (behind or self.reads.under_way)
+        reading = self.reads.under_way or self.reads.wants_round
+        return self._engine.role is Role.LEADER and (behind or reading)
 
     @property
     def is_idle(self) -> bool:
         """True if nothing is under way, and all connected followers have been told everything."""
-        if self.reads.under_way or self._transfer.under_way:
+        if self.waits or self._transfer.under_way:
             return False
         flow, last = self._account.current().flow, self._journal.last_index
         return all(

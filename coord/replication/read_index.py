@@ -11,6 +11,9 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass, field
 
+_CROWDED = 16
+_MOST_CROWDED = 18
+
 ReadDone = Callable[[int | None], None]
 """A callback that gets the index which has to be applied before the read.
 
@@ -37,6 +40,7 @@ class ReadIndex:
         self._is_majority = is_majority
         self._waiting: list[ReadDone] = []
         self._rounds: deque[_Round] = deque()
+        self._crowding = 0  # rounds during which further reads arrived, less the other ones
         self.number = 0  # of the newest round; sent with every append
 
     def ask(self, done: ReadDone) -> None:
@@ -52,6 +56,11 @@ class ReadIndex:
     def under_way(self) -> bool:
         """True if a round has not been confirmed yet."""
         return bool(self._rounds)
+
+    @property
+    def is_crowded(self) -> bool:
+        """True if further reads have arrived during most of the recent rounds."""
+        return self._crowding > _CROWDED
 
     def begin_round(self, commit_index: int) -> None:
         """Begin a round for the waiting reads. Appends that are sent from now on can confirm it."""
@@ -70,6 +79,8 @@ class ReadIndex:
         """End the rounds that have been confirmed by a majority."""
         while self._rounds and self._is_majority(self._rounds[0].supporters):
             done = self._rounds.popleft()
+            step = 1 if self._waiting else -1
+            self._crowding = min(max(self._crowding + step, 0), _MOST_CROWDED)
             _call(done.readers, done.index)
 
     def fail_waiting(self) -> None:

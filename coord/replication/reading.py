@@ -6,6 +6,10 @@ from coord.replication.port import Role
 from coord.replication.read_index import ReadDone, ReadIndex
 from coord.replication.replica_context import ReplicaContext
 
+# A round takes as much processor time as a unary read. While reads never let up, each waits longer
+# for the processor than for this.
+CROWDED_ROUND_S = 0.004
+
 
 class Reading:
     """The read rounds of one replica."""
@@ -17,6 +21,7 @@ class Reading:
         self._electorate = context.electorate
         self._progress = context.account.current
         self._now = context.now
+        self._begun_at = 0.0
 
     @property
     def wait_for_room(self) -> bool:
@@ -55,6 +60,9 @@ class Reading:
             if self.wait_for_room:
                 reads.fail_waiting()
             return
+        if reads.is_crowded and self._now() < self._begun_at + CROWDED_ROUND_S:
+            return
+        self._begun_at = self._now()
         reads.begin_round(engine.commit_index)
         self._progress().lease.round_begins(reads.number)
         reads.finish()

@@ -40,7 +40,8 @@ from coord.core.workflows.tables import FlowTables
 from coord.journal import FileSystem, VoteFile, recovery
 from coord.journal.io import cut_file, open_file, sync_file
 from coord.journal.recovery import Recovered
-from coord.replication import following, reconfiguration
+from coord.replication import following, leader_lease, reconfiguration
+from coord.replication.election import Election
 from coord.replication.engine_journal import EngineJournal
 from coord.replication.membership import Electorate, Membership, MembershipHistory, changed
 from coord.replication.message_filter import Append, LogView, PeerFlow, Verdict
@@ -136,6 +137,21 @@ def in_flight_without_bound(patch: pytest.MonkeyPatch) -> None:
 
 def reads_without_barrier(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(HardenedNode, "barrier", lambda self, done: done(True))
+
+
+def leases_ignore_drift(patch: pytest.MonkeyPatch) -> None:
+    """As if the clocks of followers ran twice as fast as is allowed."""
+    patch.setattr(leader_lease, "MAX_DRIFT", leader_lease.MAX_DRIFT / 2)
+
+
+def promises_end_with_the_connection(patch: pytest.MonkeyPatch) -> None:
+    lost_leader = Election.lost_leader
+
+    def forgetful(self: Election, now: float) -> None:
+        self._promised_until = 0.0
+        lost_leader(self, now)
+
+    patch.setattr(Election, "lost_leader", forgetful)
 
 
 def no_deduplication(patch: pytest.MonkeyPatch) -> None:
@@ -445,6 +461,8 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
     "second vote": (votes_twice, "vote", None),
     "leases": (clock_jumps, "leases were shortened", "kills"),
     "reads": (reads_without_barrier, "not linearizable", "busy"),
+    "drift": (leases_ignore_drift, "has a leader lease", "leader-lease"),
+    "promises": (promises_end_with_the_connection, "has a leader lease", "leader-lease"),
     "deduplication": (no_deduplication, "", "kills"),
     "snapshots": (snapshot_loses_rows, "another state", "snapshots"),
     "determinism": (nodes_disagree, "", "links"),

@@ -107,14 +107,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "idempotency-key-not-kept",
         "coord/core/tasks/handlers.py",
-        "queue.known_keys[spec.idempotency_key] = serial",
+        "queue.known_keys.put(spec.idempotency_key, serial)",
         "pass",
         _SCENARIOS,
     ),
     mutant(
         "idempotency-key-lost-in-a-snapshot",
         "coord/core/tasks/transitions.py",
-        "queue.known_keys[task.idempotency_key] = task.serial",
+        "queue.known_keys.put(task.idempotency_key, task.serial)",
         "pass",
         _SCENARIOS,
         _MACHINE,
@@ -227,8 +227,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "renewed-leases-all-filed-anew-together",
         "coord/core/base/timers.py",
-        "or (self._stale >= self._max_stale and not was_stale)",
-        "or False",
+        "and len(self._stale) < self._max_stale",
+        "and True",
         _TIMERS,
     ),
     mutant(

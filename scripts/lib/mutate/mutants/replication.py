@@ -13,6 +13,7 @@ _ADMISSION: Final = "tests/unit/replication/test_engine_admission.py"
 _APPEND: Final = "tests/unit/replication/test_filter_append.py"
 _MEMBERSHIP: Final = "tests/unit/replication/test_engine_membership.py"
 _STALENESS: Final = "tests/unit/replication/test_staleness.py"
+_LEASE: Final = "tests/unit/replication/test_leader_lease.py"
 _RESTART: Final = "tests/unit/replication/test_engine_restart.py"
 _SNAPSHOT_FAILS: Final = "tests/unit/replication/test_snapshot_failures.py"
 
@@ -30,6 +31,55 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "if self._journal.vote_is_stored:",
         "if True:",
         _ELECTION,
+    ),
+    mutant(
+        "leader-lease-without-room-for-drift",
+        "coord/replication/leader_lease.py",
+        "promise_s / MAX_DRIFT",
+        "promise_s",
+        _LEASE,
+    ),
+    mutant(
+        "leader-lease-from-the-answer",
+        "coord/replication/leader_lease.py",
+        "self._round_at + promise_s",
+        "self._clock() + promise_s",
+        _LEASE,
+    ),
+    mutant(
+        "leader-lease-from-a-late-answer",
+        "coord/replication/leader_lease.py",
+        "if number == self._round:",
+        "if True:",
+        _LEASE,
+    ),
+    mutant(
+        "leader-lease-outlasts-a-transfer",
+        "coord/replication/leader_transfer.py",
+        ".lease.give_up()",
+        ".lease.holds()",
+        _LEASE,
+    ),
+    mutant(
+        "leader-lease-outlasts-a-pause",
+        "coord/replication/replica_context.py",
+        "ports.real_now",
+        "ports.now",
+        _LEASE,
+    ),
+    mutant(
+        "leader-lease-promise-not-kept",
+        "coord/replication/election.py",
+        " or now < self._promised_until",
+        "",
+        _LEASE,
+    ),
+    mutant(
+        "leader-lease-promise-lost-at-a-start",
+        "coord/replication/election.py",
+        "now + times.promise_s",
+        "now",
+        _LEASE,
     ),
     mutant(
         "vote-not-persisted",
