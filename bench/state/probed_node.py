@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import json
 import os
 import sys
 import time
@@ -22,7 +21,7 @@ from heapq import nlargest
 from pathlib import Path
 from typing import Any
 
-from bench.state.probes import AT_ONCE, BEGIN, END, REPORT
+from bench.state.probes import AT_ONCE, BEGIN, END, REPORT, write_report
 from coord.node.config import load_config
 from coord.node.node import Node
 from coord.node.serve import run
@@ -100,9 +99,7 @@ class Probe:
         now = time.monotonic()
         gaps.seconds, self._since = now - self._since, now
         gaps.rss_bytes = _rss_bytes()
-        beside = self._report.with_suffix(".new")
-        beside.write_text(json.dumps(asdict(gaps)), encoding="utf-8")
-        os.replace(beside, self._report)
+        write_report(self._report, asdict(gaps))
 
 
 def _clocks() -> tuple[float, float, float]:

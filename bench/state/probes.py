@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -26,6 +26,13 @@ def probed_command(config: Path) -> list[str]:
     run = "runpy.run_module('bench.state.probed_node', run_name='__main__')"
     code = f"import runpy, sys; sys.path.insert(0, {root!r}); {run}"
     return [sys.executable, "-c", code, str(config)]
+
+
+def write_report(report: Path, figures: Mapping[str, Any]) -> None:
+    """Write the answer for `ask_probe`, which sees all of it or nothing."""
+    beside = report.with_suffix(".new")
+    beside.write_text(json.dumps(figures), encoding="utf-8")
+    os.replace(beside, report)
 
 
 def ask_probe(pid: int, folder: Path, what: signal.Signals) -> dict[str, Any]:

@@ -8,3 +8,7 @@ clock that all processes of a machine share. One caller puts one small value aft
 table has the median of each step, on the path through the follower that acknowledged first.
 Recording a moment takes about a microsecond. Nothing else should run on the machine.
 """
+
+from coord.node.grpc_io import poll_in_place
+
+poll_in_place()  # before any module here imports gRPC

@@ -9,19 +9,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from coord.node.grpc_io import poll_in_place
+import psutil
+import uvloop
+from rich.console import Console
+from rich.table import Table
 
-poll_in_place()
-
-import psutil  # noqa: E402
-import uvloop  # noqa: E402
-from rich.console import Console  # noqa: E402
-from rich.table import Table  # noqa: E402
-
-from bench.timeline.notes import Notes, read  # noqa: E402
-from bench.timeline.steps import CHAIN, table  # noqa: E402
-from coord.client import Client  # noqa: E402
-from coord.localcluster import LocalCluster, free_base_port  # noqa: E402
+from bench.timeline.notes import Notes, read
+from bench.timeline.steps import CHAIN, table
+from coord.client import Client
+from coord.localcluster import LocalCluster, free_base_port
 
 PUTS = 2_000
 WARM_UP = 300

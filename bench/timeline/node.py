@@ -6,20 +6,16 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
-from coord.node.grpc_io import poll_in_place
-
-poll_in_place()
-
-from bench.timeline.notes import Notes  # noqa: E402
-from coord.node.config import load_config  # noqa: E402
-from coord.node.serve import run  # noqa: E402
-from coord.replication.driver import ReplicaDriver  # noqa: E402
-from coord.replication.engine_owner import EngineOwner  # noqa: E402
-from coord.replication.storage.operations import LogWriter  # noqa: E402
-from coord.replication.storage.storage import _LogWorker  # noqa: E402
-from coord.rpc.streams.calls import _ClientStream  # noqa: E402
-from coord.rpc.streams.outgoing import Outgoing  # noqa: E402
-from coord.runtime.proposer import Proposer  # noqa: E402
+from bench.timeline.notes import Notes
+from coord.node.config import load_config
+from coord.node.serve import run
+from coord.replication.driver import ReplicaDriver
+from coord.replication.engine_owner import EngineOwner
+from coord.replication.storage.operations import LogWriter
+from coord.replication.storage.storage import _LogWorker
+from coord.rpc.streams.calls import _ClientStream
+from coord.rpc.streams.outgoing import Outgoing
+from coord.runtime.proposer import Proposer
 
 
 def main(config: Path, file: Path) -> int:

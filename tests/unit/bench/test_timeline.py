@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+import inspect
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
+import pytest
+
+from bench.timeline.account import OTHER_THREADS, REST_OF_LOOP, Account
 from bench.timeline.notes import Moment, Notes, read
+from bench.timeline.stages import STAGES
 from bench.timeline.steps import CHAIN, table
 
 
@@ -56,3 +63,38 @@ def test_methods_note_when_they_begin_and_end(tmp_path: Path) -> None:
     notes.write(tmp_path / "notes.json")
     assert read(tmp_path / "notes.json") == notes.moments
     assert notes.moments[0][0] <= notes.moments[1][0]
+
+
+def test_an_account_counts_all_time_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    clocks = {"thread_time_ns": 0, "process_time_ns": 0, "monotonic_ns": 0}
+    readers = {name: partial(clocks.get, name) for name in clocks}
+    monkeypatch.setattr("bench.timeline.account.time", SimpleNamespace(**readers))
+
+    def work(ns: int) -> None:
+        clocks.update({name: at + ns for name, at in clocks.items()})
+
+    class Owner:
+        def outer(self) -> None:
+            work(10)
+            self.inner()
+
+        def inner(self) -> None:
+            work(3)
+            clocks["monotonic_ns"] += 50  # another thread has the interpreter
+            clocks["process_time_ns"] += 40
+
+    account = Account()
+    account.count("outer", Owner, "outer")
+    account.count("inner", Owner, "inner")
+    for _ in range(2):
+        work(7)
+        Owner().outer()
+        figures = account.take()
+        assert figures["cpu_ns"] == {"outer": 10, "inner": 3, REST_OF_LOOP: 7, OTHER_THREADS: 40}
+        assert figures["waited_ns"] == {"outer": 0, "inner": 50}
+
+
+def test_the_functions_of_all_stages_exist() -> None:
+    for functions in STAGES.values():
+        for owner, name in functions:
+            assert not inspect.iscoroutinefunction(getattr(owner, name))
