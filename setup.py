@@ -1,8 +1,8 @@
 """Builds the compiled core, when it is asked for: COORD_COMPILE=1 pip install .
 
 All else about the package is in pyproject.toml. The core (coord/core) is pure Python and runs as it
-is; mypyc makes extension modules of the very same files. That needs a C compiler and Python's
-headers.
+is; mypyc makes extension modules of the same files, and of the busiest ones of the codec. That
+needs a C compiler and Python's headers.
 """
 
 from __future__ import annotations
@@ -18,8 +18,9 @@ from typing import Any
 from setuptools import Extension, setup
 from setuptools.command.build_ext import build_ext
 
-REQUIRES = ["mypy[mypyc]>=1.14", "sortedcontainers>=2.4"]
+REQUIRES = ["mypy[mypyc]>=1.14", "sortedcontainers>=2.4", "types-protobuf>=5.29"]
 CORE = Path("coord") / "core"
+CODEC = ("envelope", "lookup", "shape", "task_specs", "tasks")  # every task passes through these
 COPY = Path("build") / "sources"
 RECORD = "dataclass(slots=True)"
 
@@ -73,9 +74,11 @@ def extensions() -> list[Extension]:
     shutil.rmtree(COPY, ignore_errors=True)
     shutil.copytree("coord", COPY / "coord", ignore=shutil.ignore_patterns("*.so", "__pycache__"))
     paths = sorted(path for path in (COPY / CORE).rglob("*.py") if path.name != "__init__.py")
+    paths += [COPY / "coord" / "codec" / f"{name}.py" for name in CODEC]
     for path in paths:
         path.write_text(with_constructors(path.read_text(encoding="utf-8")), encoding="utf-8")
-    sources = [str(path) for path in paths]
+    # The packages that other modules need are not installed while this is built.
+    sources = ["--follow-imports=silent", *map(str, paths)]
     # One C file for each module: a single one of 38 MB takes the compiler a third longer.
     built: list[Extension] = mypycify(
         sources, opt_level="2", debug_level="0", multi_file=True, group_name="coord_core"
