@@ -12,6 +12,7 @@ from contextlib import asynccontextmanager
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -20,8 +21,10 @@ from coord.client import Client
 from coord.pb import common_pb2, lock_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.rpc.services import lock_leaving
+from coord.rpc.services.locks import LockService
+from coord.runtime import errors
 from coord.runtime.gc import ScheduledGc
-from tests.support.rpc import LocalNode, local_node
+from tests.support.rpc import LocalNode, local_node, refused
 from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
@@ -243,3 +246,13 @@ async def test_few_leave_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
             call.cancel()
         await eventually(lambda: len(node.server.state_machine.state.waiters) == 0)
         assert node.log_index() - before >= 10
+
+
+async def test_a_waiter_that_is_refused_at_once_leaves_nothing_behind() -> None:
+    async with local_node() as node:
+        header = common_pb2.RequestHeader(session_id=await node.stubs.open_session(), sequence=1)
+        request = lock_pb2.AcquireRequest(header=header, name="l", holder="h", wait_ms=1_000)
+        with patch.object(node.server.proposer, "submit", side_effect=errors.busy(1)):
+            assert (await refused(node.stubs.locks.Acquire(request)))[1] == "BUSY"
+        (service,) = [one for one in node.server._services if isinstance(one, LockService)]
+        assert not service._waiting

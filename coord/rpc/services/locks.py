@@ -92,9 +92,9 @@ class LockService:
         backend = self._backend
         until = backend.wait_until(call, command.wait_ms, grace_s=_END_BY_STATE_S)
         contender = Contender((call.namespace, command.name), request_id.session_id, command.holder)
+        proposal = backend.submit(_KIND, call, command, request_id)
         self._waiting[contender] += 1
         gone = True
-        proposal = backend.submit(_KIND, call, command, request_id)
         try:
             reply = accepted(await asyncio.shield(proposal))
             if isinstance(reply, LockReply) and reply.queued:
