@@ -76,7 +76,7 @@ class Workflows(RuleBasedStateMachine):
         self.is_exact = steps == 200
         self.limits = replace(LIMITS, max_workflow_steps=steps)
         self.machine = Machine(limits=self.limits)
-        self.do(RaiseLevel(6))
+        self.do(RaiseLevel(7))
         self.open_session()
         inner = data.draw(definitions("inner", []))
         outer = data.draw(definitions("outer", [digest_of(inner)]))

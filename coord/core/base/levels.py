@@ -19,7 +19,8 @@ new level. The level never goes down.
               namespaces of requests, and their quotas
     level 6   workflows: definitions, instances, commits of more than a result
     level 7   workflows: items from operators, loops that keep their other arguments, planners that
-              repeat themselves with results or leave their budget by adding workflows
+              repeat themselves with results or leave their budget by adding workflows; a map that
+              is skipped while none of its tasks runs has its facts, and is compensated
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 beside it, because old logs are replayed with it.

@@ -175,6 +175,14 @@ def decide(
         tables.jobs.append(Job(JobKind.STOP_ITEMS, workflow.serial, place))
 
 
+def sum_up_map(ctx: Context, node: FlowNode) -> None:
+    """Note what the tasks of a map that ends have done: its facts, and what to compensate."""
+    if node.results is None:  # otherwise an operator has given its result, and its facts
+        node.facts = map_facts(node)
+    if node.done:
+        node.committed = ctx.revision
+
+
 def settle_map(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode
 ) -> None:
@@ -184,10 +192,7 @@ def settle_map(
         return
     if node.live or node.asks or (node.grown and not node.goal):
         return
-    if node.results is None:  # otherwise an operator has given its result, and its facts
-        node.facts = map_facts(node)
-    if node.done:
-        node.committed = ctx.revision
+    sum_up_map(ctx, node)
     if node.done == node.total or not node.goal:
         end_node(ctx, tables, workflow, place, NodeState.DONE)
     else:

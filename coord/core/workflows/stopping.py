@@ -12,13 +12,14 @@ from coord.core.workflows.events import WorkflowEvent
 from coord.core.workflows.history import note
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.nested import stop_child
-from coord.core.workflows.outcomes import decide, settle_map
+from coord.core.workflows.outcomes import decide, settle_map, sum_up_map
 from coord.core.workflows.records import EventKind, FlowNode, Job, Reason, Why, Workflow
 from coord.core.workflows.states import GOES_ON, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import ITSELF, By, end_node, has_ended
 
 _STOPPED: Final[Reason] = (int(Why.STOPPED), "")
+_SUMMING_LEVEL: Final = 7  # from which on a map is summed up even if none of its tasks runs
 _LOOKS_A_STEP: Final = 16  # at nodes or tasks for which nothing is to be done
 
 
@@ -110,6 +111,10 @@ def end_early(
     node = tables.node_for_edit(workflow, place)
     if node.workflow:
         tables.jobs.append(Job(JobKind.STOP_CHILD, workflow.serial, place))
+    is_open_map = node.tasks is not None and node.state is NodeState.OPEN
+    if is_open_map and not node.live and ctx.level >= _SUMMING_LEVEL:
+        ctx.next_revision()  # its own place in the order of compensation
+        sum_up_map(ctx, node)
     if node.live:
         note(ctx, tables, workflow, EventKind.CONTROLLED, place, by.actor, detail=goal.name)
         decide(tables, workflow, place, node, goal, why)
