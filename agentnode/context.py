@@ -56,6 +56,7 @@ from agentnode.ports import (
 from agentnode.prerequisites import Prerequisites
 from agentnode.waits import Event, SleepOptions, WaitOptions, Waits, event_of
 from coord import clock
+from coord.client.shielding import shielded
 from coord.pb.workflow_pb2 import Commit
 
 MAX_CHECKPOINT_BYTES = 1_048_576
@@ -487,7 +488,7 @@ class AsyncTaskContext(BaseContext):
             outcome = steps.outcome(known_as)
             if outcome is None:
                 done = call.encode(await _result(function(*args)))
-                outcome = await asyncio.shield(steps.record(known_as, done))
+                outcome = await shielded(steps.record(known_as, done))
             return call.decode(outcome)
 
     @overload
@@ -519,9 +520,9 @@ class AsyncTaskContext(BaseContext):
             with self._effects.acting(call):
                 value = await _result(act())
         except SideEffectNotDoneError:
-            await asyncio.shield(self._effects.abandon(entry))
+            await shielded(self._effects.abandon(entry))
             raise
-        return await asyncio.shield(self._effects.finish(entry, value))
+        return await shielded(self._effects.finish(entry, value))
 
     @overload
     async def wait(
@@ -560,14 +561,14 @@ class AsyncTaskContext(BaseContext):
             succeeded = False
             raise
         finally:
-            await asyncio.shield(limit_use.give_back(limits, held, name, use, succeeded))
+            await shielded(limit_use.give_back(limits, held, name, use, succeeded))
 
     async def _begin(self, call: Call, repeatable: bool) -> Recorded | Announced:
         """Announce an effect. If the call is cancelled half-way, the announcement may be recorded
         already; it is taken back then, because nobody has acted."""
         begun = asyncio.ensure_future(self._effects.begin(call, repeatable=repeatable))
         try:
-            return await asyncio.shield(begun)
+            return await shielded(begun)
         except asyncio.CancelledError:
             entry = await begun
             if isinstance(entry, Announced):

@@ -162,6 +162,14 @@ class _Gzip(gzip.GzipFile):
             self.fileobj = None  # type: ignore[assignment]  # as close() sets it
             raise
 
+    def close(self) -> None:
+        try:
+            super().close()
+        finally:
+            # Newer Pythons have a buffer, which would write what a dead process has left in it.
+            if hasattr(self, "_buffer_size"):
+                vars(self)["_buffer"].raw.close()
+
 
 @contextmanager
 def library_on_simulation() -> Iterator[None]:

@@ -23,6 +23,7 @@ from coord import clock
 from coord.client.context import ClientContext
 from coord.client.lost import LostEvent
 from coord.client.session import Session
+from coord.client.shielding import shielded
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     CoordError,
@@ -431,7 +432,7 @@ class Locks:
     async def _release_surely(self, grant: LockGrant, timeout_ms: int | None) -> None:
         release = asyncio.ensure_future(self.release(grant, timeout_ms=timeout_ms))
         try:
-            await asyncio.shield(release)
+            await shielded(release)
         except _GONE:
             return  # the block is over, and so is the lock
         except asyncio.CancelledError:

@@ -20,6 +20,7 @@ from types import TracebackType
 from coord import clock
 from coord.client.lost import LostEvent
 from coord.client.offers import SET_WORKER, WorkerOffer
+from coord.client.shielding import shielded
 from coord.client.transport.channel import ClientMethod, Metadata, Rep, Req
 from coord.client.transport.errors import (
     BusyError,
@@ -247,9 +248,9 @@ class SessionKeeper:
             return self._session
         if self._opening is None or self._opening.done():
             self._opening = asyncio.get_running_loop().create_task(self._open())
-            self._opening.add_done_callback(_retrieve)
         try:
-            return await asyncio.wait_for(asyncio.shield(self._opening), deadline.remaining_s)
+            async with asyncio.timeout(deadline.remaining_s):
+                return await shielded(self._opening)
         except asyncio.CancelledError:
             if self._closed and self._opening.cancelled() and not _is_cancelled():
                 raise ClientClosedError("the client is closed", "CLIENT_CLOSED") from None
@@ -459,8 +460,3 @@ def _is_cancelled() -> bool:
     """Return whether somebody has cancelled the current task itself."""
     task = asyncio.current_task()
     return task is not None and task.cancelling() > 0
-
-
-def _retrieve(task: asyncio.Task[Session]) -> None:
-    if not task.cancelled():
-        task.exception()  # its waiters may all be gone

@@ -93,10 +93,12 @@ class LockService:
         until = backend.wait_until(call, command.wait_ms, grace_s=_END_BY_STATE_S)
         contender = Contender((call.namespace, command.name), request_id.session_id, command.holder)
         proposal = backend.submit(_KIND, call, command, request_id)
+        proposal.add_done_callback(lambda done: done.cancelled() or done.exception())
         self._waiting[contender] += 1
         gone = True
         try:
-            reply = accepted(await asyncio.shield(proposal))
+            await asyncio.wait({proposal})  # which goes on if this call is cancelled
+            reply = accepted(proposal.result())
             if isinstance(reply, LockReply) and reply.queued:
                 reply = await self._wait_in_queue(contender, until)
                 backend.authorize(call, command)  # the caller may have lost its rights meanwhile

@@ -161,7 +161,7 @@ def test_the_command_chooses_how_grpc_waits_unless_the_user_has(
         timeout=60,
         check=False,
     )
-    chosen = grpc_io.POLL_IN_PLACE if metadata.version("grpcio").startswith("1.85.") else "None"
+    chosen = grpc_io.POLL_IN_PLACE.get(metadata.version("grpcio").rpartition(".")[0], "None")
     assert shown.stdout.strip() == (given or chosen), shown.stderr
 
 

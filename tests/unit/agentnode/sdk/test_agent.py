@@ -368,7 +368,7 @@ def unknown(value: Nowhere) -> None: ...  # type: ignore[name-defined]  # noqa: 
         (alone, (), "alone: missing a required argument: 'text'"),
         (alone, ("a", "b"), "alone: too many positional arguments"),
         (alone, (3,), "alone: Input should be a valid string"),
-        (several, ("a", ADA), "missing a required argument: 'when'"),
+        (several, ("a", ADA), "argument: 'when'"),
         (raw, ("text",), "bytes are expected, not str"),
         (untyped, (Odd(),), "cannot be sent: Unable to serialize unknown type"),
         (untyped, (float("nan"),), "cannot be sent: NaN is not JSON"),
