@@ -34,6 +34,7 @@ class Timing:
     duration_s: float = 5.0
     pending: tuple[int, ...] = (1, 10_000, 100_000)
     agents: tuple[int, ...] = (10, 100)
+    idle_s: float = 10.0  # idle agents speak every four seconds
     streams: int = 1_000  # tasks with output
     sizes: tuple[int, ...] = (3, 5)
     state_tasks: int = 100_000

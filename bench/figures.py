@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from bench.results import REFERENCE, Results, Row
-from bench.scenarios import floor, workflows
+from bench.scenarios import floor, load, workflows
 from bench.scenarios.base import Scenario
 
 
@@ -33,7 +33,7 @@ COMMIT = Headline("Durable write, latency", "commit", "put 100 B, 1 caller", "p5
 LOCK = Headline("Lock + unlock, 32 callers", "lock", "32 callers")
 LOCK_SERIAL = Headline("Lock + unlock, latency", "lock", "1 caller", "p50_ms", less=True)
 GET = Headline("Linearizable get, 64 callers", "kv", "get, 64 callers")
-GET_UNARY = Headline("Linearizable get, etcd's protocol", "unary", "64 callers, etcd's protocol")
+GET_UNARY = Headline("Linearizable get, etcd's protocol", "unary", load.UNARY)
 CHAINS = Headline("Chains of 3 no-op steps", "workflows", workflows.CHAIN)
 HEADLINES = (
     *(CYCLE, BATCH_32, BATCH_100, END_TO_END, COMMIT),

@@ -26,12 +26,13 @@ from bench.figures import (
     Headline,
 )
 from bench.results import Row
-from bench.scenarios import fairness, floor, limits, steps, streams, tls, workflows
+from bench.scenarios import fairness, floor, limits, load, steps, streams, tls, workflows
 from bench.text import number
 
 DEEP = "1,000,000 pending"
 SUSTAINED_S = 1_800
 SUSTAINED_RATE = 1_157
+KILLS = 100
 FLAT = 1.1
 FAIR = ("fairness", fairness.ROW, "off_percent")
 STREAMED = ("streams", streams.row(1_000), "p99_ms")
@@ -134,6 +135,28 @@ def _bytes_each(figures: Figures) -> float | None:
     return max(_deep(figures, "bytes_each"), default=None)
 
 
+def _longest_pause(figures: Figures) -> float | None:
+    """Return it over all loads and a snapshot; both must have been measured."""
+    rows = [row for row in figures.rows("snapshot") if "1,000,000" in row.label]
+    loads, snapshots = _deep(figures, "pause_ms"), [row.medians["pause_ms"] for row in rows]
+    return max(loads + snapshots) if loads and snapshots else None
+
+
+def _leased_of_etcd(figures: Figures) -> float | None:
+    ours = figures.value(GET_UNARY.scenario, load.UNARY_LEASED, GET_UNARY.figure)
+    theirs = figures.of(GET_UNARY, "etcd")
+    return ours / theirs if ours and theirs else None
+
+
+def _failover(which: str, figure: str, bound_ms: float) -> Claim:
+    def measured(figures: Figures) -> float | None:
+        rows = [row for row in figures.rows("failover") if row.medians.get("kills", 0) >= KILLS]
+        return max((row.medians[figure] for row in rows), default=None)
+
+    text = f"No write after a kill of the leader, {which} of {KILLS}"
+    return Claim(0, text, bound_ms, "ms", measured, at_most=True)
+
+
 def _five_of_three(figures: Figures) -> float | None:
     rows = [row for row in figures.rows("nodes") if row.label.endswith(": 5 nodes")]
     return min((row.medians["of_smallest"] for row in rows), default=None)
@@ -167,19 +190,20 @@ FLOOR_CLAIMS: Mapping[str, Claim] = {
 }
 CLAIMS: tuple[Claim, ...] = (
     *FLOOR_CLAIMS.values(),
-    _ratio(1, CYCLE, "postgres", 3),
-    _ratio(1, CYCLE, "etcd", 7),
+    _ratio(1, CYCLE, "postgres", 4),
+    _ratio(1, CYCLE, "etcd", 9),
     _value(1, f"{CYCLE.title}: p99", (CYCLE.scenario, CYCLE.label, "p99_ms"), 10, "ms"),
-    _ratio(2, BATCH_32, "postgres", 1),
+    _ratio(2, BATCH_32, "postgres", 1.2),
     _ratio(2, BATCH_32, "etcd", 3),
-    _ratio(2, BATCH_100, "postgres", 1.5),
+    _ratio(2, BATCH_100, "postgres", 1.2),
     _ratio(3, END_TO_END, "procrastinate", 5),
     _ratio(3, END_TO_END, "celery", 8),
     _ratio(4, COMMIT, "etcd", 1),
     _value(4, "Cycle p99 at half of capacity", ("open", "50 % of capacity", "p99_ms"), 10, "ms"),
-    _ratio(5, LOCK, "etcd", 2),
+    _ratio(5, LOCK, "etcd", 3),
     _ratio(5, LOCK_SERIAL, "etcd", 1),
-    _ratio(6, GET_UNARY, "etcd", 0.5),
+    _ratio(6, GET_UNARY, "etcd", 0.4),
+    Claim(6, f"{GET_UNARY.title}, leader lease: against etcd's", 0.5, "x", _leased_of_etcd),
     _ratio(6, GET, "etcd", 1),
     Claim(
         *(7, "1,000,000 pending: times slower than empty, worst figure", 1.5, "x"),
@@ -203,7 +227,12 @@ CLAIMS: tuple[Claim, ...] = (
         "x",
         "memory_end_of_middle",
     ),
-    _value(0, "Idle CPU with 100 agents", ("agents", "100 agents", "busiest_node_percent"), 1, "%"),
+    _value(
+        0, "Idle CPU with 100 agents", ("agents", "100 agents", "busiest_node_percent"), 1.5, "%"
+    ),
+    Claim(0, "Longest pause with 1,000,000 tasks", 50, "ms", _longest_pause, at_most=True),
+    _failover("median", "gap_p50_ms", 150),
+    _failover("worst", "gap_worst_ms", 500),
     _value(0, "Share of a tenant, off its weight", FAIR, 2, "%"),
     _value(0, "Claim with 90 % of 10,000 keys blocked: times slower", BLOCKED, 1.5, "x"),
     _value(0, "Output of 1,000 tasks, from emit to reader: p99", STREAMED, 100, "ms"),

@@ -14,7 +14,6 @@ from bench.systems.base import System
 from bench.systems.coord import CoordSystem
 
 AGENTS = [sys.executable, "-m", "bench.agents_process"]
-SHORTEST_S = 3.0
 SETTLE_S = 3.0  # the time for the work that starting and opening sessions has caused
 
 
@@ -46,7 +45,7 @@ def idle_cpu(bench: Bench, system: CoordSystem) -> Metrics:
     pids = system.pids()
     time.sleep(SETTLE_S)
     before, start = [cpu_seconds([pid]) for pid in pids], time.monotonic()
-    time.sleep(max(2 * bench.timing.duration_s, SHORTEST_S))
+    time.sleep(bench.timing.idle_s)
     seconds = time.monotonic() - start
     used = [100 * (cpu_seconds([pid]) - b) / seconds for pid, b in zip(pids, before, strict=True)]
     return {"busiest_node_percent": max(used), "all_nodes_percent": sum(used)}

@@ -64,7 +64,7 @@ def _saturation(bench: Bench, system: System) -> Mapping[str, Metrics]:
             node.take()
 
         def work(job: Job) -> Metrics:
-            return bench.run(own, job)
+            return bench.watch(own, job)[0].metrics()
 
         with ThreadPoolExecutor(len(jobs)) as clients:
             puts, cycles = clients.map(work, jobs)

@@ -45,6 +45,6 @@ SCENARIO = Scenario(
     "Task cycle with TLS, credentials and rules, beside the same without",
     "per_second",
     "tasks/s",
-    ("of_plain", "p50_ms", "p99_ms"),
+    ("of_plain", "p50_ms", "p99_ms", "pause_ms"),
     (Point("tls", _both, frozenset(), own=True, only=frozenset({"coord"})),),
 )

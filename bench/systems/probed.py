@@ -48,9 +48,6 @@ class ProbedSystem(CoordSystem):
     def pids(self) -> list[int]:
         return [node.pid for node in self.probed.nodes if node.process is not None]
 
-    def _probes(self) -> dict[int, Path]:
-        return {node.pid: node.folder for node in self.probed.nodes if node.process is not None}
-
     def term(self) -> int:
         """Return the highest term, once there is a leader."""
         self.probed.leader()

@@ -80,7 +80,7 @@ class LocalCluster:
         settings: Mapping[str, launch.Setting] | None = None,
         *,
         secure: bool = False,
-        node_command: Callable[[Path], list[str]] = launch.node_command,
+        node_command: Callable[[Path], list[str]] | None = None,
     ) -> None:
         self._node_command = node_command
         self.directory = Path(directory).expanduser().absolute()
@@ -397,7 +397,7 @@ class LocalCluster:
             settings |= self._secured.settings_of(node.node_id)
         config = launch.write_config(folder, cluster, node, settings)
         return spawn_detached(
-            self._node_command(config),
+            (self._node_command or launch.node_command)(config),
             folder / "node.log",
             launch.node_environment(os.environ),
         )

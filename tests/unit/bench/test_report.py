@@ -15,6 +15,7 @@ from bench.errors import BenchError
 from bench.figures import CYCLE, END_TO_END, LOCK_SERIAL, Figures
 from bench.report import ALL, Report, latency_plot, read
 from bench.results import Results, Sample
+from bench.scenarios.load import UNARY, UNARY_LEASED
 from bench.targets import CLAIMS, judge
 
 SVG = "{http://www.w3.org/2000/svg}"
@@ -47,9 +48,9 @@ def test_a_run_that_measured_nothing_of_a_target_says_so() -> None:
 
 
 def test_ratios_and_values_are_held_against_their_bounds() -> None:
-    met = (cycle("coord", 2_100, p99_ms=10.0), cycle("etcd", 300), cycle("postgres", 700))
+    met = (cycle("coord", 3_600, p99_ms=10.0), cycle("etcd", 400), cycle("postgres", 900))
     assert verdicts(1, *met) == [True, True, True]
-    missed = (cycle("coord", 2_099, p99_ms=10.1), cycle("etcd", 300), cycle("postgres", 700))
+    missed = (cycle("coord", 3_599, p99_ms=10.1), cycle("etcd", 400), cycle("postgres", 900))
     assert verdicts(1, *missed) == [False, False, False]
     assert verdicts(1, cycle("coord", 2_100)) == [None, None, True]
 
@@ -128,12 +129,12 @@ def test_everything_is_written_and_can_be_put_together_again(tmp_path: Path) -> 
     report.make(both, Console(file=out, width=150))
     assert "not met" not in out.getvalue()
     found = json.loads((tmp_path / "c.json").read_text())["targets"]
-    [ratio] = [one for one in found if (one["target"], one["goal"]) == (1, ">= 7 x")]
+    [ratio] = [one for one in found if (one["target"], one["goal"]) == (1, ">= 9 x")]
     assert (ratio["measured"], ratio["met"]) == (9.0, True)
     page = (tmp_path / "docs/page.md").read_text()
     assert "](img/b.svg)" in page
     assert "](img/b-latency.svg)" in page
-    assert "| 9 x (goal 7) |" in page
+    assert "| 9 x (goal 9) |" in page
     assert "`scripts/bench A`" in page
 
 
@@ -166,3 +167,33 @@ def test_bars_show_ratios_on_both_sides_of_one(tmp_path: Path) -> None:
 def test_plots_of_nothing_are_still_plots(tmp_path: Path) -> None:
     for plot in plots_of(results_of(cycle("coord", 1)), tmp_path):
         assert plot.tag == f"{SVG}svg"
+
+
+def verdict_on(words: str, *samples: Sample) -> bool | None:
+    [finding] = [one for one in judge(Figures(results_of(*samples), ALL)) if words in one.text]
+    return finding.met
+
+
+def test_the_longest_pause_is_that_of_any_load_or_a_snapshot() -> None:
+    def pause(scenario: str, label: str, pause_ms: float) -> Sample:
+        return Sample(scenario, label, "coord", 1, {"per_second": 1.0, "pause_ms": pause_ms})
+
+    snapshot = pause("snapshot", "while a snapshot of 1,000,000 tasks is taken", 30)
+    assert verdict_on("pause", snapshot) is None
+    assert verdict_on("pause", snapshot, pause("depth", "1,000,000 pending: put", 50)) is True
+    assert verdict_on("pause", snapshot, pause("depth", "1,000,000 pending: put", 51)) is False
+
+
+@pytest.mark.parametrize(
+    ("kills", "worst_ms", "met"), [(12, 1, None), (100, 500, True), (100, 501, False)]
+)
+def test_failover_is_judged_by_a_hundred_kills(kills: int, worst_ms: int, met: bool | None) -> None:
+    metrics = {"kills": kills, "gap_p50_ms": 1.0, "gap_worst_ms": worst_ms}
+    assert verdict_on("worst of 100", Sample("failover", "any", "coord", 1, metrics)) is met
+
+
+def test_reads_with_a_lease_are_compared_with_those_of_etcd() -> None:
+    etcd = Sample("unary", UNARY, "etcd", 1, {"per_second": 100.0})
+    for rate, met in ((50.0, True), (49.0, False)):
+        leased = Sample("unary", UNARY_LEASED, "coord", 1, {"per_second": rate})
+        assert verdict_on("leader lease", etcd, leased) is met

@@ -98,6 +98,8 @@ def test_a_deep_queue_is_held_against_the_empty_one(tmp_path: Path) -> None:
     fills = [job for job in bench.done if job.operation == "fill"]
     assert [job.batch * job.count for job in fills] == [1, 499, 999_500]
     assert {job.name for job in fills} == {"depth"}
+    for pending in ("500", "1,000,000"):
+        assert found.pop(f"{pending} pending: on the way there") == {}
     everything = [label.removeprefix("1 pending: ") for label in found if label.startswith("1 p")]
     deep = [label for label in found if label.startswith("1,000,000 pending: ")]
     assert len(deep) == len(everything) == 9
