@@ -230,7 +230,7 @@ class ServerConfig(BaseSettings):
     leader_lease_ms: int = _milliseconds(
         0,
         0,
-        60_000,
+        1_000,
         "How long a leader may answer reads without asking its followers; 0: never. At most "
         "`election_timeout_ms`. It trusts clocks to differ in rate by 20 % at most, and a failover "
         "takes so much longer.",

@@ -161,8 +161,10 @@ class ReplicaDriver:
             return
         self._clock.step()
         self._call(replica.tick)
-        if replica.is_idle:
-            self._tick_in(max(self._tick_s, replica.context.settings.idle_heartbeat_s))
+        settings = replica.context.settings
+        # A shorter rest could end just before a heartbeat is due, and delay it by another rest.
+        if settings.idle_heartbeat_s >= settings.heartbeat_s + self._tick_s and replica.is_idle:
+            self._tick_in(settings.idle_heartbeat_s)
             self._resting_since = self._now
         else:
             self._tick_in(self._tick_s)

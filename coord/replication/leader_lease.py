@@ -5,7 +5,9 @@ Theory of operation. A node with `ElectionTimes.promise_s` neither votes nor sta
 that time after it has heard its leader, and after its own start. Its answers name the time. If a
 majority has answered a round of reads in this way, no other leader can be elected before that time
 has passed since the round began. Until then the commit index of this leader is the newest there is.
-Only stated promises count, so nodes of other versions or with other settings do no harm.
+Only stated promises count, so nodes may have different versions and settings. Promises are not
+stored: a node that stops waits until its last one is over. One that crashed and gets a shorter
+`promise_s` must stay down for as long as the old one.
 
 A leadership transfer lets nodes vote at once, and its messages may arrive at any later time. So a
 leader that has sent one has no lease for the rest of its term.

@@ -198,6 +198,8 @@ class PySyncObjReplicator:
         written = self._log_storage is None or self._log_storage.finished
         if written and self._failure is None:
             await asyncio.get_running_loop().run_in_executor(None, storage.note_clean_stop)
+        # The next run may have other settings, so it must not begin before this promise is over.
+        await asyncio.sleep(self._config.replica.election.promise_s)
         storage.close()
 
     def fail(self, error: BaseException) -> None:

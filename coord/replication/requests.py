@@ -79,6 +79,7 @@ class Requests:
                 future.set_result(leader)
 
         chosen: str = driver.take(driver.usable().transfer, target, done)
+        driver.schedule_flush()  # an idle driver would notice its time-out late
         leader = await future
         if leader is None or leader != chosen:
             what = f"{leader} took it instead" if leader else "it did not take over in time"

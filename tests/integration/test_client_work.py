@@ -24,7 +24,8 @@ from coord.client.session import Session
 from coord.client.tasks import work_stream
 from coord.client.types import ClaimedTask
 from coord.core.base.names import in_default
-from coord.replication.port import Member
+from coord.pb.task_pb2 import ClaimRequest
+from coord.replication.port import Member, Role
 from coord.rpc.call import Call
 from tests.support.cut_link import link_to
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, work_streams
@@ -286,3 +287,23 @@ async def test_a_result_and_a_plain_claim_beside_it_share_a_log_entry(
         client.tasks.complete(task), client.tasks.claim(["q"], wait_ms=wait_ms)
     )
     assert (len(claimed), node.log_index()) == (1, before + 1)
+
+
+async def test_a_claim_is_not_prolonged_by_a_node_that_has_just_stopped_leading() -> None:
+    prolonged: list[float] = []
+
+    def step_down(now: float) -> int:
+        prolonged.append(now)
+        node.replicator.set_role(Role.FOLLOWER)
+        return 60_000
+
+    def prolong(path: str, call: Call) -> None:
+        call.prolong = step_down
+
+    async with local_node(wiring={"interceptors": [prolong]}) as node:
+        header = {"session_id": await node.stubs.open_session(), "sequence": 1}
+        claim = ClaimRequest(
+            header=header, queues=["q"], max_tasks=1, lease_ttl_ms=5_000, wait_ms=1
+        )
+        answer = await asyncio.wait_for(node.stubs.tasks.Claim(claim), 10)
+        assert (len(answer.tasks), len(prolonged)) == (0, 1)

@@ -251,7 +251,7 @@ async def test_few_leave_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_a_waiter_that_is_refused_at_once_leaves_nothing_behind() -> None:
     async with local_node() as node:
         header = common_pb2.RequestHeader(session_id=await node.stubs.open_session(), sequence=1)
-        request = lock_pb2.AcquireRequest(header=header, name="l", holder="h", wait_ms=1_000)
+        request = lock_pb2.AcquireLockRequest(header=header, name="l", holder="h", wait_ms=1_000)
         with patch.object(node.server.proposer, "submit", side_effect=errors.busy(1)):
             assert (await refused(node.stubs.locks.Acquire(request)))[1] == "BUSY"
         (service,) = [one for one in node.server._services if isinstance(one, LockService)]

@@ -69,7 +69,7 @@ class Claiming:
             )
             if not turn:
                 more_ms = 0 if call.prolong is None else call.prolong(loop.time())
-                if more_ms <= 0:
+                if more_ms <= 0 or not backend.leadership.is_leader:
                     return backend.respond(call, KIND, command, Claimed(()))
                 backend.authorize(call, command)
                 until, in_front = backend.wait_until(call, more_ms), False

@@ -11,6 +11,7 @@ import pytest
 
 from coord.replication.callers import Callers
 from coord.replication.driver import ReplicaDriver
+from coord.replication.election import ElectionTimes
 from coord.replication.entry_kinds import REGULAR
 from coord.replication.responsive_clock import ResponsiveClock
 from coord.replication.settings import ReplicaSettings
@@ -21,13 +22,15 @@ from tests.support.waiting import eventually
 class Driven(ReplicaWorld):
     """A follower of n2 with a driver. While it is idle, no tick comes within a test."""
 
-    def __init__(self) -> None:
-        super().__init__(term=1, settings=ReplicaSettings(idle_heartbeat_s=1_000))
+    def __init__(self, heartbeat_s: float = 0.1, tick_s: float = 0.0) -> None:
+        times = ElectionTimes(min_s=4_000, max_s=5_000)
+        settings = ReplicaSettings(heartbeat_s, idle_heartbeat_s=1_000, election=times)
+        super().__init__(term=1, settings=settings)
         self.append("n2", 1)
         problems = Mock()
         self.ticks = problems.look_at
         clock = ResponsiveClock(time.monotonic, 1.0)
-        self.driver = ReplicaDriver(clock, 0.0, Callers(), problems, self.failed, Mock())
+        self.driver = ReplicaDriver(clock, tick_s, Callers(), problems, self.failed, Mock())
         self.driver.attach(self.replica, Mock())
 
 
@@ -51,6 +54,13 @@ async def test_an_idle_follower_rests_until_it_loses_its_leader(world: Driven) -
     world.driver.on_disconnected("n2")
     world.time += 0.2
     await eventually(lambda: world.take("pre_vote"))
+
+
+async def test_nobody_rests_if_heartbeats_are_as_rare_anyway() -> None:
+    world = Driven(heartbeat_s=1_000, tick_s=0.001)
+    world.driver.start_ticking()
+    await eventually(lambda: world.ticks.call_count > 2)
+    world.driver.detach()
 
 
 async def test_a_follower_acknowledges_before_it_applies(world: Driven) -> None:

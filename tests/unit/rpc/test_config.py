@@ -114,6 +114,8 @@ MISTAKES: list[tuple[dict[str, Any], str]] = [
         "admin_token_hash: found 'secret'; allowed: the SHA-256",
     ),
     ({"data_dir": "/d", "jwt_algorithms": "none"}, "jwt_algorithms.0: found 'none'; allowed: any"),
+    ({"data_dir": "/d", "leader_lease_ms": 601}, "leader_lease_ms: found 601"),
+    ({"data_dir": "/d", "idle_heartbeat_interval_ms": 200}, "idle_heartbeat_interval_ms: found"),
     ({"data_dir": "/d", "heartbeat_interval_ms": 300}, "heartbeat_interval_ms: found 300"),
 ]
 
