@@ -70,7 +70,7 @@ def restore(
     seen_meta = False
     sharing, reply_kinds = Sharing(), state.session_tables.reply_kinds
     for name, named in groupby(rows, key=itemgetter(0)):
-        of_table = (sharing.row(row) for _, row in named)
+        of_table = map(sharing.row, map(itemgetter(1), named))
         if name == _META:
             _load_meta(state, *of_table)
             seen_meta = True

@@ -5,6 +5,7 @@ Building takes a minute or two, so these are long tests; a tree that was set up 
 
 from __future__ import annotations
 
+import ast
 import json
 import os
 import shutil
@@ -21,6 +22,9 @@ ROOT = Path(__file__).resolve().parents[2]
 CORE = ROOT / "coord" / "core"
 COPIED = ("coord", "agentnode", "chaos", "tests", "pyproject.toml", "setup.py")
 BUILD_TIMEOUT_S = 900
+# They take all items anyway, or mypyc turns them into loops that end early.
+CONSUMERS = {"all", "any", "next", "sum", "min", "max", "sorted", "tuple", "frozenset", "dict"}
+CONSUMERS |= {"join", "extend", "update", "fromkeys", "Counter"}
 SEEDS = "0:6"
 
 
@@ -32,6 +36,30 @@ def test_what_is_compiled_is_what_is_written() -> None:
             assert built.stat().st_mtime >= source.stat().st_mtime, (
                 f"{source.name} is newer than its compiled form: run scripts/setup"
             )
+
+
+def lazy_expressions(source: str) -> list[int]:
+    """Return the lines of generator expressions that are not used up where they stand."""
+    nodes = list(ast.walk(ast.parse(source)))
+    used_up = {
+        argument
+        for node in nodes
+        if isinstance(node, ast.Call) and ast.unparse(node.func).rpartition(".")[2] in CONSUMERS
+        for argument in node.args
+    }
+    used_up |= {node.value for node in nodes if isinstance(node, ast.Starred)}
+    return [one.lineno for one in nodes if isinstance(one, ast.GeneratorExp) and one not in used_up]
+
+
+def test_the_core_does_not_count_on_lazy_expressions() -> None:
+    """mypyc makes a list of each. That takes long for a large table, and all memory for `count`."""
+    assert lazy_expressions("sum(n for n in ns)\nislice((n for n in count()), 3)") == [2]
+    found = [
+        f"{path.relative_to(ROOT)}:{line}"
+        for path in CORE.rglob("*.py")
+        for line in lazy_expressions(path.read_text(encoding="utf-8"))
+    ]
+    assert not found, "use a generator function, `filter` or `map`"
 
 
 def run(tree: Path, *argv: str) -> str:

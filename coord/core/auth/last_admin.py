@@ -23,7 +23,7 @@ def check_admins_left(tables: AuthTables, user: User) -> Rejected | None:
     """Return why a user must stay an administrator, or None."""
     if not tables.guarded or not is_way_in(tables, user):
         return None
-    others = (name for name in tables.admins if name != user.name)
+    others = [name for name in tables.admins if name != user.name]
     if any(is_way_in(tables, tables.users[name]) for name in others):
         return None
     return last_admin(user.name)

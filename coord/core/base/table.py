@@ -106,13 +106,15 @@ class Table(Generic[K, V]):
 
     def items(self) -> Iterator[tuple[K, V]]:
         """Yield (key, record) in key order. Rows must not be added or removed meanwhile."""
-        rows = self._rows
-        return ((key, rows[key]) for key in self._keys)
+        return zip(self._keys, self.values(), strict=True)
 
     def values(self) -> Iterator[V]:
         """Yield the records in key order. Rows must not be added or removed meanwhile."""
-        rows = self._rows
-        return (rows[key] for key in self._keys)
+        return self.records(self._keys)
+
+    def records(self, keys: Iterable[K]) -> Iterator[V]:
+        """Yield the records of these keys, each only when it is asked for."""
+        return map(self._rows.__getitem__, keys)
 
     def __getitem__(self, key: K) -> V:
         return self._rows[key]

@@ -77,7 +77,7 @@ class Draft:
             return iter(())
         keys = live.keys_between(low, high)
         if not changed:
-            return (live[key] for key in keys)
+            return live.records(keys)
         if len(self._new):
             keys = merge(keys, self._new.between(low, high))
         return self._present(keys)

@@ -140,7 +140,7 @@ def leave_queue(ctx: Context, tables: LockTables, name: Name, ticket: int) -> No
 def waiters_of(tables: LockTables, name: Name, after_ticket: int = 0) -> Iterator[Waiter]:
     """Yield the waiters of a lock in order of arrival, starting after a ticket."""
     keys = tables.waiters.keys_between((name, after_ticket + 1), (name, _LAST_TICKET))
-    return (tables.waiters[key] for key in keys)
+    return tables.waiters.records(keys)
 
 
 def waiter_count(tables: LockTables, name: Name) -> int:

@@ -73,7 +73,7 @@ def list_locks(
 ) -> tuple[LockInfo, ...]:
     """Return held locks by name. A `limit` of 0 means 100."""
     step = lock_step(state, prefix, page_limit(state.limits, limit), after_name, namespace)
-    locks = (state.locks[namespace, name] for name in step.found)
+    locks = [state.locks[namespace, name] for name in step.found]
     return tuple(held_lock_info(state, lock, now_ms) for lock in locks)
 
 

@@ -74,7 +74,7 @@ def _queues_in(state: State, namespace: str) -> int:
 def _queues(state: State, queue: Name) -> Iterable[Queue]:
     """The queue of that name; without a name, all of the namespace."""
     if not queue[1]:
-        return (state.queues[name] for name in state.queues.keys_between(queue, end_of(queue[0])))
+        return state.queues.records(state.queues.keys_between(queue, end_of(queue[0])))
     known = state.queues.get(queue)
     return [] if known is None else [known]
 
@@ -113,7 +113,7 @@ def _serials_in(queue: Queue, of: TaskState, after: int) -> Iterable[int]:
     if of is TaskState.READY:
         in_order = _in_order(queue)
         if in_order is None:
-            serials = (serial_of_rank(rank) for rank in queue.ready)
+            serials = map(serial_of_rank, queue.ready)
             return sorted(serial for serial in serials if serial > after)
         index = in_order
     elif of is TaskState.SCHEDULED:

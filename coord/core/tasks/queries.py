@@ -153,7 +153,7 @@ def list_tasks(
     while not step.done and len(serials) <= count:
         step = task_step(state, queue, states, count + 1 - len(serials), step.after, namespace)
         serials += step.found
-    infos = (task_info(state, state.tasks[serial], now_ms) for serial in serials[:count])
+    infos = [task_info(state, state.tasks[serial], now_ms) for serial in serials[:count]]
     return TaskPage(tuple(infos), len(serials) > count)
 
 

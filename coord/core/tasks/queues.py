@@ -126,7 +126,7 @@ def _forget_ended(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) 
     serials += islice(queue.cancelled, at_most - len(serials))
     retained = sum(len(line.rows) for line in queue.retained.values())
     if len(serials) < at_most and len(queue.completed) > retained + queue.kept_by_flows:
-        old = (serial for serial in queue.completed if serial in tables.finished)
+        old = filter(tables.finished.__contains__, queue.completed)
         serials += islice(old, at_most - len(serials))
     for serial in serials:
         forget(ctx, tables, serial)

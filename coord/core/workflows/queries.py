@@ -355,7 +355,7 @@ def list_definitions(
 ) -> tuple[list[DefinitionInfo], bool]:
     """Return the newest definition of each name, by name, and whether there are more."""
     tables, count = flow_tables(state), page_limit(state.limits, limit)
-    behind = (name for ns, name in tables.versions if ns == namespace and name > after_name)
+    behind = [name for ns, name in tables.versions if ns == namespace and name > after_name]
     names = nsmallest(count + 1, behind)
     found = [
         definition_info(tables.definitions[namespace, tables.versions[namespace, name][-1]])

@@ -8,7 +8,7 @@ nodes that tasks have added. The others take what is free."""
 
 from __future__ import annotations
 
-from itertools import count, islice
+from itertools import count, filterfalse, islice
 from typing import Final
 
 from coord.core.base.context import Context
@@ -106,7 +106,7 @@ def _order(tables: FlowTables, workflow: Workflow, stored: Stored) -> tuple[int,
             return node_not_open(workflow, spec.name, node.state.name, "upgrade")
         kept[spec.name] = place
     taken.update(kept.values())
-    free = (place for place in count() if place not in taken)
+    free = filterfalse(taken.__contains__, count())
     order = tuple([kept[node.name] if node.name in kept else next(free) for node in nodes])
     return () if order == tuple(range(len(nodes))) else order
 
