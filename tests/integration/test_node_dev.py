@@ -72,10 +72,10 @@ async def dev(tmp_path: Path, *arguments: str) -> AsyncIterator[Dev]:
         if process.returncode is None:
             children = psutil.Process(process.pid).children(recursive=True)
             process.kill()
-            await process.wait()
         for child in children:
             if child.is_running():
                 child.kill()
+        await process.communicate()  # also closes its pipe
 
 
 def gone(processes: list[psutil.Process]) -> Callable[[], bool]:

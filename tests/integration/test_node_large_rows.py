@@ -102,7 +102,8 @@ async def test_a_log_of_large_values_becomes_a_snapshot_that_others_take(
     old_directory(tmp_path / "n1")
     founder, _, client = address("n1")
     async with AsyncExitStack() as stack:
-        node = await serve(stack, tmp_path / "n1", "n1", founder)
+        # After an earlier snapshot, the rest of the log might be too short for another one.
+        node = await serve(stack, tmp_path / "n1", "n1", founder, snapshot_bytes=KEYS * MEBIBYTE)
         channel = await stack.enter_async_context(grpc.aio.insecure_channel(client))
         stubs = Stubs(channel)
         replicator = node.server.replicator
