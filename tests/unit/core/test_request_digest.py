@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
-from copy import deepcopy
 from dataclasses import replace
 from enum import IntEnum
 from typing import Any
@@ -103,10 +102,20 @@ def field_names(value: Any) -> list[str]:
     return [name for name in names if name not in {"digested", *said}]
 
 
+def copied(value: Any) -> Any:
+    """Return a deep copy, also of compiled records, which `deepcopy` cannot make."""
+    if isinstance(value, list):
+        return [copied(one) for one in value]
+    names = field_names(value)
+    return (
+        replace(value, **{name: copied(getattr(value, name)) for name in names}) if names else value
+    )
+
+
 def changed(command: Any) -> Iterator[tuple[Any, str, Any]]:
     """(object, field, the whole command with that field changed), for every field at any depth.
     Nothing of it was hashed before."""
-    whole = deepcopy(command)
+    whole = copied(command)
     stack = [whole]
     while stack:
         part = stack.pop()
@@ -139,14 +148,14 @@ SENT = [sample[:2] for sample in all_samples() if sample[0] is not CommandKind.M
 @pytest.mark.parametrize(("kind", "message"), SENT)
 def test_every_field_counts(kind: CommandKind, message: Message) -> None:
     command = decode(kind, bytes_of(message))
-    digest = digest_of(deepcopy(command))
+    digest = digest_of(copied(command))
     assert 0 < digest < 1 << 32
-    assert digest == digest_of(deepcopy(command))
+    assert digest == digest_of(copied(command))
     fields_seen = 0
     for part, name, whole in changed(command):
         fields_seen += 1
         same = isinstance(command, ClaimTasks) or (type(part), name) in MAY_CHANGE
-        assert (digest_of(deepcopy(whole)) == digest) == same, (type(part).__name__, name)
+        assert (digest_of(copied(whole)) == digest) == same, (type(part).__name__, name)
     assert fields_seen
 
 
