@@ -29,7 +29,9 @@ def through_workers(
         rate = run(FIRST_TASKS * 2)["per_second"]
         tasks = int(min(max(rate * bench.timing.duration_s, FIRST_TASKS), MOST_TASKS))
         found = run(tasks)
-    return {k: v for k, v in found.items() if not k.endswith("_ms")} | {"tasks": tasks}
+    # The latencies are those of the whole run, and say nothing.
+    kept = {k: v for k, v in found.items() if k.startswith("pause") or not k.endswith("_ms")}
+    return kept | {"tasks": tasks}
 
 
 def _with_slots(slots: int) -> Measure:
