@@ -28,7 +28,8 @@ from coord.core.domains import DOMAINS
 from coord.core.kv.commands import KvRange, KvRangeReply
 from coord.core.machine import Machine
 from coord.core.state import State
-from coord.core.tasks.commands import ClaimTasks
+from coord.core.tasks.commands import ClaimTasks, SubmitTasks
+from coord.core.tasks.levels import PLACEMENT_LEVEL
 from coord.replication.port import (
     DigestSource,
     Member,
@@ -38,7 +39,7 @@ from coord.replication.port import (
 )
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.driver import Driver, DriverLog
-from coord.runtime.errors import CallError
+from coord.runtime.errors import CallError, level_too_low
 from coord.runtime.matches import ClaimRequest
 from coord.runtime.proposer import ProposerLimits
 from coord.runtime.state_machine import ReplicatedStateMachine
@@ -239,6 +240,11 @@ class Service:
 
     def _submit(self, item: EnvelopeItem, owner: str, hold_ms: int) -> SimOutcome:
         command = self._build.decode(item.kind, item.raw)
+        level = self.host.inner.state.level
+        # As a real node does, in the first moments of a cluster. The tasks of a gang are equal, so
+        # they would look like one that was submitted twice.
+        if isinstance(command, SubmitTasks) and command.gang and level < PLACEMENT_LEVEL:
+            raise level_too_low("gang", level, PLACEMENT_LEVEL)
         gone_at = self.scheduler.time() + CALL_S
         outcome = self.driver.proposer.submit(
             item.kind,

@@ -58,3 +58,8 @@ def test_every_profile_is_clean(profile: str) -> None:
 def test_seeds_found_once_stay_clean(seed: int, nodes: int, profile: str | None) -> None:
     report = run_seed(seed, nodes=nodes, profile=profile, level=0)
     assert report.failure is None, told(report)
+
+
+def test_a_gang_before_its_feature_level_is_not_taken_for_a_repeated_submit() -> None:
+    report = run_seed(21, profile="leader-lease")
+    assert report.failure is None, told(report)
