@@ -203,7 +203,14 @@ CLAIMS: tuple[Claim, ...] = (
     _ratio(5, LOCK, "etcd", 3),
     _ratio(5, LOCK_SERIAL, "etcd", 1),
     _ratio(6, GET_UNARY, "etcd", 0.4),
-    Claim(6, f"{GET_UNARY.title}, leader lease: against etcd's", 0.5, "x", _leased_of_etcd),
+    Claim(
+        6,
+        f"{GET_UNARY.title}, leader lease: against etcd's",
+        0.5,
+        "x",
+        _leased_of_etcd,
+        peer="etcd",
+    ),
     _ratio(6, GET, "etcd", 1),
     Claim(
         *(7, "1,000,000 pending: times slower than empty, worst figure", 1.5, "x"),

@@ -145,4 +145,4 @@ def test_a_full_run_measures_all_claims_that_need_no_other_system(tmp_path: Path
         for claim, finding in zip(CLAIMS, findings, strict=True)
         if finding.met is None and not claim.peer
     ]
-    assert unmeasured == [9, 9, 9, 0, 0, 0, 0, 0]
+    assert unmeasured == [9, 9, 9, *[0] * 8]
