@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import xml.etree.ElementTree as ET
@@ -161,8 +162,8 @@ def test_output_of_running_tasks_is_measured(tmp_path: Path) -> None:
 def test_the_page_of_results_is_made_of_parts_measured_before(tmp_path: Path) -> None:
     """No part is missing, so nothing is measured."""
     row = Sample("cycle", "1 caller", "coord", 1, {"per_second": 123.0})
-    compared = ("floor", "cycle", "batch", "writes", "reads", "keys", "open", "frameworks")
-    for part in (*compared, "payload", "state", "recovery", "failover", "sustained"):
+    script = (ROOT / "scripts/bench-results").read_text()
+    for part in re.findall(r"^part (\w+)", script, re.MULTILINE):
         results = Results([f"scripts/bench {part}"], {"cores": 2}, samples=[row])
         text = json.dumps(results.to_dict(tuple(SCENARIOS.values())))
         (tmp_path / f"{part}.json").write_text(text)
