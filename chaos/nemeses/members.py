@@ -35,6 +35,7 @@ class Members(Nemesis):
     often: ClassVar[tuple[str, ...]] = variants
     hold_s: ClassVar[tuple[float, float]] = (1.0, 3.0)
     _victim = ""
+    _last_error: CoordError | None = None
 
     async def begin(self) -> str:
         target = "leader" if self.variant == "leader" else "one"
@@ -42,21 +43,22 @@ class Members(Nemesis):
         self.cluster.hardware.excused.add(self._victim)  # it has to end by itself
         if self.variant == "dead":
             await self.cluster.kill(self._victim)
-        removed = await self._until(REMOVED_WITHIN_S, self._remove)
-        return f"{names(self.victims)} was {'' if removed else 'not '}removed from the cluster"
+        if await self._until(REMOVED_WITHIN_S, self._remove):
+            return f"{names(self.victims)} was removed from the cluster"
+        return f"{names(self.victims)} was not removed from the cluster: {self._last_error}"
 
     async def end(self) -> None:
         if not self._victim:
             return
         # the answer to the first removal may have been lost
         if not await self._until(BACK_WITHIN_S, self._remove):
-            raise ClusterError(f"{self._victim} could not be removed")
+            raise ClusterError(f"{self._victim} could not be removed: {self._last_error}")
         if not await self.cluster.until_down(self._victim, STOPS_WITHIN_S):
             await self.cluster.kill(self._victim)  # it was cut off and did not learn of its removal
         shutil.rmtree(self.cluster.data_directory(self._victim), ignore_errors=True)
         await self.cluster.start(self._victim)
         if not await self._until(BACK_WITHIN_S, self._add):
-            raise ClusterError(f"{self._victim} did not become a member again")
+            raise ClusterError(f"{self._victim} did not become a member again: {self._last_error}")
         self.cluster.hardware.excused.discard(self._victim)
 
     async def _until(self, within_s: float, step: Callable[[Client], Awaitable[bool]]) -> bool:
@@ -68,7 +70,8 @@ class Members(Nemesis):
                 try:
                     if await step(client):
                         return True
-                except CoordError:  # there is no leader, or the change would put a majority at risk
+                except CoordError as error:  # no leader, or the change would put a majority at risk
+                    self._last_error = error
                     await asyncio.sleep(PAUSE_S)
         return False
 
