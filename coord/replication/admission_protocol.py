@@ -54,9 +54,9 @@ class AdmissionProtocol:
             "behind": self._on_behind,
         }
 
-    def applicants(self) -> set[str]:
-        """Return the peers that said lately that they do not vote."""
-        since = self._now() - FORGET_APPLICANT_S
+    def applicants(self, at: float) -> set[str]:
+        """Return the peers that said that they do not vote, shortly before this time or since."""
+        since = at - FORGET_APPLICANT_S
         return {peer for peer, (_, asked_at) in self._applicants.items() if asked_at >= since}
 
     def tick(self) -> None:

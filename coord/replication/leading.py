@@ -102,7 +102,7 @@ class Leading:
         way."""
         context, progress = self._context, self._account.while_leading()
         full = progress.full if progress is not None else set()
-        applicants, behind = self._admission.applicants(), context.levels.behind()
+        applicants, behind = self._admission.applicants(context.now()), context.levels.behind()
         able = context.connected.difference(applicants, full, behind)
         return self._transfer.begin(target, able, done)
 

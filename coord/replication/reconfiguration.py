@@ -178,25 +178,39 @@ class Reconfiguration:
                 f"on, at which the cluster is: upgrade {node_id} first",
             )
         behind = lag > MAX_LAG_ENTRIES or journal.bytes_after(match) > MAX_LAG_BYTES
-        if node_id not in connected or node_id in self._admission.applicants() or behind:
+        if node_id not in connected or behind or not match:
             refuse(
                 MembershipRefusal.LEARNER_BEHIND,
                 f"{node_id} is not up to date: it has the log up to {match} of "
                 f"{journal.last_index}{'' if node_id in connected else ' and is not connected'}",
             )
+        if not self._could_vote(node_id):
+            refuse(
+                MembershipRefusal.LEARNER_BEHIND,
+                f"{node_id} has not shown yet that it is ready to vote; try again",
+            )
 
     def _check_majority(self, after: Membership) -> None:
         """Refuse a change after which no majority can be reached: neither the change nor anything
         else would ever be committed."""
-        context = self._context
-        since = context.now() - context.settings.election.max_s
-        heard_at = context.account.current().heard_at
-        here = {peer for peer in context.connected if heard_at.get(peer, since - 1) >= since}
-        here.add(self._self_id)
-        missing = [voter for voter in after.voters if voter not in here]
+        others = (voter for voter in after.voters if voter != self._self_id)
+        missing = [voter for voter in others if not self._could_vote(voter)]
         if len(after.voters) - len(missing) < len(after.voters) // 2 + 1:
             refuse(
                 MembershipRefusal.QUORUM_AT_RISK,
                 f"with this change {len(after.voters) // 2 + 1} of {', '.join(after.voters)} would "
-                f"have to be up, and {', '.join(missing)} can not be reached now",
+                f"have to be up, and {', '.join(missing)} can not be reached now "
+                "or can not vote yet",
             )
+
+    def _could_vote(self, peer_id: str) -> bool:
+        """Return whether the peer has answered lately, and no longer asked for admission then.
+
+        Silence proves nothing. A node needs a leader to be admitted, so a majority that relies on
+        such a node cannot replace this leader."""
+        context = self._context
+        heard_at = context.account.current().heard_at.get(peer_id)
+        if heard_at is None or peer_id not in context.connected:
+            return False
+        lately = context.now() - heard_at <= context.settings.election.max_s
+        return lately and peer_id not in self._admission.applicants(heard_at)

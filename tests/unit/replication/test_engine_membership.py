@@ -132,13 +132,22 @@ def test_a_learner_confirms_no_read() -> None:
     assert answers == [3]
 
 
+def connect(world: ReplicaWorld, peer: str) -> None:
+    """The peer is sent an append, which it can acknowledge."""
+    world.replica.connected(peer)
+    world.time += world.replica.context.settings.heartbeat_s * 1.1
+    world.replica.tick()
+
+
 def test_a_promoted_node_is_counted_at_once() -> None:
     world = leading()
     world.replica.change_members(AddLearner(N4))
     commit(world, "n2")
-    world.replica.connected("n4")
-    assert refused(world, Promote("n4")) is MembershipRefusal.QUORUM_AT_RISK  # with two of four
+    connect(world, "n4")
     acknowledge(world, "n4", 4)
+    world.time += 2
+    acknowledge(world, "n4", 4)
+    assert refused(world, Promote("n4")) is MembershipRefusal.QUORUM_AT_RISK  # with two of four
     acknowledge(world, "n3", 4)
     index, _ = world.replica.change_members(Promote("n4"))
     assert world.replica.electorate.quorum == 3
@@ -153,7 +162,7 @@ def test_a_learner_that_is_behind_away_or_not_admitted_is_not_promoted() -> None
     world.replica.change_members(AddLearner(N4))
     commit(world, "n2")
     assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND  # not connected
-    world.replica.connected("n4")
+    connect(world, "n4")
     world.deliver("n4", "introduce", 0, nonce=1)
     acknowledge(world, "n4", 4)
     assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND  # asks to be let in
@@ -165,11 +174,51 @@ def test_a_learner_that_is_behind_away_or_not_admitted_is_not_promoted() -> None
     assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND
 
 
+def with_learner() -> ReplicaWorld:
+    """n4 is a learner that has just connected. The voters would be a majority without it."""
+    world = leading()
+    world.replica.change_members(AddLearner(N4))
+    commit(world, "n2", "n3")
+    connect(world, "n4")
+    return world
+
+
+def test_a_learner_that_has_stored_nothing_is_not_promoted_however_short_the_log() -> None:
+    """It needs a leader to be admitted, and without its vote there may never be one again."""
+    world = with_learner()
+    assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND
+    world.deliver("n4", "seen", 1, append=0, read=0)
+    assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND
+    commit(world, "n4")
+    world.replica.change_members(Promote("n4"))
+
+
+@pytest.mark.parametrize("silent_s", [0.99, 5.0])
+def test_a_learner_that_falls_silent_does_not_pass_for_admitted(silent_s: float) -> None:
+    world = with_learner()
+    world.deliver("n4", "introduce", 0, nonce=1)
+    world.time += 0.05
+    commit(world, "n4")
+    world.time += silent_s
+    commit(world, "n2", "n3")
+    assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND
+    commit(world, "n4")  # it answers, and asks no more
+    world.replica.change_members(Promote("n4"))
+
+
+def test_a_removal_does_not_rely_on_a_voter_that_is_being_admitted_again() -> None:
+    world = leading()
+    world.deliver("n3", "introduce", 0, nonce=1)
+    commit(world, "n2", "n3")
+    assert refused(world, Remove("n2")) is MembershipRefusal.QUORUM_AT_RISK
+    world.replica.change_members(Remove("n3"))
+
+
 def test_a_learner_whose_build_is_behind_is_not_promoted() -> None:
     world = leading()
     world.replica.change_members(AddLearner(N4))
     commit(world, "n2", "n3")
-    world.replica.connected("n4")
+    connect(world, "n4")
     acknowledge(world, "n4", 4)
     world.replica.context.levels.heard("n4", 0)
     world.replica.context.levels.require(1)

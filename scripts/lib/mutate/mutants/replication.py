@@ -173,6 +173,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _MEMBERSHIP,
     ),
     mutant(
+        "promotion-of-a-learner-that-has-stored-nothing",
+        "coord/replication/reconfiguration.py",
+        "or behind or not match:",
+        "or behind:",
+        _MEMBERSHIP,
+    ),
+    mutant(
+        "silence-passes-for-admission",
+        "coord/replication/reconfiguration.py",
+        "applicants(heard_at)",
+        "applicants(context.now())",
+        _MEMBERSHIP,
+    ),
+    mutant(
         "acknowledgement-of-a-lost-disk-counts",
         "coord/replication/progress.py",
         "self._engine.forget_match(peer_id)",
