@@ -50,6 +50,6 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "agentnode/isolated.py",
         "self._held.clear()",
         "self._held.copy()",
-        f"{_NODE}::test_output_is_read_while_the_function_runs",
+        "tests/unit/agentnode/test_isolated.py",
     ),
 )
