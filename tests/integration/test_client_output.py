@@ -204,6 +204,18 @@ async def test_a_slow_reader_gets_a_gap_and_others_get_everything(
     assert (len(quick), rest[-1]) == (102, COMPLETED)
 
 
+async def test_a_silent_task_is_no_lost_contact(client: Client, work: Work) -> None:
+    """The time limit is for nodes that do not answer. A task may be silent for any time."""
+    task = await begun(client, work)
+    events: list[OutputEvent] = []
+    reading = asyncio.create_task(read(client, task.task_id, events, timeout_ms=1_000))
+    ended, _ = await asyncio.wait([reading], timeout=1.2)
+    assert not ended
+    await work.complete(task)
+    await reading
+    assert events == [COMPLETED]
+
+
 async def test_without_a_node_the_reader_gives_up_in_time() -> None:
     async with Client(f"127.0.0.1:{free_port()}") as client:
         with pytest.raises(UnavailableError):

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Final
 
 from coord.client.output_types import OutputEvent
@@ -81,16 +82,16 @@ class Reader:
     async def wait(self) -> None:
         """Return when there may be something to read. Raises CoordError if there was no contact to
         a node for too long."""
-        left_s = None if self._deadline is None else self._deadline.remaining_s
-        try:
-            async with asyncio.timeout(left_s):
+        deadline = self._deadline
+        with suppress(TimeoutError):
+            async with asyncio.timeout(None if deadline is None else deadline.remaining_s):
                 await self._news.wait()
-        except TimeoutError:
-            assert self._deadline is not None
+        # Contact without news ends the time limit too, but wakes nobody.
+        if self._deadline is not None and not self._news.is_set():
             trouble = self._trouble or UnavailableError(
                 "no node answers", "UNREACHABLE", None, True
             )
-            raise given_up(trouble, self._deadline) from None
+            raise given_up(trouble, self._deadline)
         self._news.clear()
 
     def events(self) -> Iterator[OutputEvent]:
