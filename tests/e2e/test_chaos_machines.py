@@ -6,6 +6,7 @@ import asyncio
 import shutil
 import time
 from collections.abc import AsyncIterator
+from typing import NamedTuple
 
 import pytest
 import pytest_asyncio
@@ -154,15 +155,39 @@ async def test_a_damaged_segment_is_refused(cluster: ClusterUnderTest, variant: 
     await nemesis.end()
 
 
-async def leaders_time_ms(cluster: ClusterUnderTest) -> tuple[int, float]:
-    """Cluster time, once somebody leads, and the time here when the answer came. Closing the client
-    takes a while, which would count as time between two such calls."""
+class Reading(NamedTuple):
+    """The cluster time of the leader of a term. It was read between two times of this process."""
+
+    term: int
+    cluster_ms: int
+    asked_ms: float
+    answered_ms: float
+
+
+async def read_leaders_clock(cluster: ClusterUnderTest) -> Reading:
+    """Wait until somebody leads, and read its clock."""
     async with Client(cluster.endpoints, name="time", use_session=False) as client:
-        await client.kv.put("time", b"1")
-        leader = await cluster.leader()
-        assert leader is not None
-        status = await client.cluster.node_status(cluster.address(leader))
-        return status.cluster_time_ms, time.monotonic() * 1_000
+        while True:
+            await client.kv.put("time", b"1")
+            leader = await cluster.leader()
+            if leader is None:
+                continue
+            asked_ms = time.monotonic() * 1_000
+            status = await client.cluster.node_status(cluster.address(leader))
+            if status.leader == leader:
+                answered_ms = time.monotonic() * 1_000
+                return Reading(status.member.term, status.cluster_time_ms, asked_ms, answered_ms)
+
+
+async def readings_of_one_term(cluster: ClusterUnderTest) -> tuple[Reading, Reading]:
+    """Return two readings without an election between them, in which cluster time stands still."""
+    before = await read_leaders_clock(cluster)
+    while True:
+        await asyncio.sleep(0.4)  # what is measured is a rate
+        after = await read_leaders_clock(cluster)
+        if after.term == before.term:
+            return before, after
+        before = after
 
 
 async def leaders_wall_ms(cluster: ClusterUnderTest) -> int:
@@ -196,12 +221,12 @@ async def test_a_wall_clock_drifts(cluster: ClusterUnderTest) -> None:
 
 async def test_a_monotonic_clock_jumps(cluster: ClusterUnderTest) -> None:
     ahead_ms = cluster.hardware.ahead_ms
-    before, real_before_ms = await leaders_time_ms(cluster)
+    before = await read_leaders_clock(cluster)
     nemesis = make("monotonic-jump", "all", cluster, 10_000)
     await nemesis.begin()
     await nemesis.end()
-    after, _ = await leaders_time_ms(cluster)
-    assert after - before > 5_000 + time.monotonic() * 1_000 - real_before_ms
+    after = await read_leaders_clock(cluster)
+    assert after.cluster_ms - before.cluster_ms > 5_000 + after.asked_ms - before.answered_ms
     assert cluster.hardware.ahead_ms == ahead_ms + 3 * 10_000
 
 
@@ -209,13 +234,11 @@ async def test_a_monotonic_clock_drifts(cluster: ClusterUnderTest) -> None:
     nemesis = make("monotonic-drift", "all", cluster, 2_000)
     ahead_ms = cluster.hardware.ahead_ms
     await nemesis.begin()
-    before, real_before_ms = await leaders_time_ms(cluster)
-    await asyncio.sleep(0.5)  # what is measured is a rate
-    after, real_after_ms = await leaders_time_ms(cluster)
-    passed_ms, real_ms = after - before, real_after_ms - real_before_ms
-    assert 1.5 * real_ms < passed_ms < 2.5 * real_ms
+    before, after = await readings_of_one_term(cluster)
+    least_ms, most_ms = after.asked_ms - before.answered_ms, after.answered_ms - before.asked_ms
+    assert 1.9 * least_ms < after.cluster_ms - before.cluster_ms < 2.1 * most_ms
     await nemesis.end()
-    assert cluster.hardware.ahead_ms - ahead_ms >= 3 * real_ms * 0.9
+    assert cluster.hardware.ahead_ms - ahead_ms >= 3 * least_ms * 0.9
 
 
 async def is_compacted(client: Client, revision: int) -> bool:

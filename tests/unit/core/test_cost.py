@@ -32,6 +32,7 @@ from coord.runtime.proposer import ProposerLimits
 KEYS = 3 * LIMITS.max_txn_rows
 REQUEST_MS, ENTRY_MS = 20, 50
 SLOWER = 5  # than the machines that the limits were chosen on, or busier
+TRIES = 5  # the first touch of a page of memory can cost a virtual machine more than the request
 
 
 @pytest.fixture(scope="module")
@@ -46,14 +47,20 @@ def test_an_entry_has_room_for_every_request(world: World, case: Case) -> None:
     estimate = cost_us(world.machine.state, decode(case.kind, raw), len(raw))
     assert estimate <= 1_000 * REQUEST_MS * 5 // 4
     assert estimate < ProposerLimits().max_entry_cost_us < ENTRY_MS * 1_000
-    measured = world.run(case.kind, message)
-    assert not isinstance(measured.reply, Rejected)
-    assert measured.total_ms < SLOWER * max(1.0, estimate / 1_000)
-    assert measured.total_ms < SLOWER * REQUEST_MS
+    allowed_ms = SLOWER * min(max(1.0, estimate / 1_000), REQUEST_MS)
+    times_ms = []
+    for number in range(1_001, 1_001 + TRIES):
+        measured = world.run(case.kind, message)
+        assert not isinstance(measured.reply, Rejected)
+        times_ms.append(measured.total_ms)
+        if measured.total_ms < allowed_ms:
+            return
+        message = case.make(world, number)
+    pytest.fail(f"it took {times_ms} ms, and may take {allowed_ms}")
 
 
 def test_reads_and_compactions_are_done_in_time(world: World) -> None:
-    measured = [*measure_reads(world, 3), *measure_compaction(world)]
+    measured = [*measure_reads(world, TRIES), *measure_compaction(world)]
     assert [one for one in measured if one.best_ms > SLOWER * REQUEST_MS] == []
 
 

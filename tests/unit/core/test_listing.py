@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from statistics import median
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -90,14 +91,14 @@ def deep(count: int) -> Machine:
 def test_one_task_with_a_priority_does_not_make_every_page_scan_the_queue() -> None:
     machine = deep(50_000)
     after, found = 0, 0
-    spent_s = 0.0
+    spent_s = []
     for _ in range(20):
         began = time.thread_time()
         step = task_step(machine.state, "q", [TaskState.READY], 100, after)
-        spent_s = max(spent_s, time.thread_time() - began)
+        spent_s.append(time.thread_time() - began)
         after, found = step.after, found + len(step.found)
     assert found == 2_000
-    assert spent_s < 0.02  # scanning all of them took 20 ms and more each
+    assert median(spent_s) < 0.005  # scanning all of them took 20 ms and more each
 
 
 def test_a_step_that_finds_nothing_looks_at_so_many_rows_only() -> None:
