@@ -12,7 +12,7 @@ from typing import Annotated, Any
 import typer
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import Column
+from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.task_views import moment
 from coord.client import AuditRecord, Client
@@ -40,6 +40,8 @@ async def list_audit(
             records.append(record)
             if len(records) == limit:
                 break
+    if records and records[0].number > after + 1:
+        note(_gone_before(records[0].number))
     if cli.out.is_json:
         cli.out.json({"records": [_json(record) for record in records]})
         return
@@ -104,10 +106,14 @@ async def verify(
     else:
         cli.out.line(f"{counted(chain.count, 'record')}, each follows from the one before")
         if chain.first > 1:
-            cli.out.line(
-                f"records before {chain.first} are not here: the cluster keeps the latest ones; "
-                "`coord audit export` saves them while they are there"
-            )
+            cli.out.line(_gone_before(chain.first))
+
+
+def _gone_before(first: int) -> str:
+    return (
+        f"records before {first} are not here: the cluster keeps the latest ones; "
+        "`coord audit export` saves them while they are there"
+    )
 
 
 class _Chain:

@@ -2,7 +2,8 @@
 
 Each record holds the hash of its predecessor, so that nobody can change or remove one unseen. The
 last one can still change: equal refusals within a minute share it. The log is bounded by number and
-by age, and refusals by a number of new records a minute, so that they cannot push out the rest."""
+by age, and refusals by a number of new records a minute, so that they cannot push out the rest. The
+same holds for what needs no right, such as one's own tokens, once a user has had its share."""
 
 from __future__ import annotations
 
@@ -20,8 +21,19 @@ from coord.core.base.request import Done
 _SHARED_MS: Final = 60_000
 _MAX_TEXT: Final = 256
 _REMOVED_AT_ONCE: Final = 10
+_SHARES: Final = 50
+_SHARES_LEVEL: Final = 7
 _MORE: Final = AuditNote("", "", "more", "", "refused")
 """What stands for refusals beyond those that get a record."""
+
+
+def append_or_count(ctx: Context, tables: AuthTables, note: AuditNote) -> None:
+    """Append the record of something that needs no right. Beyond the share of its user, it is only
+    counted, as refusals are."""
+    share = ctx.limits.max_audit_records // _SHARES
+    if ctx.level >= _SHARES_LEVEL and tables.records_by_user.get(note.user, 0) >= share:
+        note = AuditNote("", note.user, _MORE.action, "", "counted")
+    append(ctx, tables, note)
 
 
 def record_audit(ctx: Context, tables: AuthTables, command: RecordAudit) -> Done:

@@ -38,6 +38,7 @@ def _check_derived(tables: AuthTables) -> None:
         "users_by_role",
         "admins",
         "refusals",
+        "records_by_user",
     ):
         kept, derived = getattr(tables, name), getattr(fresh, name)
         invariant(kept == derived, f"{name} is what the rows say", (kept, derived))

@@ -53,6 +53,8 @@ def _compile(tables: AuthTables, principal: Principal) -> Grants | None:
         user = None if token is None else tables.users.get(token.user)
         if token is None or user is None or not stands_for(token, user):
             return None
+        if token.parent and token.parent not in tables.tokens:
+            return None
         return Grants(user, _allowance_of(tables, user, token.roles), token)
     if kind in {USER, PASSWORD}:
         user = tables.users.get(name if kind == USER else name.partition(":")[2])

@@ -52,6 +52,7 @@ class Grants:
 
     __slots__ = (
         "bindings",
+        "confined_to",
         "ends",
         "expires_wall_ms",
         "lease",
@@ -67,6 +68,7 @@ class Grants:
         self.since = 0 if user is None else user.create_revision
         self.bindings = () if user is None else user.bindings
         self.token = token
+        self.confined_to = token.serial if token is not None and token.is_confined else 0
         self.expires_wall_ms = 0 if token is None else token.expires_wall_ms
         # The serial and the fencing token of the task with which the caller ends.
         self.lease: tuple[int, int] | None = None
@@ -80,10 +82,14 @@ class Grants:
         names = self.within(name[0]).get((verb, thing))
         return names is not None and (names.is_all or names.covers(only(name[1])))
 
-    def owns(self, user: str, revision: int) -> bool:
-        """Return whether something belongs to the user of the caller: it has the name of that user,
-        and is not older."""
-        return user == self.user and revision > self.since
+    def owns(self, user: str, revision: int, made_with: int) -> bool:
+        """Return whether something belongs to the caller: it has the name of the caller's user, and
+        is not older. A confined token must have made it itself."""
+        return user == self.user and revision > self.since and self.confined_to in (0, made_with)
+
+    def ends_with(self, task: int) -> bool:
+        """See `Caller.ends_with`."""
+        return self.lease is not None and self.lease[0] == task
 
     def has_role(self, role: str, namespace: str) -> bool:
         """Return whether the caller acts in this role in a namespace. A token that is narrowed to

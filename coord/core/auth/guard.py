@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from coord.core.auth.audit import append, text_of_principal
+from coord.core.auth.audit import append, append_or_count, text_of_principal
 from coord.core.auth.authorize import check_needs, valid_grants
 from coord.core.auth.grants import Grants
 from coord.core.auth.records import AuditNote
 from coord.core.auth.tables import DONE, AuthTables, auth_tables
+from coord.core.auth.tokens import caller_in
 from coord.core.base.access import Access
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected, session_not_found, unauthenticated
@@ -64,7 +65,7 @@ class Guard:
         if request_id is None:
             return None
         session = self._sessions.get(request_id.session_id)
-        if session is None or grants.owns(session.user, session.session_id):
+        if session is None or session.belongs_to(grants):
             return None
         return session_not_found(session.session_id)
 
@@ -101,7 +102,11 @@ class Guard:
             _subject(access, command),
             DONE if refused is None else refused.reason.value,
         )
-        append(ctx, self.tables, note)
+        caller = caller_in(ctx)
+        if refused is not None or access.needs or caller is None or caller.manages_security():
+            append(ctx, self.tables, note)
+        else:
+            append_or_count(ctx, self.tables, note)
 
 
 def _subject(access: Access, command: Command) -> str:

@@ -29,9 +29,9 @@ def check_admins_left(tables: AuthTables, user: User) -> Rejected | None:
     return last_admin(user.name)
 
 
-def check_token_needed(tables: AuthTables, token: Token) -> Rejected | None:
-    """Return why a token must stay, or None."""
-    user = tables.users.get(token.user)
-    if user is None or not is_lasting(token) or user.password_hash:
+def check_tokens_needed(tables: AuthTables, name: str, tokens: list[Token]) -> Rejected | None:
+    """Return why these tokens of a user cannot all end, or None."""
+    user, lasting = tables.users.get(name), len([one for one in tokens if is_lasting(one)])
+    if user is None or not lasting or user.password_hash:
         return None
-    return None if tables.lasting_tokens[user.name] > 1 else check_admins_left(tables, user)
+    return None if tables.lasting_tokens[name] > lasting else check_admins_left(tables, user)

@@ -73,6 +73,9 @@ class Token:
     fencing_token: int = 0
     look_ms: int = 0  # cluster time at which the lease is looked at, to end the token
     is_initial: bool = False  # stands in the settings of a node
+    # ---- from level 7 on
+    parent: int = 0  # the serial of the token that has made it, if it ends with that one
+    is_confined: bool = False  # it may use only the sessions that it has opened itself
 
     @property
     def token_id(self) -> str:
@@ -155,7 +158,7 @@ def decode_role(row: GivenRow) -> tuple[str, Role]:
 
 
 def encode_token(_: int, token: Token) -> Row:
-    return (
+    row = (
         token.serial,
         token.kind.value,
         token.secret_hash,
@@ -171,6 +174,7 @@ def encode_token(_: int, token: Token) -> Row:
         token.look_ms,
         token.is_initial,
     )
+    return (*row, token.parent, token.is_confined) if token.parent or token.is_confined else row
 
 
 def decode_token(row: GivenRow) -> tuple[int, Token]:

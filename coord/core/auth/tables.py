@@ -64,6 +64,7 @@ class AuthTables:
         "grants",
         "guarded",
         "lasting_tokens",
+        "records_by_user",
         "refusals",
         "revocations",
         "roles",
@@ -100,6 +101,7 @@ class AuthTables:
         self.admins: set[str] = set()  # users with the role admin in all namespaces
         # (number, time) of the last refusals in the audit log.
         self.refusals: deque[tuple[int, int]] = deque(maxlen=MAX_REFUSALS)
+        self.records_by_user: dict[str, int] = {}  # in the audit log; never 0
         # What callers may do, compiled when they are first seen: see
         # `coord.core.auth.compiling`.
         self.grants: dict[Principal, Grants] = {}
@@ -239,6 +241,7 @@ class AuthTables:
     def index_audit(self, record: AuditRecord) -> None:
         """Derive data from the row of a record."""
         self.size += audit_size(record)
+        self.records_by_user[record.user] = self.records_by_user.get(record.user, 0) + 1
         if record.outcome != DONE:
             self.refusals.append((record.number, record.wall_ms))
 
@@ -246,6 +249,9 @@ class AuthTables:
         """Remove the oldest record. The next one knows its hash."""
         number, record = self.audit.pop_first()
         self.size -= audit_size(record)
+        self.records_by_user[record.user] -= 1
+        if not self.records_by_user[record.user]:
+            del self.records_by_user[record.user]
         if self.refusals and self.refusals[0][0] == number:
             self.refusals.popleft()
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 from coord.core.auth.commands import CreateToken, RevokeToken, TokenCreated, UseJoinToken
 from coord.core.auth.grants import Grants
 from coord.core.auth.kinds import LEASE_TIMER, TOKEN_TIMER
-from coord.core.auth.last_admin import check_token_needed
+from coord.core.auth.last_admin import check_tokens_needed
 from coord.core.auth.records import Token, TokenKind, serial_in
 from coord.core.auth.refusals import (
     join_refused,
@@ -31,13 +31,14 @@ from coord.core.tasks.records import serial_of
 
 LOGIN_MS: Final = 12 * 3_600_000
 JOIN_MS: Final = 3_600_000
+_LINEAGE_LEVEL: Final = 7  # from which on tokens know their makers, and those of tasks are confined
 
 
 def create_token(ctx: Context, tables: AuthTables, command: CreateToken) -> Rejected | TokenCreated:
     """Make a token valid. A repeat gets the same reply."""
     caller = caller_in(ctx)
     user = command.user or ("" if caller is None or command.node_id else caller.user)
-    refused = _check_right(caller, command, user)
+    refused = _check_right(ctx, caller, command, user)
     if refused is not None:
         return refused
     if tables.knows_secret(command.secret_hash):
@@ -57,7 +58,9 @@ def caller_in(ctx: Context) -> Grants | None:
     return caller if isinstance(caller, Grants) else None
 
 
-def _check_right(caller: Grants | None, command: CreateToken, user: str) -> Rejected | None:
+def _check_right(
+    ctx: Context, caller: Grants | None, command: CreateToken, user: str
+) -> Rejected | None:
     """Return why the caller may not make this token, or None."""
     if caller is None or caller.manages_security():
         return None
@@ -65,6 +68,8 @@ def _check_right(caller: Grants | None, command: CreateToken, user: str) -> Reje
     is_bound = own is not None and own.task > 0
     if command.node_id or user != caller.user or is_bound:
         return denied(caller.user, Verb.MANAGE, Thing.SECURITY, "")
+    if own is not None and command.login and ctx.level >= _LINEAGE_LEVEL:
+        return denied(caller.user, Verb.MANAGE, Thing.SECURITY, "")  # it would outlive this one
     if own is not None and own.roles and not set(command.roles) <= set(own.roles):
         return denied(caller.user, Verb.MANAGE, Thing.SECURITY, "")
     return None
@@ -115,10 +120,9 @@ def _new_token(
     kind = _kind_of(command)
     ttl_ms = command.ttl_ms or _DEFAULT_MS.get(kind, 0)
     expires_wall_ms = ctx.wall_ms + ttl_ms if ttl_ms else 0
-    if caller is not None and caller.token is not None and not caller.manages_security():
-        last_ms = 0 if caller.token.kind is TokenKind.LOGIN else caller.expires_wall_ms
-        if last_ms:
-            expires_wall_ms = min(expires_wall_ms or last_ms, last_ms)
+    parent, has_lineage = _parent_for(caller), ctx.level >= _LINEAGE_LEVEL
+    if parent is not None and parent.expires_wall_ms:
+        expires_wall_ms = min(expires_wall_ms or parent.expires_wall_ms, parent.expires_wall_ms)
     task = serial_of(command.task_id) if command.task_id else 0
     return Token(
         serial=ctx.next_revision(),
@@ -133,7 +137,16 @@ def _new_token(
         task=task,
         fencing_token=command.fencing_token if task else 0,
         look_ms=_lease_ends_at_ms(tables, task, command.fencing_token) if task else 0,
+        parent=parent.serial if parent is not None and has_lineage else 0,
+        is_confined=task > 0 and has_lineage,
     )
+
+
+def _parent_for(caller: Grants | None) -> Token | None:
+    """Return the token with which those end that a caller makes, if there is one."""
+    if caller is None or caller.token is None or caller.manages_security():
+        return None
+    return None if caller.token.kind is TokenKind.LOGIN else caller.token
 
 
 _DEFAULT_MS: Final = {TokenKind.LOGIN: LOGIN_MS, TokenKind.JOIN: JOIN_MS}
@@ -148,15 +161,30 @@ def _kind_of(command: CreateToken) -> TokenKind:
 
 
 def revoke_token(ctx: Context, tables: AuthTables, command: RevokeToken) -> Rejected | Done:
-    """End a token now. Users may end their own; for others' they must manage security."""
+    """End a token now, and those that descend from it. Users may end their own; for others' they
+    must manage security."""
     token, caller = tables.tokens.get(serial_in(command.token_id)), caller_in(ctx)
     if token is None or (caller is not None and not _may_revoke(caller, token)):
         return token_not_found(command.token_id)
-    refused = check_token_needed(tables, token)
+    ending = _with_descendants(tables, token)
+    refused = check_tokens_needed(tables, token.user, ending)
     if refused is not None:
         return refused
-    end_token(ctx, tables, token.serial)
+    for one in ending:
+        end_token(ctx, tables, one.serial)
+    tables.grants.clear()  # tokens of tasks stay until their leases end, but are no longer valid
     return Done(ctx.next_revision())
+
+
+def _with_descendants(tables: AuthTables, token: Token) -> list[Token]:
+    """Return a token, those that it has made, and so on, without those of tasks. All have one user,
+    and each is younger than its parent."""
+    found = {token.serial: token}
+    for serial in tables.tokens_by_user.get(token.user, ()):
+        other = tables.tokens[serial]
+        if other.parent in found:
+            found[serial] = other
+    return list(found.values())
 
 
 def _may_revoke(caller: Grants, token: Token) -> bool:

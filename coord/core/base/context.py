@@ -17,9 +17,15 @@ class Caller(Protocol):
     """The caller of a request for which the rules of access hold."""
 
     user: str
+    confined_to: int  # the serial of its token, if only what was made with that token is its own
 
-    def owns(self, user: str, revision: int) -> bool:
-        """Return whether what was made for a user at a revision belongs to the caller's."""
+    def owns(self, user: str, revision: int, made_with: int) -> bool:
+        """Return whether what was made for a user at a revision belongs to the caller. `made_with`
+        is the `confined_to` of whoever made it."""
+        ...
+
+    def ends_with(self, task: int) -> bool:
+        """Return whether the caller was made for the lease of the task with this serial."""
         ...
 
     def may(self, verb: Verb, thing: Thing, name: Name) -> bool:

@@ -215,9 +215,7 @@ def _may_use(ctx: Context, tables: LockTables, lock: Lock) -> bool:
     if caller is None:
         return True
     session = tables.sessions.sessions[lock.session_id]
-    return caller.owns(session.user, session.session_id) or caller.may(
-        Verb.MANAGE, Thing.LOCK, lock.name
-    )
+    return session.belongs_to(caller) or caller.may(Verb.MANAGE, Thing.LOCK, lock.name)
 
 
 def pass_on_held(ctx: Context, tables: LockTables, name: Name, why: SessionEnd) -> None:

@@ -25,7 +25,6 @@ from coord.core.sessions.dedupe import drop_replies
 from coord.core.sessions.holdings import check_new_session, index_session, unindex_session
 from coord.core.sessions.kinds import SESSION_TIMER
 from coord.core.sessions.liveness import (
-    is_callers,
     is_open,
     is_open_here,
     known_session,
@@ -51,7 +50,7 @@ def open_session(
     if (
         known is not None
         and is_open(ctx, tables, known)
-        and is_callers(ctx, tables.sessions[known])
+        and tables.sessions[known].belongs_to(ctx.caller)
     ):
         session = tables.sessions.edit(known)
         touch(ctx, session)
@@ -77,6 +76,7 @@ def open_session(
         0,
         namespace=ctx.namespace,
         user=user,
+        opened_with=0 if ctx.caller is None else ctx.caller.confined_to,
     )
     tables.sessions.insert(session_id, session)
     tables.sessions_size += session_size(session)
@@ -89,9 +89,8 @@ def open_session(
 def keep_alive(ctx: Context, tables: SessionTables, command: KeepAlive) -> Rejected | SessionKept:
     """Extend a session. This takes no revision."""
     session_id = command.session_id
-    if not is_open_here(ctx, tables, session_id) or not is_callers(
-        ctx, tables.sessions[session_id]
-    ):
+    is_there = is_open_here(ctx, tables, session_id)
+    if not is_there or not tables.sessions[session_id].belongs_to(ctx.caller):
         return session_not_found(session_id)
     session = tables.sessions.edit(session_id)
     if command.stuck is not None and ctx.level >= 1:

@@ -23,19 +23,12 @@ def is_open_here(ctx: Context, tables: SessionTables, session_id: int) -> bool:
     )
 
 
-def is_callers(ctx: Context, session: Session) -> bool:
-    """Return whether a session belongs to the user behind the request. Without rules, everybody may
-    use every session."""
-    caller = ctx.caller
-    return caller is None or caller.owns(session.user, session.session_id)
-
-
 def may_close(ctx: Context, session: Session) -> bool:
     """Return whether the caller may end a session: its own, or any that it may manage."""
     caller = ctx.caller
     return (
         caller is None
-        or caller.owns(session.user, session.session_id)
+        or session.belongs_to(caller)
         or caller.may(Verb.MANAGE, Thing.SESSION, session.full_name)
     )
 

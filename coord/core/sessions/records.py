@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.table import GivenRow, Row
@@ -35,6 +36,7 @@ class Session:
     stuck: tuple[str, ...] = ()  # tasks whose handlers do not end, as reported by the worker
     namespace: str = DEFAULT_NAMESPACE  # where it was opened
     user: str = ""  # whose it is; empty if no rules held when it was opened
+    opened_with: int = 0  # the `Caller.confined_to` of whoever opened it; from level 7 on
     # ---- derived
     # Keys by kind (`coord.core.base.holdings`), in the order in which the session got them.
     held: dict[int, dict[Any, None]] = field(default_factory=dict)
@@ -51,6 +53,10 @@ class Session:
         """What tells whether another request opens the same session again."""
         return (self.namespace, self.user, self.nonce)
 
+    def belongs_to(self, caller: Caller | None) -> bool:
+        """Return whether a caller may use the session. Without rules, everybody may."""
+        return caller is None or caller.owns(self.user, self.session_id, self.opened_with)
+
     def serves(self, queue: Name) -> bool:
         """Return whether the session is a worker of this queue."""
         return self.kind == WORKER_KIND and self.namespace == queue[0] and queue[1] in self.queues
@@ -66,6 +72,8 @@ def encode_session(_: int, s: Session) -> Row:
     """Return the row of a session. What came after feature level 0 is in the row only if it is
     set."""
     row = _session_row(s)
+    if s.opened_with:
+        return (*row, s.stuck, s.namespace, s.user, s.opened_with)
     if s.user:
         return (*row, s.stuck, s.namespace, s.user)
     if s.namespace:
@@ -98,4 +106,6 @@ def decode_session(row: GivenRow) -> tuple[int, Session]:
         session.namespace = row[12]
     if len(row) > 13:
         session.user = row[13]
+    if len(row) > 14:
+        session.opened_with = row[14]
     return row[0], session

@@ -179,7 +179,9 @@ def check_holder(caller: Caller, tables: TaskTables, task: Task, token: int) -> 
     if task.lease is None:
         return None
     session = tables.sessions.sessions[task.lease.session_id]
-    if caller.owns(session.user, session.session_id):
+    if session.belongs_to(caller) or (
+        caller.ends_with(task.serial) and session.user == caller.user
+    ):
         return None
     if caller.may(Verb.MANAGE, Thing.QUEUE, task.queue):
         return None

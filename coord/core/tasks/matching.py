@@ -108,7 +108,7 @@ def _check_claim(
     caller = rules.caller_of(claim.principal)
     if caller is None:
         return unauthenticated()
-    if not caller.owns(session.user, session_id):
+    if not session.belongs_to(caller):
         return session_not_found(session_id)
     if not caller.may(Verb.WORK, Thing.QUEUE, queue):
         return denied(caller.user, Verb.WORK, Thing.QUEUE, queue[0])

@@ -29,6 +29,7 @@ from coord.core.workflows.states import GOES_ON, NodeState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import By, end_node
 
+_HIDING_LEVEL: Final = 7  # from which on other nodes than approvals tell strangers nothing
 _APPROVED: Final = {OnTimeout.APPROVE: True, OnTimeout.REJECT: False}
 
 
@@ -37,6 +38,8 @@ def decide(ctx: Context, tables: FlowTables, command: Decide) -> Rejected | Node
     workflow = workflow_here(ctx, tables, command.id)
     if isinstance(workflow, Rejected):
         return workflow
+    if ctx.level >= _HIDING_LEVEL and _is_hidden(ctx.caller, tables, workflow, command.node):
+        return workflow_not_found(command.id)
     place = place_here(tables, workflow, command.node)
     if isinstance(place, Rejected):
         return place
@@ -61,6 +64,21 @@ def decide(ctx: Context, tables: FlowTables, command: Decide) -> Rejected | Node
         return others_decide(workflow, command.node, user)
     workflow = tables.workflows.edit(workflow.serial)
     return _count(ctx, tables, workflow, place, does, user, command)
+
+
+def _is_hidden(caller: Caller | None, tables: FlowTables, workflow: Workflow, node: str) -> bool:
+    """Return whether a caller may not read a workflow, and names none of its approvals."""
+    name = (workflow.name[0], tables.stored(workflow).definition.name)
+    if caller is None or caller.may(Verb.READ, Thing.WORKFLOW, name):
+        return False
+    return _approval(tables, workflow, node) is None
+
+
+def _approval(tables: FlowTables, workflow: Workflow, node: str) -> Approval | None:
+    graph = tables.graph(workflow)
+    place = graph.places.get(node)
+    does = None if place is None else graph.nodes[place].does
+    return does if isinstance(does, Approval) else None
 
 
 def _check_caller(
@@ -90,10 +108,8 @@ def answer_schema(
     workflow = find_workflow(tables, namespace, command.id)
     if workflow is None:
         return b""
-    graph = tables.graph(workflow)
-    place = graph.places.get(command.node)
-    does = None if place is None else graph.nodes[place].does
-    if not isinstance(does, Approval):
+    does = _approval(tables, workflow, command.node)
+    if does is None:
         return b""
     if caller is None:
         return does.answer_schema

@@ -47,6 +47,7 @@ from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import By
 
 _SHARING_LEVEL: Final = 7  # from which on added workflows share the budgets of their adder
+_RIGHTS_LEVEL: Final = 7  # from which on a definition gives its workers no right to add nodes
 _ITEMS_A_STEP: Final = 100  # of `Context.steps_left`: to take so many takes as long
 
 
@@ -57,7 +58,7 @@ def check_commit(ctx: Context, tables: FlowTables, task: Task, commit: Commit) -
     return (
         _check_kind(tables, workflow, task.flow, commit)
         or _check_guards(tables, workflow, task.flow.node, commit)
-        or _check_children(ctx, tables, workflow, task.flow, commit)
+        or _check_children(ctx, tables, workflow, task, commit)
         or _check_others(ctx, tables, workflow, commit)
     )
 
@@ -84,33 +85,47 @@ def _check_guards(
 
 
 def _check_children(
-    ctx: Context, tables: FlowTables, workflow: Workflow, flow: FlowPlace, commit: Commit
+    ctx: Context, tables: FlowTables, workflow: Workflow, task: Task, commit: Commit
 ) -> Rejected | None:
-    """Their names are short enough, and the caller may submit to their queues, and start their
-    workflows; what the definition uses anyway is allowed to everybody who works on it."""
-    if not commit.children:
+    """Their names are short enough, and the caller may start their workflows and submit to their
+    queues. Whoever works on a task may add to its queue. Any other queue may be one that the
+    definition guards with an approval, though below level 7 those were allowed too."""
+    flow = task.flow
+    if flow is None or not commit.children:
         return None
-    caller, prefix = ctx.caller, _prefix_of(tables, workflow, flow)
     own = tables.stored(workflow).definition.nodes
-    known = queues_of(own)
+    refused = _check_workflows(ctx, tables, digests_of(own), digests_of(commit.children))
+    if refused is not None:
+        return refused
+    caller, prefix = ctx.caller, _prefix_of(tables, workflow, flow)
+    allowed = {task.queue[1]} if ctx.level >= _RIGHTS_LEVEL else queues_of(own)
     budgets = _budgets_of(ctx, tables, tables.graph(workflow).nodes[flow.node])
-    for digest in sorted(digests_of(commit.children) - digests_of(own)):
-        stored = find_definition(tables, ctx.namespace, digest)
-        if stored is None:
-            return definition_not_found(digest)
-        name = (ctx.namespace, stored.definition.name)
-        if caller is not None and not caller.may(Verb.SUBMIT, Thing.WORKFLOW, name):
-            return denied(caller.user, Verb.SUBMIT, Thing.WORKFLOW, ctx.namespace)
     for node in commit.children:
         if len(f"{prefix}/{node.name}".encode()) > ctx.limits.max_name_bytes:
             return bad_commit("children", "name")
         if len(_limits_of(_sharing(ctx.level, budgets, node))) > ctx.limits.max_limits_per_task:
             return bad_commit("children", "limits")
-        queues = queues_of((node,))
-        for queue in sorted(queues - known) if caller is not None else ():
+        for queue in sorted(queues_of((node,)) - allowed) if caller is not None else ():
             assert caller is not None
             if not caller.may(Verb.SUBMIT, Thing.QUEUE, (ctx.namespace, queue)):
                 return denied(caller.user, Verb.SUBMIT, Thing.QUEUE, ctx.namespace)
+    return None
+
+
+def _check_workflows(
+    ctx: Context, tables: FlowTables, own: set[str], added: set[str]
+) -> Rejected | None:
+    """The definitions that are `added` exist, and the caller may start them. Those that the
+    workflow has as its `own` stay with it, even if they are deleted."""
+    caller, namespace = ctx.caller, ctx.namespace
+    for digest in sorted(added if ctx.level >= _RIGHTS_LEVEL else added - own):
+        kept = tables.definitions.get((namespace, digest)) if digest in own else None
+        stored = kept or find_definition(tables, namespace, digest)
+        if stored is None:
+            return definition_not_found(digest)
+        name = (namespace, stored.definition.name)
+        if caller is not None and not caller.may(Verb.SUBMIT, Thing.WORKFLOW, name):
+            return denied(caller.user, Verb.SUBMIT, Thing.WORKFLOW, namespace)
     return None
 
 

@@ -98,7 +98,7 @@ class Claiming:
         session_id = claimant.session_id
         session = state.sessions.get(session_id)
         caller = backend.rules.caller(call)
-        if session is None or not (caller is None or caller.owns(session.user, session_id)):
+        if session is None or not session.belongs_to(caller):
             raise refusal(session_not_found(session_id))
         # A repeated claim may be answered already, though nothing is ready any more.
         answered = (session_id, sequence) in state.replies

@@ -148,7 +148,8 @@ class Backend:
         """Submit a decoded call to the log. The result of the future is the reply. Raises CallError
         if the caller may not do this; the same rules are asked again when it is applied."""
         self._check_level(kind, call, command)
-        self.authorize(call, command, request_id)
+        if not self.is_repeat(request_id):
+            self.authorize(call, command)
         refused = self.quota.check(self.state, self.leadership.members.values(), command)
         if refused is not None:
             raise etcd_refusal(refused) if kind in ETCD_KINDS else refusal(refused)
@@ -171,12 +172,15 @@ class Backend:
             reply.add_done_callback(partial(_forget, self.claim_queue, one))
         return reply
 
-    def authorize(self, call: Call, command: Command, request_id: RequestId | None = None) -> None:
-        """Raise CallError if the caller may not submit a command. A repeat goes to the log, which
-        has the reply: the command was carried out, whatever the caller may do by now."""
-        replies = self.state.replies
-        if request_id and (request_id.session_id, request_id.sequence) in replies:
-            return
+    def is_repeat(self, request_id: RequestId | None) -> bool:
+        """Return whether the state has a reply under this identity. Such a request goes to the log,
+        whatever its caller may do by now: it is answered there, or refused, but not carried out."""
+        if request_id is None:
+            return False
+        return (request_id.session_id, request_id.sequence) in self.state.replies
+
+    def authorize(self, call: Call, command: Command) -> None:
+        """Raise CallError if the caller may not submit a command."""
         access = REGISTRY.access[type(command)]
         self.rules.check(call, access.needs, command, access.subject)
 

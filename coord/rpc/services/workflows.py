@@ -10,11 +10,13 @@ from typing import Any, Final
 from coord.codec.errors import CodecError
 from coord.codec.workflow_nodes import facts_in, value_in
 from coord.codec.workflows import WorkflowKind
+from coord.core.auth.authorize import valid_grants
 from coord.core.base.access import Need, Needs, Span, Spans, Thing, Verb
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.state import State
 from coord.core.tasks.access import span_of_task
+from coord.core.tasks.queries import check_held
 from coord.core.workflows import queries
 from coord.core.workflows.access import span_of_definition, span_of_workflow, works_on
 from coord.core.workflows.attributes import Between, Ranges
@@ -74,11 +76,14 @@ _reads: Final = partial(reads, Thing.WORKFLOW)
 
 
 def _results_read(state: State, namespace: str, call: Call) -> Iterable[Span]:
-    """Return the definition of the workflow whose results are read, unless a task works on them."""
+    """Return the definition of the workflow whose results are read, unless the caller holds a
+    task that works on them."""
     request = call.parse(pb.NodeResultsRequest)
     task, token = request.task_id, request.fencing_token
     if task and works_on(state, namespace, task, token, request.id, request.node):
-        return ()
+        caller = valid_grants(state, call.principal)
+        if check_held(state, task, token, namespace, caller) is None:
+            return ()
     return (span_of_workflow(state, namespace, request.id),)
 
 
@@ -136,8 +141,10 @@ class WorkflowService:
         async def handle(call: Call) -> bytes:
             backend = self._backend
             command, request_id = backend.decode(kind, call)
-            backend.authorize(call, command, request_id)
-            await self._schemas.check(call, command)
+            # A repeat is not authorized here, and a schema would tell a stranger what it asks for.
+            if not backend.is_repeat(request_id):
+                backend.authorize(call, command)
+                await self._schemas.check(call, command)
             reply = accepted(await backend.submit(kind, call, command, request_id))
             return backend.respond(call, kind, command, reply)
 

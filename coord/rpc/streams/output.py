@@ -167,14 +167,14 @@ class _ReaderStream(_OutputStream):
 
     def _refusal(self, state: State, task: pb.FollowTask) -> CallError | None:
         namespace = self._call.namespace
+        try:
+            self._service.backend.rules.check(self._call, _NEEDS, task.task_id, str)
+        except CallError as error:
+            return error
         if is_finished(state, task.task_id, namespace) is None:
             unknown = get_task(state, task.task_id, namespace=namespace)
             assert isinstance(unknown, Rejected)
             return refusal(unknown)
-        try:
-            self._service.backend.rules.check(self._call, _NEEDS, task.task_id)
-        except CallError as error:
-            return error
         if task.fencing_token > state.tasks[serial_of(task.task_id)].token:
             return errors.invalid(
                 f"{task.task_id} has had no fencing token {task.fencing_token}",

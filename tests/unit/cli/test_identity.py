@@ -211,6 +211,12 @@ def test_the_log_is_listed_exported_and_verified_over_its_pages(cli: Cli, tmp_pa
         assert ("records before 4 are not here" in found.out) is not is_whole
 
 
+def test_a_list_says_when_the_oldest_records_are_gone(cli: Cli) -> None:
+    _serve(cli, _records(5)[2:])
+    assert "records before 3 are not here" in cli("audit", "list").err
+    assert cli("audit", "list", "--after", "2").err == ""
+
+
 def test_the_first_record_that_is_wrong_is_named(cli: Cli, tmp_path: Path) -> None:
     records = _records(5)
     _serve(cli, [*records[:2], replace(records[2], user="bob"), *records[3:]])
