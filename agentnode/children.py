@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 from agentnode.draft import Draft, drawing
@@ -48,8 +49,11 @@ class Children:
     def committed(self, result: object) -> tuple[object, Commit | None]:
         """Return the value of a result, and what goes to other tasks of the workflow."""
         given = result if isinstance(result, Result) else Result(result)
-        if not self._speaks_for_node:
+        if self._place is None:
             given = Result(given.value)
-        if given.items is None and not given.facts and not self._draft.nodes:
+        elif not self._speaks_for_node:
+            given = replace(given, items=None, facts={})
+        more = given.facts or given.signals or given.releases or self._draft.nodes
+        if given.items is None and not more:
             return given.value, None
         return given.value, commit_of(given, self._draft.specs() if self._draft.nodes else ())

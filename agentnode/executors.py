@@ -19,6 +19,7 @@ from agentnode.flow_input import Input, parts_of
 from agentnode.held import HeldTask
 from agentnode.outcome import Done, Failed, Outcome, Stopped, Unhandled, from_exception
 from agentnode.registry import Handler, Registry
+from agentnode.results import Result
 
 _EXIT_FORKED = 70
 
@@ -100,7 +101,8 @@ async def _input(handler: Handler, held: HeldTask, services: ContextServices) ->
 
 def _done(handler: Handler, context: BaseContext, result: object) -> Done:
     value, commit = context.committed(result)
-    return Done(handler.encode(value), commit, context.prerequisites)
+    locks = result.releases if isinstance(result, Result) else ()
+    return Done(handler.encode(value), commit, context.prerequisites, locks)
 
 
 async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -24,7 +25,18 @@ def commit_of(result: Result[Any], children: Sequence[pb.NodeSpec] = ()) -> pb.C
     for name, value in _checked_facts(result.facts).items():
         found.facts[name].CopyFrom(value)
     found.items.extend(_items(result.items or ()))
+    for name, signal in result.signals.items():
+        found.signals.add(name=name, value=_data(f"signal {name!r}", signal), id=uuid.uuid4().hex)
+    for grant in result.releases:
+        found.releases.add(name=grant.name, fencing_token=grant.fencing_token)
     return found
+
+
+def _data(what: str, value: Any) -> bytes:
+    try:
+        return to_bytes(value)
+    except Exception as error:
+        raise PermanentError(f"{what} cannot be sent: {text_of(error)}") from None
 
 
 def _checked_facts(facts: Mapping[str, Any]) -> dict[str, pb.FactValue]:
@@ -48,9 +60,6 @@ def _items(items: Iterable[Any]) -> list[pb.MapItem]:
         if number == MAX_ITEMS:
             raise PermanentError(f"a task has at most {MAX_ITEMS} items: give each more to do")
         one = item if isinstance(item, Item) else Item(item)
-        try:
-            payload = to_bytes(one.value)
-        except Exception as error:
-            raise PermanentError(f"item {number} cannot be sent: {text_of(error)}") from None
+        payload = _data(f"item {number}", one.value)
         found.append(pb.MapItem(payload=payload, fairness_key=one.fairness_key, limits=one.limits))
     return found

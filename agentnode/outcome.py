@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import traceback
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -35,11 +36,13 @@ _OWN_PACKAGES = (
 @dataclass(frozen=True, slots=True)
 class Done:
     """The end of a handler that returned. `result` is to be committed, with what it leaves to other
-    tasks of its workflow. The `prerequisites` come before that."""
+    tasks of its workflow. The `prerequisites` come before that. The handler's client forgets the
+    `locks` afterwards, and releases those that the commit has not."""
 
     result: bytes
     commit: Commit | None = None
     prerequisites: Prerequisites = NOTHING
+    locks: Sequence[coord.client.LockGrant] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,6 +20,7 @@ from pydantic_core import CoreSchema, core_schema
 
 from agentnode.flow_input import Given
 from agentnode.values import ValueType
+from coord.client import LockGrant
 
 T = TypeVar("T")
 
@@ -39,11 +40,16 @@ class Result(Generic[T]):
 
         return Result(plan, items=plan.urls, facts={"pages": len(plan.urls)})
 
-    Each item is the first argument of a task. Facts are texts, whole numbers, true or false."""
+    Each item is the first argument of a task. Facts are texts, whole numbers, true or false.
+
+    `signals` are values by name for the workflow of the task, and `releases` locks that the handler
+    has acquired. All of it takes effect together with the result, or nothing does."""
 
     value: T
     items: Iterable[Any] | None = None
     facts: Mapping[str, str | int | bool] = field(default_factory=dict)
+    signals: Mapping[str, Any] = field(default_factory=dict)
+    releases: Sequence[LockGrant] = ()
 
 
 class Results(Generic[T]):

@@ -55,6 +55,13 @@ class Settlement:
 
     async def settle(self, held: HeldTask, outcome: Outcome) -> Ending:
         """Do what the outcome asks for. A cancelled attempt can at most still commit."""
+        try:
+            return await self._settle(held, outcome)
+        finally:
+            for grant in outcome.locks if isinstance(outcome, Done) else ():
+                grant.lost.set()
+
+    async def _settle(self, held: HeldTask, outcome: Outcome) -> Ending:
         if isinstance(outcome, Suspended):
             return Ending("task waits", facts={"waits_for": outcome.waits_for})
         if held.lost:

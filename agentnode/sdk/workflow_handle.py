@@ -13,11 +13,15 @@ from coord.client import (
     NodeState,
     OutputEvent,
     Workflow,
+    WorkflowEvent,
+    WorkflowExplanation,
     WorkflowFailedError,
+    WorkflowNode,
     WorkflowState,
 )
 from coord.client.workflows.ending import check_completed
 from coord.client.workflows.workflows import Workflows
+from coord.workflow.problems import did_you_mean
 
 R = TypeVar("R")
 
@@ -45,8 +49,9 @@ class WorkflowHandle(Generic[R]):
         """Wait for the result, and return it as the annotation of its task says. Raises
         WorkflowFailedError when the workflow ends without a result, also if it is completed but the
         node that gives the result was skipped. Raises DeadlineError when it has not ended within
-        `timeout_ms` (default: any time). `progress` is the text of a progress bar, which is shown
-        on a terminal."""
+        `timeout_ms` (default: any time), and another CoordError when the cluster has not answered
+        for the time limit of the client; the workflow goes on, so call again. `progress` is the
+        text of a progress bar, which is shown on a terminal."""
         workflows = await self._workflows()
         async with progress_shown(progress, workflows.watch(self.workflow_id)):
             end = await workflows.wait(self.workflow_id, wait_ms=timeout_ms)
@@ -84,17 +89,40 @@ class WorkflowHandle(Generic[R]):
 
     async def stream(self, node: str) -> AsyncGenerator[OutputEvent]:
         """Yield what the task of a node emits (`ctx.emit`) while it runs, and the end of the task
-        at last. This waits until the node has a task, and yields nothing if it never has one."""
+        at last; of a loop, the same for each round that is seen. This waits until the node has a
+        task, also if another task has yet to add it, and yields nothing if it never has one. Raises
+        KeyError for a node that cannot come, and ValueError for a map."""
+        client, followed = await self._connections.client(), ""
+        while (found := await self._next_task(node, followed)) is not None:
+            followed = found.task_ids[-1]
+            async with aclosing(client.tasks.stream(followed)) as events:
+                async for event in events:
+                    yield event
+            if found.kind != "loop":
+                return
+
+    async def _next_task(self, name: str, after: str) -> WorkflowNode | None:
+        """Return a node once it has a later task than this one, or None if it will have none."""
         async with aclosing(self.watch()) as changes:
             async for workflow in changes:
-                if tasks := workflow.node(node).task_ids:
+                node = _node_or_adder(workflow, name)
+                if node.name == name and node.kind == "map":
+                    raise ValueError(
+                        f"{name!r} is a map: follow its task_ids with client.tasks.stream"
+                    )
+                if node.name == name and node.task_ids and node.task_ids[-1] != after:
+                    return node
+                if not node.state.may_run:
                     break
-            else:
-                return
-        client = await self._connections.client()
-        async with aclosing(client.tasks.stream(tasks[-1])) as events:
-            async for event in events:
-                yield event
+        return None
+
+    async def history(self) -> list[WorkflowEvent]:
+        """Return what has happened to the workflow, oldest event first."""
+        return await (await self._workflows()).history(self.workflow_id)
+
+    async def explain(self) -> WorkflowExplanation:
+        """Return what the nodes wait for that are neither done nor running."""
+        return await (await self._workflows()).explain(self.workflow_id)
 
     async def signal(self, name: str, value: Any = None, *, signal_id: str = "") -> bool:
         """Send the workflow a signal, which stays until a node takes it (`wait_for`). Return
@@ -126,8 +154,37 @@ class WorkflowHandle(Generic[R]):
         workflows = await self._workflows()
         return await workflows.cancel(self.workflow_id, reason, grace_ms=grace_ms)
 
+    async def retry(self, node: str, reason: str = "") -> NodeState:
+        """Have the dead task of a node done again, if the node waits for a decision about it."""
+        return await (await self._workflows()).retry(self.workflow_id, node, reason)
+
+    async def redrive(self, reason: str = "") -> int:
+        """Retry all dead tasks that wait for a decision, and return their number."""
+        return await (await self._workflows()).redrive(self.workflow_id, reason)
+
+    async def skip(self, node: str, reason: str = "") -> NodeState:
+        """Skip a node that has not ended. What comes after its success is skipped, too."""
+        return await (await self._workflows()).skip(self.workflow_id, node, reason)
+
+    async def complete(self, node: str, result: Any = None, reason: str = "") -> NodeState:
+        """Complete a node that has not ended with this result, in the place of its worker."""
+        workflows = await self._workflows()
+        return await workflows.complete(self.workflow_id, node, to_bytes(result), reason=reason)
+
     async def _workflows(self) -> Workflows:
         return (await self._connections.client()).workflows
+
+
+def _node_or_adder(workflow: Workflow, name: str) -> WorkflowNode:
+    """Return a node or, as long as there is none, the one whose task may add it."""
+    nodes = {node.name: node for node in workflow.nodes}
+    part = name
+    while part and part not in nodes:
+        part = part.rpartition("/")[0]
+    if not part:
+        known = did_you_mean(name, nodes)
+        raise KeyError(f"workflow {workflow.workflow_id} has no node {name!r}{known}")
+    return nodes[part]
 
 
 def _without_result(end: Workflow) -> WorkflowFailedError:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 from coord.pb import workflow_pb2 as pb
 
 FactValue = str | int | bool
+"""The value of a fact or an attribute."""
 
 
 class Between(NamedTuple):
@@ -18,9 +19,6 @@ class Between(NamedTuple):
 
     low: int | str | None = None
     high: int | str | None = None
-
-
-"""The value of a fact or an attribute."""
 
 
 class WorkflowState(IntEnum):
@@ -71,6 +69,11 @@ class NodeState(IntEnum):
 
     def __format__(self, form: str) -> str:
         return format(str(self), form)
+
+    @property
+    def may_run(self) -> bool:
+        """True if the node has not ended."""
+        return self in {NodeState.BLOCKED, NodeState.OPEN}
 
     @classmethod
     def _missing_(cls, value: object) -> NodeState:

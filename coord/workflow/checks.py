@@ -13,7 +13,7 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.canonical import in_order, predecessors
 from coord.workflow.conditions import comparisons
 from coord.workflow.forms import DEFAULT_MAX_TASKS, MAX_DEPTH, MAX_NODES
-from coord.workflow.joins import Joins
+from coord.workflow.joins import Joins, too_high
 from coord.workflow.problems import Path, Problem, did_you_mean
 
 MAX_EDGES: Final = 4_000
@@ -134,6 +134,8 @@ class _Checker:
         for name in self._order:
             node = self._nodes[name]
             if self._is_unclear(name):
+                if name not in self._unclear and (text := too_high(node)):
+                    yield Problem(text, ("nodes", name, "join"))
                 node = pb.NodeSpec(name=name)
             if text := joins.add(node):
                 field = "join" if text.startswith("join") else "after"

@@ -85,11 +85,18 @@ def _merged(edges: Sequence[_Ends], *, is_partial: bool) -> _Ends:
     return found
 
 
+def too_high(node: pb.NodeSpec) -> str:
+    """Return the complaint about a join of more edges than a node has, or ""."""
+    if node.join <= len(node.after):
+        return ""
+    return f"join is {node.join}, and after has only {len(node.after)}: lower join"
+
+
 def _too_few(node: pb.NodeSpec) -> str:
     """Return why so many edges never hold together, or ""."""
     edges, needed = node.after, node.join or len(node.after)
     if needed > len(edges):
-        return f"join is {needed}, and after has only {len(edges)}: lower join"
+        return too_high(node)
     names = dict.fromkeys(edge.node for edge in edges)
     most = {name: _most_held(edges, name) for name in names}
     if sum(most.values()) >= needed:

@@ -9,6 +9,9 @@ from typing import Any, Final
 import jsonschema
 import regex
 from jsonschema.validators import validator_for
+from referencing import Registry, Resource
+from referencing.exceptions import Unresolvable
+from referencing.jsonschema import DRAFT202012
 
 from coord.workflow.problems import Path, Problem, shown
 
@@ -39,7 +42,7 @@ def schema_problems(schema: Any, path: Path) -> list[Problem]:
         Problem(f"this is no JSON Schema: {error_text(one)}", (*path, *one.absolute_path))
         for one in errors[:_MAX_ERRORS]
     ]
-    return found or [*_unsupported(schema, path)]
+    return found or [*_unsupported(schema, path)] or [*_dangling(schema, path)]
 
 
 def text_problems(schema: bytes) -> list[str]:
@@ -69,6 +72,27 @@ def _unsupported(schema: Any, path: Path) -> Iterator[Problem]:
             if name == "pattern" and isinstance(one, str) and (wrong := _wrong_pattern(one)):
                 yield Problem(wrong, (*path, name))
             yield from _unsupported(one, (*path, name))
+
+
+def _dangling(schema: Any, path: Path) -> Iterator[Problem]:
+    """Yield references to parts that the schema does not have."""
+    root: Any = Resource.from_contents(schema, DRAFT202012)
+    left = [(root, Registry().resolver_with_root(root))]
+    while left:
+        part, resolver = left.pop()
+        left += [(one, resolver.in_subresource(one)) for one in part.subresources()]
+        for name in _REFERENCES if isinstance(part.contents, dict) else ():
+            if isinstance(target := part.contents.get(name), str) and not _finds(resolver, target):
+                yield Problem(
+                    f"this schema has no {shown(target)}: add it, or correct {name}", path
+                )
+
+
+def _finds(resolver: Any, reference: str) -> bool:
+    try:
+        return isinstance(resolver.lookup(reference).contents, dict | bool)
+    except (Unresolvable, TypeError, ValueError):  # the last two for a way through a text or number
+        return False
 
 
 def _wrong_pattern(pattern: str) -> str:

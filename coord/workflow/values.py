@@ -17,6 +17,7 @@ import jsonschema
 import regex
 from jsonschema.validators import extend, validator_for
 from referencing import Registry
+from referencing.exceptions import Unresolvable
 
 from coord.workflow.schemas import DRAFT, error_text, json_bytes
 
@@ -40,6 +41,8 @@ def value_problems(schema: bytes, value: bytes, within_s: float = _WITHIN_S) -> 
         errors = [*islice(_validator(schema).iter_errors(data), _MAX_ERRORS)]
     except ValueError as error:
         return [f"it is not JSON: {error}"]
+    except Unresolvable:
+        return ["its schema refers to a part that it does not have: correct the definition"]
     except RecursionError:
         return ["it, or its schema, is too deep"]
     except (_TooSlowError, TimeoutError):

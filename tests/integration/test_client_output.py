@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from coord import clock
 from coord.client import (
     ClaimedTask,
     Client,
@@ -179,6 +180,23 @@ async def test_readers_go_on_after_the_connection_broke(node: LocalNode, work: W
         await work.complete(task)
         await reading
     assert values(events) == [*range(40), COMPLETED]
+
+
+async def test_a_silent_reader_notices_a_mute_node(
+    node: LocalNode, client: Client, work: Work, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It would not go on until the connection is mended."""
+    task = await begun(client, work)
+    async with link_to(node.address) as link, Client(link.address, use_session=False) as far:
+        monkeypatch.setattr(clock, "POLL_MS", 200)
+        events: list[OutputEvent] = []
+        reading = asyncio.create_task(read(far, task.task_id, events, timeout_ms=1_000))
+        work.emit(task, "first")
+        await eventually(lambda: len(events) == 1)
+        link.cut()
+        with pytest.raises(CoordError, match="within 1000 ms"):
+            await asyncio.wait_for(reading, 20)
+        link.mend()
 
 
 async def test_a_slow_reader_gets_a_gap_and_others_get_everything(

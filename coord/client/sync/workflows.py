@@ -159,7 +159,8 @@ class Workflows:
     ) -> Iterator[Workflow]:
         """Yield a workflow with its nodes as it is now, and again whenever it has changed, until it
         has ended. Changes within `interval_ms` come together, and those of a large workflow within
-        a millisecond for each of its nodes. Raises NotFoundError when the workflow is not known."""
+        a millisecond for each of its nodes. Raises NotFoundError when the workflow is not known. If
+        it is deleted as soon as it has ended, its end comes with the nodes as they were before."""
         yield from self._loop.iterate(
             self._inner.watch(workflow_id, interval_ms=interval_ms, timeout_ms=timeout_ms)
         )

@@ -110,7 +110,11 @@ class Following:
             link = _Link(await connection.open_stream(PATH, ATTEMPT_TIMEOUT_S))
         except CoordError as refused:
             return refused, False
-        error = await self._attend(link)
+        doubting = asyncio.create_task(self._core.caller.discovery.liveness.attend(connection))
+        try:
+            error = await self._attend(link)
+        finally:
+            doubting.cancel()
         if isinstance(error, UnauthenticatedError) and access.renewed(version):
             error = _broken()
         return error, link.in_contact

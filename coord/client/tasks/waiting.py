@@ -17,7 +17,7 @@ from coord.client.transport.errors import (
     InvalidArgumentError,
     NotFoundError,
 )
-from coord.client.transport.retry import Deadline
+from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.types import Task
 from coord.pb import task_pb2 as pb
 
@@ -102,7 +102,7 @@ class Ends:
     ) -> None:
         self._core = core
         self._omit_payload = omit_payload
-        self._deadline = None if wait_ms is None else Deadline(wait_ms)
+        self._deadline = end_of_wait(wait_ms)
         self._timeout_ms = timeout_ms
 
     async def run(self, task_ids: Sequence[str]) -> AsyncGenerator[Task]:

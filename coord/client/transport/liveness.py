@@ -5,7 +5,7 @@ The connection to such a node stays up, so only silence shows it. When a call th
 answered at once is not, the client asks the node for its status on the same connection. If it does
 not answer that either, the client gives up the connection with all its calls. They go elsewhere
 under their old sequences. Calls that wait on purpose are not watched, but they are freed with the
-others.
+others. A stream that may be silent for any time has its node asked now and then.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Callable
 from itertools import count
 
+from coord import clock
 from coord.client.transport.alarm import Deadlines
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.errors import CoordError, DeadlineError
@@ -65,16 +66,28 @@ class Liveness:
             self._checks[address] = check
             check.add_done_callback(lambda _: self._checks.pop(address))
 
+    async def attend(self, connection: Connection) -> None:
+        """Doubt a node now and then, until this is cancelled."""
+        while True:
+            await asyncio.sleep(clock.poll_ms() / 1_000)
+            self._doubt(connection)
+
     async def _check(self, connection: Connection) -> None:
-        while self._open[connection.address] > 0:
-            within_s = ANSWER_WITHIN_S * connection.patience.factor
-            try:
-                await connection.call(NODE_STATUS, pb.NodeStatusRequest(), within_s)
-            except DeadlineError:
-                connection.patience.raise_it()
-                self._on_mute(connection)
-                await connection.close()
-                return
-            except CoordError:
-                return  # the node is gone or refuses: its calls learn that by themselves
+        while await self._answers(connection):
             await asyncio.sleep(ASK_AGAIN_AFTER_S)
+            if not self._open[connection.address]:
+                return
+
+    async def _answers(self, connection: Connection) -> bool:
+        """Ask a node for its status. If it is mute, give up the connection."""
+        within_s = ANSWER_WITHIN_S * connection.patience.factor
+        try:
+            await connection.call(NODE_STATUS, pb.NodeStatusRequest(), within_s)
+        except DeadlineError:
+            connection.patience.raise_it()
+            self._on_mute(connection)
+            await connection.close()
+            return False
+        except CoordError:
+            return False  # the node is gone or refuses: its calls learn that by themselves
+        return True

@@ -34,6 +34,7 @@ from coord.client.transport.errors import (
     UnavailableError,
     is_no_trust,
 )
+from coord.client.transport.liveness import ANSWER_WITHIN_S
 from coord.client.transport.stale import Stale
 
 ATTEMPT_TIMEOUT_S = 4.0  # more than a follower waits for a leader (2 s), less than most time-outs
@@ -68,6 +69,13 @@ class Deadline:
     @property
     def remaining_ms(self) -> int:
         return int(self.remaining_s * 1_000)
+
+
+def end_of_wait(wait_ms: int | None) -> Deadline | None:
+    """Return the end of a wait. None waits for any time, and 0 only looks."""
+    if wait_ms is not None and wait_ms < 0:
+        raise ValueError(f"wait_ms must be 0 or more, not {wait_ms}")
+    return None if wait_ms is None else Deadline(max(wait_ms, 1))
 
 
 def latest(deadlines: Iterable[Deadline]) -> Deadline:
@@ -159,7 +167,7 @@ class Caller:
         while True:
             attempts.check_time()
             connection = self.discovery.pick()
-            limit_s = min(deadline.remaining_s, self._attempt_timeout_s + wait_ms / 1_000)
+            limit_s = min(deadline.remaining_s, self._attempt_s(deadline, wait_ms))
             watch = None if wait_ms else self.discovery.liveness.begin(connection)
             attempts.under_way = True
             try:
@@ -175,6 +183,14 @@ class Caller:
                 if watch is not None:
                     self.discovery.liveness.end(connection, watch)
             await asyncio.sleep(attempts.pause_s(self.discovery.has_unsuspected()))
+
+    def _attempt_s(self, deadline: Deadline, wait_ms: int) -> float:
+        """Return how long one attempt may take. Nobody watches a call that waits on purpose, so it
+        leaves time for another node, in case that this one is mute."""
+        if not wait_ms:
+            return self._attempt_timeout_s
+        half_s = max((deadline.timeout_ms - wait_ms) / 2_000, ANSWER_WITHIN_S)
+        return wait_ms / 1_000 + min(self._attempt_timeout_s, half_s)
 
     async def call_nearest(
         self, method: ClientMethod[Req, Rep], request: Req, deadline: Deadline, stale: Stale

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import builtins
 import uuid
 from collections.abc import AsyncGenerator, Iterable, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 from coord import clock
 from coord.client.context import ClientContext
 from coord.client.transport.errors import FailedPreconditionError, NotFoundError
-from coord.client.transport.retry import Deadline
+from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
 from coord.client.values import data_of
@@ -237,7 +237,7 @@ class Workflows:
         """Wait until a workflow has ended, and return it without its nodes. After `wait_ms`
         (default: any time) it is returned as it is: look at `finished`. `timeout_ms` is the time in
         which a node must answer. Raises NotFoundError when the workflow is not known."""
-        end = None if wait_ms is None else Deadline(wait_ms)
+        end = end_of_wait(wait_ms)
         while True:
             found = await self._wait(workflow_id, 0, end, timeout_ms)
             if found.finished or (end is not None and end.remaining_ms <= 0):
@@ -248,18 +248,22 @@ class Workflows:
     ) -> AsyncGenerator[Workflow]:
         """Yield a workflow with its nodes as it is now, and again whenever it has changed, until it
         has ended. Changes within `interval_ms` come together, and those of a large workflow within
-        a millisecond for each of its nodes. Raises NotFoundError when the workflow is not known."""
-        while True:
-            found = await self.get(workflow_id, timeout_ms=timeout_ms)
+        a millisecond for each of its nodes. Raises NotFoundError when the workflow is not known. If
+        it is deleted as soon as it has ended, its end comes with the nodes as they were before."""
+        found = await self.get(workflow_id, timeout_ms=timeout_ms)
+        while not found.finished:
             yield found
-            if found.finished:
-                return
-            least_ms = min(found.node_count, _LONGEST_PAUSE_MS)
-            await asyncio.sleep(max(interval_ms, least_ms) / 1_000)
-            revision, seen = found.mod_revision, found.mod_revision
-            while seen <= revision:
-                one = await self._wait(workflow_id, revision, None, timeout_ms)
-                seen = one.mod_revision
+            pause_ms = max(interval_ms, min(found.node_count, _LONGEST_PAUSE_MS))
+            seen = await self.wait(workflow_id, wait_ms=pause_ms, timeout_ms=timeout_ms)
+            while seen.mod_revision <= found.mod_revision:
+                seen = await self._wait(workflow_id, found.mod_revision, None, timeout_ms)
+            try:
+                found = await self.get(workflow_id, timeout_ms=timeout_ms)
+            except NotFoundError:
+                if not seen.finished:
+                    raise
+                found = replace(seen, nodes=found.nodes)
+        yield found
 
     async def result(
         self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None

@@ -55,6 +55,18 @@ async def test_a_waiting_claim_leaves_with_the_others() -> None:
         await asyncio.gather(claim, return_exceptions=True)
 
 
+async def test_a_long_poll_leaves_time_for_another_node() -> None:
+    async with fake_cluster(2) as nodes, client_of(nodes) as client:
+        await client.open_session()
+        old, new = nodes
+        old.next_calls(CLAIM, hang)
+        claim = asyncio.create_task(client.tasks.claim(["q"], wait_ms=100, timeout_ms=4_000))
+        await eventually(lambda: old.count(CLAIM) == 1)
+        old.leads, new.leads = False, True
+        await claim
+        assert new.count(CLAIM) >= 1
+
+
 async def test_a_slow_node_that_answers_is_not_left() -> None:
     async with fake_cluster(2) as nodes, client_of(nodes) as client:
         await client.kv.put("k", "before")

@@ -393,3 +393,10 @@ output: publisch
         "research.yaml:9:28: one -> two -> one is a circle: remove one of these edges",
         "research.yaml:11:9: there is no node 'publisch'; did you mean 'publish'?",
     ]
+
+
+def test_a_mistake_does_not_hide_a_join_behind_it() -> None:
+    text = "name: t\nnodes:\n  a: {queue: q, after: [zz]}\n  b: {queue: q, after: [a], join: 5}\n"
+    with pytest.raises(DefinitionError) as raised:
+        read_text(text)
+    assert [problem.line for problem in raised.value.problems] == [3, 4]

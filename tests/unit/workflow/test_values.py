@@ -83,3 +83,30 @@ def test_names_are_not_compared_with_patterns() -> None:
     (problem,) = text_problems(b'{"patternProperties": {"^(a+)+$": {}}}')
     assert "write propertyNames" in problem
     assert text_problems(b'{"properties": {"patternProperties": {"type": "null"}}}') == []
+
+
+@pytest.mark.parametrize(
+    "schema",
+    [
+        {"$ref": "#/nope"},
+        {"$ref": "#nope"},
+        {"type": "array", "items": {"$ref": "#/$defs/missing"}},
+        {"minimum": 1, "$ref": "#/minimum"},
+        {"minimum": 1, "$ref": "#/minimum/deeper"},
+        {"allOf": [True], "$ref": "#/allOf/first"},
+    ],
+)
+def test_a_reference_to_nothing_is_refused(schema: Any) -> None:
+    (problem,) = text_problems(json.dumps(schema).encode())
+    assert 'this schema has no "#' in problem
+
+
+def test_references_to_parts_and_anchors_are_accepted() -> None:
+    parts = {"a": {"$anchor": "a"}, "b": {"items": {"$ref": "#"}}}
+    schema = {"$defs": parts, "allOf": [{"$ref": "#a"}, {"$ref": "#/$defs/b"}]}
+    assert text_problems(json.dumps(schema).encode()) == []
+
+
+def test_a_stored_schema_with_a_reference_to_nothing_is_no_internal_error() -> None:
+    (problem,) = problems({"$ref": "#/nope"}, 1)
+    assert "correct the definition" in problem
