@@ -85,18 +85,20 @@ class FollowResponse(_message.Message):
     def __init__(self, news: _Optional[_Iterable[_Union[TaskNews, _Mapping]]] = ...) -> None: ...
 
 class TaskNews(_message.Message):
-    __slots__ = ("id", "fencing_token", "chunks", "end", "failure")
+    __slots__ = ("id", "fencing_token", "chunks", "end", "failure", "is_unknown")
     ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CHUNKS_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
+    IS_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
     id: int
     fencing_token: int
     chunks: _containers.RepeatedCompositeFieldContainer[OutputChunk]
     end: TaskEnd
     failure: _stream_pb2.CallFailure
-    def __init__(self, id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., end: _Optional[_Union[TaskEnd, _Mapping]] = ..., failure: _Optional[_Union[_stream_pb2.CallFailure, _Mapping]] = ...) -> None: ...
+    is_unknown: bool
+    def __init__(self, id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., end: _Optional[_Union[TaskEnd, _Mapping]] = ..., failure: _Optional[_Union[_stream_pb2.CallFailure, _Mapping]] = ..., is_unknown: _Optional[bool] = ...) -> None: ...
 
 class TaskEnd(_message.Message):
     __slots__ = ("state", "error", "last_number")

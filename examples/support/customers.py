@@ -12,13 +12,22 @@ from contextlib import aclosing
 from dataclasses import dataclass, field
 
 from agentnode import WorkflowHandle
-from coord.client import Client, CoordError, NodeState, OutputChunk, WorkflowFailedError
+from coord.client import (
+    Client,
+    CoordError,
+    NodeState,
+    OutputChunk,
+    OutputEvent,
+    OutputGap,
+    WorkflowFailedError,
+)
 from examples.playground import Playground
 from examples.support.agents import agent, is_lost, support
 
 AT_A_TIME = 10
 PATIENCE_S = 15  # who waits longer for an answer counts as not served
 GIVES_UP_S = 60
+FIRST_KILL_S = 1.5
 BETWEEN_KILLS_S = 5
 MEAN_LATENCY_S = 2.0
 AVAILABLE_PERMILLE = 999
@@ -82,7 +91,7 @@ async def _customer(client: Client, order: int, report: Report) -> None:
             else:
                 await handle.result()
     except (CoordError, WorkflowFailedError, TimeoutError) as error:
-        report.errors.append(f"customer {order}: {error or 'gave up'}")
+        report.errors.append(f"customer {order}: {str(error) or 'gave up'}")
 
 
 async def _talk(client: Client, order: int, report: Report) -> WorkflowHandle[int]:
@@ -91,17 +100,32 @@ async def _talk(client: Client, order: int, report: Report) -> WorkflowHandle[in
     handle = await support.start("My parcel has not come!", id=f"customer-{order}")
     async with aclosing(handle.stream("converse")) as events:
         async for event in events:
-            if not isinstance(event, OutputChunk) or not isinstance(event.value, dict):
-                continue  # a word, or the beginning of another attempt
-            if event.value["number"] <= answers:
-                continue  # shown again by another attempt
+            if not await _has_answer(client, handle, event, answers + 1):
+                continue
             answers += 1
             report.latencies_s.append(time.monotonic() - sent)
             if answers == 1:
-                task_id = (await handle.info()).node("converse").task_ids[-1]
+                task_id = await _task_of(handle)
                 sent = time.monotonic()
                 await client.tasks.signal(task_id, "message", str(order))
     return handle
+
+
+async def _has_answer(
+    client: Client, handle: WorkflowHandle[int], event: OutputEvent, number: int
+) -> bool:
+    """Return whether an answer is complete now. What a dead leader has taken with it is still in
+    the journal."""
+    if isinstance(event, OutputGap):
+        steps = await client.journal.read(await _task_of(handle))
+        return any(step.key == f"answer {number}" for step in steps)
+    if isinstance(event, OutputChunk) and isinstance(event.value, dict):
+        return bool(event.value["number"] == number)  # another attempt shows earlier ones again
+    return False  # a word, or the beginning of another attempt
+
+
+async def _task_of(handle: WorkflowHandle[int]) -> str:
+    return (await handle.info()).node("converse").task_ids[-1]
 
 
 async def _agree(handle: WorkflowHandle[int]) -> bool:
@@ -117,7 +141,7 @@ async def _agree(handle: WorkflowHandle[int]) -> bool:
 async def _kill_in_turn(place: Playground, report: Report) -> None:
     """Kill the leader and an agent in turn. Another agent comes, and the node comes back."""
     for number in itertools.count(1):
-        await asyncio.sleep(BETWEEN_KILLS_S)
+        await asyncio.sleep(FIRST_KILL_S if number == 1 else BETWEEN_KILLS_S)
         if number % 2:
             victim = await asyncio.to_thread(place.cluster.leader)
             if victim is not None:

@@ -13,8 +13,10 @@ from coord.client.tasks.output_reader import Reader as ClientReader
 from coord.client.tasks.slots import Key
 from coord.client.transport.errors import UnavailableError
 from coord.codec import wire
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Batch, Command, Request
+from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands import (
@@ -25,6 +27,7 @@ from coord.core.tasks.commands import (
     TaskSpec,
 )
 from coord.core.tasks.queries import check_held
+from coord.core.waits.commands import WaitTask
 from coord.pb import output_pb2 as pb
 from coord.pb.common_pb2 import ItemError
 from coord.pb.task_pb2 import ItemResult
@@ -92,6 +95,10 @@ class OutputNode:
 
     def complete(self, key: Key) -> None:
         self.apply(CompleteTasks([CompleteItem(*key, b"")]), session=1)
+
+    def suspend(self, key: Key) -> None:
+        """Let a task wait for a signal."""
+        self.apply(RaiseLevel(HIGHEST_LEVEL), WaitTask(*key, "k", ("answer",), None), session=1)
 
     def lose_leases(self) -> None:
         """Let all leases run out, and the tasks come back."""

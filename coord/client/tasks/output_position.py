@@ -23,7 +23,7 @@ from coord.pb import output_pb2 as pb
 
 
 class Piece(NamedTuple):
-    """A chunk as it came."""
+    """A chunk as it came. The number 0 stands for output of which the node knows nothing."""
 
     token: int
     number: int
@@ -50,6 +50,8 @@ class Position:
     def chunk(self, piece: Piece) -> Iterator[OutputEvent]:
         """Yield what a chunk means: nothing if it is known."""
         yield from self.attempt(piece.token)
+        if piece.token == self.token and not piece.number:
+            yield OutputGap(None)
         if piece.token < self.token or piece.number <= self.number:
             return
         missing = piece.number - self.number - 1

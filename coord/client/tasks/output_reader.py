@@ -56,11 +56,14 @@ class Reader:
             self._pieces.append(Piece(token, chunk.number, chunk.format, chunk.data))
             self._size += len(chunk.data) + _PIECE_BYTES
             self.came = (token, chunk.number)
+        if news.is_unknown:
+            self._pieces.append(Piece(token, 0, 0, b""))
+            self._size += _PIECE_BYTES
         while self._size > MAX_UNREAD_BYTES and len(self._pieces) > 1:
             self._pop()
         if news.HasField("end"):
             self._end = (token, news.end)
-        if news.chunks or self._end:
+        if self._pieces or self._end:
             self._news.set()
 
     def lose_contact(self, error: CoordError, *, is_final: bool) -> None:

@@ -268,7 +268,7 @@ class _RelayedStream(_OutputStream):
 
 def encode_news(news: News) -> bytes:
     """Return news as a coord.v1.TaskNews."""
-    head = pb.TaskNews(id=news.reader.name, fencing_token=news.token)
+    head = pb.TaskNews(id=news.reader.name, fencing_token=news.token, is_unknown=news.is_unknown)
     end = b"" if news.end is None else pb.TaskNews(end=_end(news.end)).SerializeToString()
     return b"".join([head.SerializeToString(), *news.chunks, end])
 

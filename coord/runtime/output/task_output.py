@@ -32,9 +32,10 @@ _SURELY_KEPT_MS: Final = 55_000
 
 class Reader:
     """One reader of one task. `token` and `number` name the last chunk that it has. `is_new`: it
-    has not been told anything yet."""
+    has not been told anything yet. `unknown` is the last attempt of which it was told that its
+    output is not known."""
 
-    __slots__ = ("feed", "is_new", "name", "number", "task_id", "token")
+    __slots__ = ("feed", "is_new", "name", "number", "task_id", "token", "unknown")
 
     def __init__(self, feed: Feed, name: int, task_id: str, token: int, number: int) -> None:
         self.feed = feed
@@ -43,6 +44,7 @@ class Reader:
         self.token = token
         self.number = number
         self.is_new = True
+        self.unknown = 0
 
 
 class Feed:
@@ -64,12 +66,14 @@ class End(NamedTuple):
 
 
 class News(NamedTuple):
-    """News for a reader: chunks of the attempt `token`, and the end if nothing more follows."""
+    """News for a reader: chunks of the attempt `token`, and the end if nothing more follows.
+    `is_unknown`: the task waits, and what the attempt has emitted is not known here."""
 
     reader: Reader
     token: int
     chunks: list[bytes]
     end: End | None
+    is_unknown: bool = False
 
 
 class TaskOutput(Part):
@@ -138,7 +142,7 @@ class TaskOutput(Part):
                 behind = readers[place:] + behind
                 break
             news, is_all = self._news_of(reader, most_bytes)
-            if news.chunks or news.end or reader.is_new:
+            if news.chunks or news.end or news.is_unknown or reader.is_new:
                 found.append(news)
                 reader.is_new = False
             if news.end:
@@ -161,7 +165,7 @@ class TaskOutput(Part):
     # ---- notifications
 
     def on_applied(self, events: Iterable[Event]) -> None:
-        """Tell the readers of tasks that have ended, and drop the output of these tasks later."""
+        """Tell the readers of tasks that have ended or wait. Drop ended output later."""
         if not len(self.kept) and not self._readers:
             return
         for event in events:
@@ -171,6 +175,8 @@ class TaskOutput(Part):
                 if ring is not None:
                     self._drop_later(task_id, ring.token)
                 self._tell(task_id)
+            elif event.kind is EventKind.TASK_LEASE_LOST:  # it may wait now
+                self._tell(cast(str, event.subject))
 
     def on_restored(self) -> None:
         """Let all readers look, because any task may have ended."""
@@ -209,6 +215,9 @@ class TaskOutput(Part):
             chunks, reader.number = ring.behind(reader.number, most_bytes)
             if reader.number < ring.last:
                 return News(reader, reader.token, chunks, None), False
+        elif task.state is TaskState.SUSPENDED and self._has_missed(task, reader.unknown):
+            reader.unknown = task.token  # it may wait for days, and for an answer to this output
+            return News(reader, reader.token, [], None, is_unknown=True), True
         end = None
         if task.finished:
             error = "" if task.state is TaskState.COMPLETED else error_text(task)
@@ -223,10 +232,15 @@ class TaskOutput(Part):
             return ring.last
         if not task.token:
             return 0
+        is_kept = self._now_ms() - task.since_ms < _SURELY_KEPT_MS
+        return 0 if is_kept and not self._has_missed(task) else None
+
+    def _has_missed(self, task: Task, after: int = 0) -> bool:
+        """Return whether the last attempt of a task is later than the token `after`, and may have
+        had output that this node has not seen or has forgotten."""
         since = self._leads_since
         knows_all = since is not None and task.token > max(since, self.kept.forgotten)
-        is_kept = self._now_ms() - task.since_ms < _SURELY_KEPT_MS
-        return 0 if knows_all and is_kept else None
+        return task.token > after and not knows_all
 
     def _drop_later(self, task_id: str, token: int) -> None:
         if not self._ended:

@@ -194,6 +194,28 @@ async def test_after_a_failover_the_leader_says_what_it_cannot_know() -> None:
     ]
 
 
+async def test_readers_of_a_task_that_waits_hear_that_its_output_is_lost() -> None:
+    """They would wait for its question for ever, and the task for their answer."""
+    node = OutputNode()
+    ids = [node.submit() for _ in range(3)]
+    before, meanwhile = node.claim(), node.claim()
+    node.suspend(before)
+    node.fail_over()
+    silent = node.claim()
+    connection = Connection(node)
+    logs = [connection.follow(task_id) for task_id in ids]
+    await turns()
+    node.suspend(meanwhile)
+    node.suspend(silent)
+    await turns()
+    connection.read()
+    assert logs[1] == [OutputGap(None)]
+    node.output.on_restored()  # which lets all readers look again
+    await turns()
+    connection.read()
+    assert logs == [[OutputGap(None)], [OutputGap(None)], []]
+
+
 async def test_a_task_that_was_never_begun_has_had_no_output() -> None:
     node = OutputNode()
     task_id = node.submit()
