@@ -17,9 +17,10 @@ from typing import Any, Protocol
 from agentnode.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.flow_input import Input, parts_of
 from agentnode.held import HeldTask
-from agentnode.outcome import Done, Failed, Outcome, Stopped, Unhandled, from_exception
+from agentnode.outcome import Done, Failed, Outcome, Stopped, Unhandled, from_exception, give_up
 from agentnode.registry import Handler, Registry
 from agentnode.results import Result
+from coord.client import LockGrant
 
 _EXIT_FORKED = 70
 
@@ -100,9 +101,14 @@ async def _input(handler: Handler, held: HeldTask, services: ContextServices) ->
 
 
 def _done(handler: Handler, context: BaseContext, result: object) -> Done:
-    value, commit = context.committed(result)
-    locks = result.releases if isinstance(result, Result) else ()
-    return Done(handler.encode(value), commit, context.prerequisites, locks)
+    given = result.releases if isinstance(result, Result) else ()
+    locks = [one if isinstance(one, LockGrant) else one.inner for one in given]
+    try:
+        value, commit = context.committed(result)
+        return Done(handler.encode(value), commit, context.prerequisites, locks)
+    except BaseException:
+        give_up(locks)
+        raise
 
 
 async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:

@@ -36,8 +36,8 @@ _OWN_PACKAGES = (
 @dataclass(frozen=True, slots=True)
 class Done:
     """The end of a handler that returned. `result` is to be committed, with what it leaves to other
-    tasks of its workflow. The `prerequisites` come before that. The handler's client forgets the
-    `locks` afterwards, and releases those that the commit has not."""
+    tasks of its workflow. The `prerequisites` come before that. `locks` are those that the
+    commit releases; see `give_up`."""
 
     result: bytes
     commit: Commit | None = None
@@ -76,6 +76,12 @@ class Suspended:
 
 
 Outcome = Done | Failed | Stopped | Unhandled | Suspended
+
+
+def give_up(locks: Sequence[coord.client.LockGrant]) -> None:
+    """Let the handler's client forget locks, and release those that no commit has released."""
+    for grant in locks:
+        grant.lost.set_soon()
 
 
 def from_exception(error: BaseException, permanent: tuple[type[BaseException], ...]) -> Outcome:

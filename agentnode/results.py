@@ -13,7 +13,7 @@ from collections.abc import (
     Sequence,
 )
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from pydantic import GetCoreSchemaHandler
 from pydantic_core import CoreSchema, core_schema
@@ -21,6 +21,9 @@ from pydantic_core import CoreSchema, core_schema
 from agentnode.flow_input import Given
 from agentnode.values import ValueType
 from coord.client import LockGrant
+
+if TYPE_CHECKING:
+    from coord.client.sync.by_hand.locks import LockGrant as BlockingGrant
 
 T = TypeVar("T")
 
@@ -49,7 +52,7 @@ class Result(Generic[T]):
     items: Iterable[Any] | None = None
     facts: Mapping[str, str | int | bool] = field(default_factory=dict)
     signals: Mapping[str, Any] = field(default_factory=dict)
-    releases: Sequence[LockGrant] = ()
+    releases: Sequence[LockGrant | BlockingGrant] = ()
 
 
 class Results(Generic[T]):

@@ -18,7 +18,7 @@ from typing import Any
 
 from agentnode.heartbeat import LOST_REASONS, Heartbeats
 from agentnode.held import CancelReason, HeldTask
-from agentnode.outcome import Done, Failed, Outcome, Stopped, Suspended, Unhandled, bounded
+from agentnode.outcome import Done, Failed, Outcome, Stopped, Suspended, Unhandled, bounded, give_up
 from agentnode.ports import (
     CoordError,
     DefiniteError,
@@ -58,8 +58,8 @@ class Settlement:
         try:
             return await self._settle(held, outcome)
         finally:
-            for grant in outcome.locks if isinstance(outcome, Done) else ():
-                grant.lost.set()
+            if isinstance(outcome, Done):
+                give_up(outcome.locks)
 
     async def _settle(self, held: HeldTask, outcome: Outcome) -> Ending:
         if isinstance(outcome, Suspended):

@@ -106,7 +106,7 @@ class _HeldLost(LostEvent):
     """An event that calls back once, when it is set."""
 
     def __init__(self, until_s: Callable[[], float], on_lost: Callable[[], None]) -> None:
-        super().__init__(until_s)
+        super().__init__(until_s, asyncio.get_running_loop())
         self._on_lost: Callable[[], None] | None = on_lost
 
     def drop(self) -> None:

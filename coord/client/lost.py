@@ -6,6 +6,7 @@ blocked.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 from collections.abc import Callable
 from typing import Literal
@@ -18,8 +19,13 @@ class LostEvent(asyncio.Event):
     answer stays true: `told` is set when the event has answered from the clock, and code that would
     extend the time must set the event then. Any thread can call `is_set`."""
 
-    def __init__(self, until_s: Callable[[], float] = lambda: math.inf) -> None:
+    def __init__(
+        self,
+        until_s: Callable[[], float] = lambda: math.inf,
+        loop: asyncio.AbstractEventLoop | None = None,
+    ) -> None:
         super().__init__()
+        self._home = loop
         self.told = False
         self._until_s = until_s
 
@@ -44,3 +50,11 @@ class LostEvent(asyncio.Event):
     def set(self) -> None:
         self.told = True
         super().set()
+
+    def set_soon(self) -> None:
+        """Set the event on the loop of its client. Any thread can call this."""
+        if self._home is None:
+            self.set()
+            return
+        with contextlib.suppress(RuntimeError):  # the loop is closed, and so is the client
+            self._home.call_soon_threadsafe(self.set)

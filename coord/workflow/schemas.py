@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any, Final
 
 import jsonschema
@@ -42,7 +43,7 @@ def schema_problems(schema: Any, path: Path) -> list[Problem]:
         Problem(f"this is no JSON Schema: {error_text(one)}", (*path, *one.absolute_path))
         for one in errors[:_MAX_ERRORS]
     ]
-    return found or [*_unsupported(schema, path)] or [*_dangling(schema, path)]
+    return found or [*_unsupported(schema, path)] or _dangling(schema, path)
 
 
 def text_problems(schema: bytes) -> list[str]:
@@ -74,18 +75,29 @@ def _unsupported(schema: Any, path: Path) -> Iterator[Problem]:
             yield from _unsupported(one, (*path, name))
 
 
-def _dangling(schema: Any, path: Path) -> Iterator[Problem]:
-    """Yield references to parts that the schema does not have."""
+def _dangling(schema: Any, path: Path) -> list[Problem]:
+    """Return references to parts that the schema does not have."""
+    text = json.dumps(schema, default=str)
+    if not any(f'"{name}"' in text for name in _REFERENCES):
+        return []
+    try:
+        missing = [*islice(_missing_targets(schema), _MAX_ERRORS)]
+    except (AttributeError, TypeError, ValueError):  # what the library cannot walk through
+        return [Problem("the references of this schema cannot be followed: simplify it", path)]
+    return [Problem(f"this schema has no {shown(one)}: add it to $defs", path) for one in missing]
+
+
+def _missing_targets(schema: Any) -> Iterator[str]:
     root: Any = Resource.from_contents(schema, DRAFT202012)
-    left = [(root, Registry().resolver_with_root(root))]
+    uri = root.id() or ""
+    # Without the crawl, each search for an anchor would read the whole schema again.
+    left = [(root, Registry().with_resource(uri, root).crawl().resolver(uri))]
     while left:
         part, resolver = left.pop()
         left += [(one, resolver.in_subresource(one)) for one in part.subresources()]
         for name in _REFERENCES if isinstance(part.contents, dict) else ():
             if isinstance(target := part.contents.get(name), str) and not _finds(resolver, target):
-                yield Problem(
-                    f"this schema has no {shown(target)}: add it, or correct {name}", path
-                )
+                yield target
 
 
 def _finds(resolver: Any, reference: str) -> bool:

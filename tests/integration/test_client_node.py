@@ -96,6 +96,17 @@ async def test_failures_retries_and_dead_letters(client: Client) -> None:
     assert (queue.queue, queue.paused, queue.ready) == ("q", False, 1)
 
 
+async def test_a_result_and_the_next_claim_share_a_log_entry(
+    node: LocalNode, client: Client
+) -> None:
+    await client.tasks.submit_many([TaskSpec("q", b"")] * 2)
+    (task,) = await client.tasks.claim(["q"])
+    before = (await client.cluster.node_status(node.address)).log_last_index
+    _, claimed = await asyncio.gather(client.tasks.complete(task), client.tasks.claim(["q"]))
+    assert len(claimed) == 1
+    assert (await client.cluster.node_status(node.address)).log_last_index == before + 1
+
+
 async def test_bad_calls(client: Client) -> None:
     with pytest.raises(NotFoundError):
         await client.tasks.get("t999")

@@ -202,6 +202,7 @@ class AuthTables:
             del serials[serial]
             if not serials:
                 del self.tokens_by_user[token.user]
+            self.grants.clear()  # tokens that it has made may be left, but are no longer valid
         if is_lasting(token):
             self.lasting_tokens[token.user] -= 1
             if not self.lasting_tokens[token.user]:

@@ -172,7 +172,6 @@ def revoke_token(ctx: Context, tables: AuthTables, command: RevokeToken) -> Reje
         return refused
     for one in ending:
         end_token(ctx, tables, one.serial)
-    tables.grants.clear()  # tokens of tasks stay until their leases end, but are no longer valid
     return Done(ctx.next_revision())
 
 

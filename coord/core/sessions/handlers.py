@@ -45,7 +45,8 @@ def open_session(
 ) -> Rejected | SessionOpened:
     """Open a session. A repeated nonce returns the session that it opened before."""
     user = "" if ctx.caller is None else ctx.caller.user
-    nonce = (ctx.namespace, user, command.nonce)
+    opened_with = 0 if ctx.caller is None else ctx.caller.confined_to
+    nonce = (ctx.namespace, user, opened_with, command.nonce)
     known = tables.session_by_nonce.get(nonce)
     if (
         known is not None
@@ -76,7 +77,7 @@ def open_session(
         0,
         namespace=ctx.namespace,
         user=user,
-        opened_with=0 if ctx.caller is None else ctx.caller.confined_to,
+        opened_with=opened_with,
     )
     tables.sessions.insert(session_id, session)
     tables.sessions_size += session_size(session)

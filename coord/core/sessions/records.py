@@ -15,9 +15,9 @@ WORKER_KIND: Final = "worker"
 """The kind of sessions that claim tasks of their queues."""
 
 
-NonceKey = tuple[str, str, bytes]
-"""(namespace, user, nonce): users cannot open the sessions of others, even if they know the
-nonce."""
+NonceKey = tuple[str, str, int, bytes]
+"""(namespace, user, `opened_with`, nonce): callers cannot open the sessions of others, even if they
+know the nonce."""
 
 
 @dataclass(slots=True)
@@ -51,7 +51,7 @@ class Session:
     @property
     def nonce_key(self) -> NonceKey:
         """What tells whether another request opens the same session again."""
-        return (self.namespace, self.user, self.nonce)
+        return (self.namespace, self.user, self.opened_with, self.nonce)
 
     def belongs_to(self, caller: Caller | None) -> bool:
         """Return whether a caller may use the session. Without rules, everybody may."""

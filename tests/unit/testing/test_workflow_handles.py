@@ -121,3 +121,19 @@ async def test_signals_and_releases_are_committed_with_a_result(
         await refused.result()
     assert not [event for event in await refused.history() if "signal" in str(event.kind)]
     assert [grant.lost.is_set() for grant in grants] == [True, True]
+
+
+@pytest.mark.parametrize("value", ["fine", object()], ids=["no workflow", "no JSON"])
+async def test_locks_that_no_commit_releases_are_given_up(
+    cluster: LocalCluster, agent: Agent, value: object
+) -> None:
+    @agent.task()
+    async def book() -> Result[Any]:
+        grant = await cluster.client.locks.acquire("seats")
+        assert grant is not None
+        return Result(value, releases=[grant])
+
+    cluster.work(agent)
+    await book.submit()
+    await cluster.advance(seconds=60)
+    assert await cluster.client.locks.get("seats") is None

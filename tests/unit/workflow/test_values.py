@@ -110,3 +110,26 @@ def test_references_to_parts_and_anchors_are_accepted() -> None:
 def test_a_stored_schema_with_a_reference_to_nothing_is_no_internal_error() -> None:
     (problem,) = problems({"$ref": "#/nope"}, 1)
     assert "correct the definition" in problem
+
+
+def test_many_references_are_followed_in_time() -> None:
+    schema = {"$defs": {"a": {"$anchor": "a"}}, "allOf": [{"$ref": "#a"}] * 2_000}
+    began = time.process_time()
+    assert text_problems(json.dumps(schema).encode()) == []
+    assert time.process_time() - began < 6  # a search from the top for each took twice as long
+
+
+@pytest.mark.parametrize(
+    "schema",
+    [
+        {
+            "$schema": "http://json-schema.org/draft-07/schema",
+            "dependencies": {"a": {}, "b": ["a"]},
+        },
+        {"$id": "http://[", "properties": {"a": {"$id": "x"}}},
+    ],
+)
+def test_a_schema_that_is_hard_to_walk_through_raises_nothing(schema: Any) -> None:
+    assert text_problems(json.dumps(schema).encode()) == []
+    (problem,) = text_problems(json.dumps({**schema, "not": {"$ref": "#"}}).encode())
+    assert "cannot be followed" in problem

@@ -8,6 +8,7 @@ from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
     calls,
     core,
+    identity,
     journal,
     keys,
     ordering,
@@ -26,6 +27,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *keys.MUTANTS,
     *journal.MUTANTS,
     *waits.MUTANTS,
+    *identity.MUTANTS,
     *replication.MUTANTS,
     *calls.MUTANTS,
     *output.MUTANTS,
