@@ -17,7 +17,15 @@ from typing import Any, Protocol
 from agentnode.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.flow_input import Input, parts_of
 from agentnode.held import HeldTask
-from agentnode.outcome import Done, Failed, Outcome, Stopped, Unhandled, from_exception, give_up
+from agentnode.outcome import (
+    Done,
+    Failed,
+    Outcome,
+    Stopped,
+    Unhandled,
+    from_exception,
+    give_up_locks,
+)
 from agentnode.registry import Handler, Registry
 from agentnode.results import Result
 from coord.client import LockGrant
@@ -107,7 +115,7 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
         value, commit = context.committed(result)
         return Done(handler.encode(value), commit, context.prerequisites, locks)
     except BaseException:
-        give_up(locks)
+        give_up_locks(locks)
         raise
 
 

@@ -29,7 +29,7 @@ from agentnode.handler_process import MAX_LINE_BYTES
 from agentnode.held import CancelReason, HeldTask
 from agentnode.loading import load_registry
 from agentnode.loop import guarded, new_loop
-from agentnode.outcome import Done, Failed, Outcome, give_up
+from agentnode.outcome import Done, Failed, Outcome, give_up_locks
 from agentnode.ports import ClaimedTask, JournalEntry, NewToken
 from agentnode.registry import Registry
 from coord.client.tasks.emitting import Emitter
@@ -227,7 +227,7 @@ async def serve(fd: int, registry: Registry | LoadError) -> None:
             await worker.finish(held, outcome)
             if isinstance(outcome, Done) and outcome.locks:  # the worker commits meanwhile
                 loop = asyncio.get_running_loop()
-                loop.call_later(claim.lease_ttl_ms / 1_000, give_up, outcome.locks)
+                loop.call_later(claim.lease_ttl_ms / 1_000, give_up_locks, outcome.locks)
             message = await listening
 
 

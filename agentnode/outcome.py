@@ -37,7 +37,7 @@ _OWN_PACKAGES = (
 class Done:
     """The end of a handler that returned. `result` is to be committed, with what it leaves to other
     tasks of its workflow. The `prerequisites` come before that. `locks` are those that the
-    commit releases; see `give_up`."""
+    commit releases; see `give_up_locks`."""
 
     result: bytes
     commit: Commit | None = None
@@ -78,7 +78,7 @@ class Suspended:
 Outcome = Done | Failed | Stopped | Unhandled | Suspended
 
 
-def give_up(locks: Sequence[coord.client.LockGrant]) -> None:
+def give_up_locks(locks: Sequence[coord.client.LockGrant]) -> None:
     """Let the handler's client forget locks, and release those that no commit has released."""
     for grant in locks:
         grant.lost.set_soon()

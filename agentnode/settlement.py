@@ -18,7 +18,16 @@ from typing import Any
 
 from agentnode.heartbeat import LOST_REASONS, Heartbeats
 from agentnode.held import CancelReason, HeldTask
-from agentnode.outcome import Done, Failed, Outcome, Stopped, Suspended, Unhandled, bounded, give_up
+from agentnode.outcome import (
+    Done,
+    Failed,
+    Outcome,
+    Stopped,
+    Suspended,
+    Unhandled,
+    bounded,
+    give_up_locks,
+)
 from agentnode.ports import (
     CoordError,
     DefiniteError,
@@ -59,7 +68,7 @@ class Settlement:
             return await self._settle(held, outcome)
         finally:
             if isinstance(outcome, Done):
-                give_up(outcome.locks)
+                give_up_locks(outcome.locks)
 
     async def _settle(self, held: HeldTask, outcome: Outcome) -> Ending:
         if isinstance(outcome, Suspended):

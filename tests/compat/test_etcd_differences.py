@@ -62,6 +62,7 @@ async def both(etcd: str) -> AsyncIterator[tuple[grpc.aio.Channel, grpc.aio.Chan
 
 @needs_etcd
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.slow
 async def test_requests_at_random(etcd: str, seed: int) -> None:
     draws = Draws(seed)
     refused = 0

@@ -102,6 +102,7 @@ async def refused_again(nodes: MixedCluster, node_id: str, old: Build) -> None:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 async def test_a_rolling_upgrade_loses_nothing(nodes: MixedCluster, old: Build) -> None:
     """On the way both builds lead, both follow, and a leader of each is killed."""
     async with under_load(nodes) as (load, churn):

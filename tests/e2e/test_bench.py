@@ -37,6 +37,7 @@ def left_behind(tmp_path: Path) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 def test_a_short_run_measures_and_cleans_up(tmp_path: Path) -> None:
     # A PATH without Debian's servers: such a peer is reported, not an error.
     (tmp_path / "bin").mkdir()
@@ -110,6 +111,7 @@ def test_a_cluster_that_goes_on_is_measured(tmp_path: Path) -> None:
     assert min(sent["seconds"], loaded["seconds"]) > 0
 
 
+@pytest.mark.slow
 def test_a_bare_loop_is_measured_beside_it(tmp_path: Path) -> None:
     found = medians(tmp_path, *SHORT, "--scenario", "floor")["floor"]
     assert len(found) == 4
@@ -119,6 +121,7 @@ def test_a_bare_loop_is_measured_beside_it(tmp_path: Path) -> None:
     assert min(ratios.values()) > 0
 
 
+@pytest.mark.slow
 def test_steady_work_while_the_leader_is_killed_is_measured(tmp_path: Path) -> None:
     """What it says of a system that loses or doubles work: tests/unit/bench/test_sustained.py."""
     [found] = medians(tmp_path, "--scenario", "sustained")["sustained"]
@@ -153,6 +156,7 @@ def test_scheduling_is_measured(tmp_path: Path) -> None:
     assert all(row["us_each"] > 0 for row in found["placement"])
 
 
+@pytest.mark.slow
 def test_output_of_running_tasks_is_measured(tmp_path: Path) -> None:
     (found,) = medians(tmp_path, "--scenario", "streams")["streams"]
     assert (found["missing"], found["per_second"] > 100) == (0, True)

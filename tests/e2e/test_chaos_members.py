@@ -15,6 +15,7 @@ from tests.support.chaos_clusters import make, running, writes
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
 
+@pytest.mark.slow
 async def test_members_go_and_come_back(tmp_path: Path) -> None:
     async with running(tmp_path / "c") as cluster:
         assert await writes(cluster)

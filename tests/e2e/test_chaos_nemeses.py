@@ -37,6 +37,7 @@ async def cluster(shared: ClusterUnderTest) -> AsyncIterator[ClusterUnderTest]:
     assert await writes(shared)
 
 
+@pytest.mark.slow
 async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTest) -> None:
     assert await writes(cluster)
     pids = {node_id: cluster.pid(node_id) for node_id in cluster.node_ids}

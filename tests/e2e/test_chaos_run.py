@@ -118,6 +118,7 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(120)
+@pytest.mark.slow
 def test_an_interrupt_heals_stops_and_still_reports(tmp_path: Path) -> None:
     run = ChaosRun(
         tmp_path,
@@ -160,6 +161,7 @@ NEEDS_NETNS = pytest.mark.skipif(
 
 @pytest.mark.timeout(120)
 @pytest.mark.parametrize("network", ["proxy", pytest.param("netns", marks=NEEDS_NETNS)])
+@pytest.mark.slow
 def test_nothing_outlives_a_harness_that_was_killed(tmp_path: Path, network: str) -> None:
     run = ChaosRun(
         tmp_path,
@@ -186,6 +188,7 @@ def test_nothing_outlives_a_harness_that_was_killed(tmp_path: Path, network: str
 
 
 @pytest.mark.timeout(120)
+@pytest.mark.slow
 def test_a_matrix_plays_its_runs_and_writes_about_them(tmp_path: Path) -> None:
     out = tmp_path / "out"
     ended = subprocess.run(
@@ -214,6 +217,7 @@ def test_a_matrix_plays_its_runs_and_writes_about_them(tmp_path: Path) -> None:
         pytest.param(1_800, 60, marks=[pytest.mark.long, pytest.mark.timeout(2_700)]),
     ],
 )
+@pytest.mark.slow
 def test_no_workflow_is_lost_doubled_or_stuck(
     tmp_path: Path, duration_s: int, interval_s: int
 ) -> None:

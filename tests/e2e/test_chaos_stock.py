@@ -13,6 +13,7 @@ from tests.support.chaos_clusters import node_processes
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
 
+@pytest.mark.slow
 async def test_stale_reads_of_a_leader_that_was_cut_off_are_seen() -> None:
     hurt, well = await asyncio.gather(try_stock(1), try_stock(2, cut=False, hold_s=2.0))
     assert hurt.valid is False

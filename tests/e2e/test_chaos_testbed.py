@@ -18,6 +18,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 ROOT = Path(__file__).resolve().parents[2]
 
 
+@pytest.mark.slow
 def test_faults_last_for_their_block_and_nothing_is_left() -> None:
     with TestCluster(seed=2) as cluster, Client(cluster.endpoints, use_session=False) as client:
         client.kv.put("k", b"1")
@@ -38,6 +39,7 @@ def test_faults_last_for_their_block_and_nothing_is_left() -> None:
     assert not Path(directory).exists()
 
 
+@pytest.mark.slow
 def test_the_example_of_a_tested_agent() -> None:
     ended = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "examples/tested_agent"],

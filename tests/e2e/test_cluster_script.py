@@ -91,6 +91,7 @@ def test_a_second_up_says_that_it_is_up(shell: Shell) -> None:
     assert (done.returncode, done.stdout.splitlines()[0]) == (0, "already up")
 
 
+@pytest.mark.slow
 def test_tasks_from_submit_to_cancel(shell: Shell) -> None:
     submitted = shell.json(
         *("task", "submit", "--queue", "cli", "--payload", "-", "--idempotency-key", "once")
@@ -118,6 +119,7 @@ def test_tasks_from_submit_to_cancel(shell: Shell) -> None:
     assert shell.json("task", "redrive", "cli")["redriven"] == 0
 
 
+@pytest.mark.slow
 def test_keys_and_values(shell: Shell) -> None:
     shell.coord("kv", "put", "bin", "-", stdin=b"\x00\xff")
     (kv,) = shell.json("kv", "get", "bin")["kvs"]
@@ -156,6 +158,7 @@ def test_a_command_under_a_lock_gets_the_token_and_gives_its_exit_code(shell: Sh
     assert shell.json("lock", "list")["locks"] == []
 
 
+@pytest.mark.slow
 def test_a_lock_held_in_a_terminal_ends_with_ctrl_c(shell: Shell) -> None:
     holder = subprocess.Popen(
         [sys.executable, "-m", "coord.cli", "lock", "acquire", "mine"],
@@ -175,6 +178,7 @@ def test_a_lock_held_in_a_terminal_ends_with_ctrl_c(shell: Shell) -> None:
     assert shell.json("lock", "list")["locks"] == []
 
 
+@pytest.mark.slow
 def test_a_lock_taken_away_ends_the_command(shell: Shell, tmp_path: Path) -> None:
     marker = tmp_path / "started"
     holder = subprocess.Popen(
@@ -198,6 +202,7 @@ def test_a_lock_taken_away_ends_the_command(shell: Shell, tmp_path: Path) -> Non
     assert "was lost" in stderr
 
 
+@pytest.mark.slow
 def test_one_node_down_status_and_the_rest_go_on(shell: Shell) -> None:
     leader = shell.json("status")["leader"]
     assert shell.cluster("kill", leader).returncode == 0
@@ -215,6 +220,7 @@ def test_one_node_down_status_and_the_rest_go_on(shell: Shell) -> None:
     assert len({node["digest"] for node in digest["nodes"]}) == 1
 
 
+@pytest.mark.slow
 def test_pause_resume_restart_and_logs(shell: Shell) -> None:
     assert shell.cluster("pause", "n1").returncode == 0
     assert " paused " in shell.cluster("status").stdout
@@ -231,6 +237,7 @@ def test_leader_transfer(shell: Shell) -> None:
     assert shell.json("leader", "transfer", target)["leader"] == target
 
 
+@pytest.mark.slow
 def test_without_a_majority_status_answers_and_the_rest_is_unreachable(shell: Shell) -> None:
     shell.cluster("kill", "n1")
     shell.cluster("kill", "n2")

@@ -35,6 +35,7 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",
 )
+@pytest.mark.slow
 def test_an_example_runs(tmp_path: Path, arguments: list[str], words: str) -> None:
     done = run(tmp_path, *arguments)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -42,6 +43,7 @@ def test_an_example_runs(tmp_path: Path, arguments: list[str], words: str) -> No
     assert os.listdir(tmp_path) == []
 
 
+@pytest.mark.slow
 def test_customers_lose_nothing_while_machines_are_killed(tmp_path: Path) -> None:
     """How fast they are served depends on the machine, so only the example judges that."""
     done = run(tmp_path, "support", "150")

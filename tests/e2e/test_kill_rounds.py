@@ -33,6 +33,7 @@ def writes_since(load: AcknowledgedLoad, before: int, count: int) -> bool:
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.slow
 async def test_random_nodes_killed_and_restarted_under_load(
     cluster: LocalCluster, request: pytest.FixtureRequest
 ) -> None:
@@ -70,6 +71,7 @@ async def test_the_whole_cluster_killed_at_once_loses_nothing(
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.slow
 async def test_writes_go_on_soon_after_the_leader_is_killed(
     cluster: LocalCluster, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:

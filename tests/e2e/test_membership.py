@@ -102,6 +102,7 @@ async def removed(client: Client, node_id: str) -> None:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.slow
 async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
     cluster: LocalCluster,
 ) -> None:
@@ -146,6 +147,7 @@ def alive(cluster: LocalCluster, node_id: str) -> bool:
 
 
 @pytest.mark.timeout(180)
+@pytest.mark.slow
 async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalCluster) -> None:
     async with Client(endpoints(cluster), name="writer") as client:
         for number in range(20):

@@ -111,6 +111,7 @@ async def put_until_refused(client: Client) -> None:
     raise AssertionError("the disks take everything")
 
 
+@pytest.mark.slow
 async def test_a_follower_with_a_full_disk_holds_nobody_up(
     cluster: LocalCluster, disks: Disks
 ) -> None:
@@ -131,6 +132,7 @@ async def test_a_follower_with_a_full_disk_holds_nobody_up(
     assert (load.memory.refused_calls, load.memory.unknown_calls) == (0, 0)
 
 
+@pytest.mark.slow
 async def test_a_leader_with_a_full_disk_hands_over_and_loses_nothing(
     cluster: LocalCluster, disks: Disks
 ) -> None:
@@ -209,6 +211,7 @@ async def told_no(load: AcknowledgedLoad) -> None:
     )
 
 
+@pytest.mark.slow
 async def test_load_goes_on_after_all_disks_were_full(cluster: LocalCluster, disks: Disks) -> None:
     load = AcknowledgedLoad(endpoints(cluster))
     load.start()

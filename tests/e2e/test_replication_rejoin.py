@@ -39,6 +39,7 @@ def roles(cluster: LocalCluster) -> dict[str, str]:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 async def test_followers_that_lose_their_data_under_load_come_back(cluster: LocalCluster) -> None:
     load = AcknowledgedLoad(endpoints(cluster))
     load.start()
@@ -63,6 +64,7 @@ async def test_followers_that_lose_their_data_under_load_come_back(cluster: Loca
 
 
 @pytest.mark.timeout(120)
+@pytest.mark.slow
 async def test_a_new_cluster_waits_for_all_its_members(cluster: LocalCluster) -> None:
     await asyncio.to_thread(cluster.down)
     for node_id in cluster.node_ids:
@@ -84,6 +86,7 @@ async def test_a_new_cluster_waits_for_all_its_members(cluster: LocalCluster) ->
 
 
 @pytest.mark.timeout(120)
+@pytest.mark.slow
 async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
     cluster: LocalCluster,
 ) -> None:

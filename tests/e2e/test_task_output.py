@@ -18,6 +18,7 @@ BETWEEN = 20  # chunks of each task
 PERIOD_S = 0.02
 
 
+@pytest.mark.slow
 async def test_killed_leaders_leave_no_gap_in_what_workers_keep(tmp_path: Path) -> None:
     logs: dict[str, list[OutputEvent]] = {}
     emitted = 0

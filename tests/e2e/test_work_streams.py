@@ -17,6 +17,7 @@ TASKS = 300
 SLOTS = 4
 
 
+@pytest.mark.slow
 async def test_leaders_killed_in_mid_stream_lose_no_task_and_commit_none_twice(
     tmp_path: Path,
 ) -> None:

@@ -98,6 +98,7 @@ def keepers(process: AgentProcess) -> list[psutil.Process]:
     return []
 
 
+@pytest.mark.slow
 async def test_24_handlers_that_compute_lose_no_lease_of_three_seconds(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:
@@ -111,6 +112,7 @@ async def test_24_handlers_that_compute_lose_no_lease_of_three_seconds(
 
 
 @pytest.mark.parametrize(("kind", "seconds"), [("grab", 5), ("block", 5)])
+@pytest.mark.slow
 async def test_whoever_stops_the_event_loop_for_a_while_loses_nothing(
     kind: str, seconds: int, client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:
@@ -126,6 +128,7 @@ async def test_whoever_stops_the_event_loop_for_a_while_loses_nothing(
             assert (one.state, one.lost_leases) == (TaskState.COMPLETED, 0), one
 
 
+@pytest.mark.slow
 async def test_a_killed_keeper_is_started_again_and_no_lease_is_lost_meanwhile(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:
@@ -155,6 +158,7 @@ async def test_the_keeper_ends_with_a_killed_worker_and_renews_nothing_more(
     await lease_is_lost(client, task.task_id)
 
 
+@pytest.mark.slow
 async def test_the_keeper_renews_nothing_for_a_suspended_worker(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:

@@ -65,6 +65,7 @@ async def vanish(folder: str, ctx: AsyncTaskContext) -> str:
 '''
 
 
+@pytest.mark.slow
 async def test_one_poison_among_nine_dies_alone(tmp_path: Path) -> None:
     (tmp_path / "handlers.py").write_text(HANDLERS)
     queue, payload = f"q-{uuid.uuid4().hex[:8]}", json.dumps(str(tmp_path)).encode()

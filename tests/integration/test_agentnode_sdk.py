@@ -163,6 +163,7 @@ async def test_a_handler_submits_tasks_to_the_cluster_that_it_serves(
         assert await (await app.summarize.submit(["a", "bc"])).result() == {"a": 1, "bc": 2}
 
 
+@pytest.mark.slow
 async def test_tasks_that_fail_are_cancelled_or_take_long(
     node: LocalNode, app: Any, worker: AgentProcess
 ) -> None:
@@ -221,6 +222,7 @@ async def test_a_rate_is_a_limit_that_the_first_task_sets(node: LocalNode, app: 
         assert (await client.limits.get(name)).rate == slow
 
 
+@pytest.mark.slow
 async def test_handlers_that_compute_run_in_processes_that_stay(
     node: LocalNode, app: Any, tmp_path: Path
 ) -> None:

@@ -55,6 +55,7 @@ async def test_the_program_narrows_its_rights(environment: dict[str, str], tmp_p
     assert said == "admin has made a token that may only read\n"
 
 
+@pytest.mark.slow
 async def test_the_commands_work_one_after_the_other(
     environment: dict[str, str], tmp_path: Path
 ) -> None:

@@ -43,6 +43,7 @@ async def output_of(address: str, *command: str) -> str:
     return out.decode()
 
 
+@pytest.mark.slow
 async def test_the_examples_work_when_pasted() -> None:
     program = blocks("python")[-1]
     async with local_node() as node:

@@ -79,6 +79,7 @@ async def said_by(script: str, folder: Path) -> str:
     return out.decode()
 
 
+@pytest.mark.slow
 async def test_the_guide_works_when_pasted(tmp_path: Path) -> None:
     network = f"127.{random.randrange(1, 255)}.{random.randrange(255)}."
     said = await said_by(f"set -e\n{snippets(network)}", tmp_path)

@@ -75,6 +75,7 @@ def followed() -> str:
     return "\n".join([*steps, LEAVE])
 
 
+@pytest.mark.slow
 async def test_the_commands_work_when_pasted(tmp_path: Path) -> None:
     async with local_node() as node:
         await eventually(lambda: node.server.state_machine.state.level == HIGHEST_LEVEL)

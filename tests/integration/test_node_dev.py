@@ -87,6 +87,7 @@ def gone(processes: list[psutil.Process]) -> Callable[[], bool]:
     return all_gone
 
 
+@pytest.mark.slow
 async def test_starts_announces_survives_a_kill_and_leaves_nothing(tmp_path: Path) -> None:
     base_port = free_base_port(3)
     async with dev(tmp_path, "--base-port", str(base_port)) as running:

@@ -86,6 +86,7 @@ async def code_of(call: Any) -> grpc.StatusCode:
     return grpc.StatusCode.OK
 
 
+@pytest.mark.slow
 async def test_garbage_to_every_method(node: LoneNode) -> None:
     async with grpc.aio.insecure_channel(node.address) as channel:
         for path, kind in METHODS.items():

@@ -40,6 +40,7 @@ def test_seeds_of_three_nodes_are_clean(first: int) -> None:
 
 
 @pytest.mark.parametrize("nodes", [4, 5, 7])
+@pytest.mark.slow
 def test_seeds_of_larger_clusters_are_clean(nodes: int) -> None:
     for seed in range(4):
         report = run_seed(seed, nodes=nodes)
@@ -47,6 +48,7 @@ def test_seeds_of_larger_clusters_are_clean(nodes: int) -> None:
 
 
 @pytest.mark.parametrize("profile", sorted(PROFILES))
+@pytest.mark.slow
 def test_every_profile_is_clean(profile: str) -> None:
     """Also those under which the published engine fails."""
     for seed in range(3):

@@ -40,6 +40,7 @@ def test_a_defect_of_the_published_engine_is_found(defect: str) -> None:
 
 
 @pytest.mark.parametrize("defect", RECORDED)
+@pytest.mark.slow
 def test_the_same_seeds_are_clean_with_the_mends(defect: str) -> None:
     profile, nodes, seeds = RECORDED[defect]
     for seed in seeds:

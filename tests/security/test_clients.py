@@ -217,6 +217,7 @@ async def _coord(folder: Path, *arguments: str, typed: str = "", **env: str) -> 
     return process.returncode, out.decode()
 
 
+@pytest.mark.slow
 async def test_a_login_is_kept_for_the_next_commands(admin: Client, tmp_path: Path) -> None:
     await admin.auth.put_user("ann", ["reader"], password=PASSWORD)
     home, nodes = tmp_path / "home", ("--endpoints", ",".join(admin.endpoints))

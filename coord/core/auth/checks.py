@@ -16,9 +16,9 @@ from coord.core.state import State
 def check(state: State) -> None:
     """Check the invariants. Raises InvariantViolation."""
     tables = auth_tables(state)
+    _check_chain(tables)
     _check_derived(tables)
     _check_timers(state, tables)
-    _check_chain(tables)
     if tables.guarded:
         able = any(is_way_in(tables, user) for user in tables.users.values())
         invariant(able, "somebody can administer the cluster")

@@ -63,6 +63,7 @@ def test_shrinking_stops_in_time() -> None:
     assert len(tried) <= 5
 
 
+@pytest.mark.slow
 def test_a_failing_run_fails_again_when_shortened() -> None:
     plan = make_plan(5, engine="stock", profile="only-power")
     failing = simulate(plan)

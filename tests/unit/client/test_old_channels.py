@@ -43,6 +43,7 @@ async def fail(client: Client, until: float) -> None:
                 await client.kv.get("key")
 
 
+@pytest.mark.slow
 async def test_replaced_channels_stop_connecting(silent: socket.socket) -> None:
     """gRPC goes on connecting until nothing refers to a closed channel, so this must not wait for a
     collection of garbage."""

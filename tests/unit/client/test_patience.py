@@ -31,6 +31,7 @@ def test_it_doubles_up_to_a_bound_and_halves_with_time(monkeypatch: pytest.Monke
     assert patience.factor == 2 <= MOST
 
 
+@pytest.mark.slow
 async def test_a_node_that_says_nothing_gets_ever_fewer_connections() -> None:
     """It accepts all, as an overloaded node does, and keeps them waiting."""
     accepted: list[socket.socket] = []

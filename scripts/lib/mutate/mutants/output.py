@@ -28,7 +28,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "new-leader-says-that-there-was-no-output",
         "coord/runtime/output/task_output.py",
-        "return 0 if knows_all and is_kept else None",
+        "return 0 if is_kept and not self._has_missed(task) else None",
         "return 0",
         _LEADER,
     ),
