@@ -233,6 +233,7 @@ class Worker:
             await self._settlement.give_back(held)
             return
         self._unsettled[held.key] = held
+        self._heartbeats.add(held)  # at once: news of its loss may come in this turn of the loop
         self._all_settled.clear()
         task = asyncio.create_task(self._attempt(held, services))
         self._attempts.add(task)
@@ -298,7 +299,6 @@ class Worker:
         claim = held.claim
         about = {"task_id": claim.task_id, "queue": claim.queue, "attempt": claim.attempt}
         loop = asyncio.get_running_loop()
-        self._heartbeats.add(held)
         try:
             if not await self._is_ours(held):
                 self._log.warning("claim arrived too late", **about)
@@ -333,6 +333,8 @@ class Worker:
     async def _is_ours(self, held: HeldTask) -> bool:
         """Return whether the claim still holds. The cluster is asked if its answer took most of the
         lease, as in a failover."""
+        if held.lost:
+            return False
         age_ms = (asyncio.get_running_loop().time() - held.lease_start) * 1000
         if age_ms < held.claim.lease_ttl_ms * 2 / 3:
             return True

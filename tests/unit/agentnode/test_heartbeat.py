@@ -13,8 +13,8 @@ from agentnode.heartbeat import Heartbeats
 from agentnode.held import HeldTask
 from agentnode.ports import DefiniteError
 from agentnode.registry import Registry
-from coord.client import TaskState
-from tests.support.agentnode import FakeClient, running_worker, unavailable
+from coord.client import ClaimedTask, TaskState
+from tests.support.agentnode import FakeClient, FakeWork, running_worker, unavailable
 from tests.support.loop_clock import LoopClock
 from tests.support.waiting import eventually
 
@@ -200,6 +200,27 @@ async def test_lost_session_loses_every_lease(registry: Registry) -> None:
         client.tasks.lose_session(1)
         await eventually(lambda: worker.running == 0)
     assert not [name for name, _ in client.tasks.calls if name in {"complete", "fail", "release"}]
+
+
+async def test_a_loss_right_behind_its_claim_is_heard(
+    registry: Registry, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client, begun = FakeClient(), []
+    task, next_task = client.tasks.add(), FakeWork.__anext__
+
+    async def claim_and_lose(stream: FakeWork) -> ClaimedTask:
+        claim = await next_task(stream)
+        asyncio.get_running_loop().call_soon(client.tasks.lose_session, 1)
+        return claim
+
+    @registry.task()
+    async def work(_: object) -> None:
+        begun.append(True)
+
+    monkeypatch.setattr(FakeWork, "__anext__", claim_and_lose)
+    async with running_worker(client, registry, lease_ttl_ms=60_000) as worker:
+        await eventually(lambda: task.state != "ready" and worker.running == 0)
+    assert (begun, task.results) == ([], [])
 
 
 async def test_lost_session_leaves_the_leases_of_the_next_one_alone(registry: Registry) -> None:
