@@ -20,9 +20,10 @@ new level. The level never goes down.
     level 6   workflows: definitions, instances, commits of more than a result
     level 7   workflows: items from operators, loops that keep their other arguments, planners that
               repeat themselves with results or leave their budget by adding workflows; a map that
-              is skipped while none of its tasks runs has its facts, and is compensated; identity:
-              tokens end with their makers, those of tasks have their own sessions, added nodes need
-              rights, each user has a share of the audit log
+              is skipped while none of its tasks runs has its facts, and is compensated; a join
+              hears of a failure before the skips that follow from it; identity: tokens end with
+              their makers, those of tasks have their own sessions, added nodes need rights, each
+              user has a share of the audit log
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 beside it, because old logs are replayed with it.

@@ -21,6 +21,7 @@ from coord.core.workflows.stopping import drop_added, stop_nodes, stop_tasks
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import FAILURES, complete
 
+_IN_ORDER_LEVEL: Final = 7  # from which on all edges of a node come before what follows from them
 _ENDS_A_STEP: Final = 5
 """What a request does by itself takes time, too: so many ends of nodes take as long as a step."""
 
@@ -105,7 +106,10 @@ def _resolve(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> 
             hurt = on == SUCCESS and state in FAILURES
             resolve_edge(ctx, tables, workflow, place, held=on in HOLD[state], hurt=hurt)
         at += 1
-    if at < len(edges):
+    if at < len(edges) and ctx.level >= _IN_ORDER_LEVEL:
+        # A join that heard of a skip before the failure that has caused it would not fail.
+        tables.jobs.appendleft(job._replace(at=at))
+    elif at < len(edges):
         tables.jobs.append(job._replace(at=at))
     return max(1, at - job.at)
 
