@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 import pytest
+from hypothesis import settings
 
 from coord.terminal.interrupts import take_interrupts
 
@@ -23,6 +24,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="write what happened into the scenario files; read the diff before committing it",
     )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Let property tests draw the same examples each time, so that a failure says something about
+    the change at hand. The long forms search for new ones."""
+    settings.register_profile("suite", derandomize=not config.getoption("--long"))
+    settings.load_profile("suite")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
