@@ -50,12 +50,14 @@ async def test_two_that_differ_alone_go_on_and_say_so(tmp_path: Path) -> None:
             cluster.machines[hurt].digest = b"another"
             await cluster.propose(b"b")
 
-            def complained() -> int:
+            def complaints() -> list[tuple[str, str]]:
                 events = [entry for entry in entries if entry["event"] == "replica_states_differ"]
-                return sum("none is shared by a majority" in entry["why"] for entry in events)
+                said = [(entry["node_id"], entry["why"]) for entry in events]
+                return [one for one in said if "none is shared by a majority" in one[1]]
 
-            await eventually(lambda: complained() >= 2)
+            await eventually(lambda: len(dict(complaints())) == 2)
             await asyncio.sleep(SETTINGS.state_check_s * 4)
-            assert complained() == 2  # each says it once
+            # Each says it once for an index. They may have compared the one before "b" too.
+            assert len(complaints()) == len(set(complaints()))
         await cluster.propose(b"c")
         assert not cluster.failures
