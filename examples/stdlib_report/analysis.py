@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ast
 import io
+import threading
 import tokenize
 from collections.abc import Iterator
 from typing import Any
@@ -36,6 +37,9 @@ LAYOUT = frozenset(
         tokenize.ENDMARKER,
     }
 )
+# Before Python 3.11.8, threads that parse at the same time share a counter, and one of them gets a
+# SystemError (CPython issue 106905). An agent runs each of its tasks in a thread.
+_PARSING = threading.Lock()
 
 
 def analyse_source(module: str, source: bytes) -> Figures:
@@ -57,7 +61,8 @@ def analyse_source(module: str, source: bytes) -> Figures:
         "imports": [],
     }
     try:
-        tree = ast.parse(source)
+        with _PARSING:
+            tree = ast.parse(source)
         figures["code_lines"], figures["comment_lines"] = count_lines(source)
     except (SyntaxError, ValueError, tokenize.TokenError):
         figures["parsed"] = False

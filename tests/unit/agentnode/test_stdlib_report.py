@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import ast
+import gc
 import random
+import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -183,3 +186,20 @@ def test_the_single_process_report_of_a_few_real_modules() -> None:
     assert report == compute_report(folder, list(reversed(modules)))
     assert "json.decoder" in report
     assert "not parsed" not in report
+
+
+def test_threads_can_analyse_at_the_same_time() -> None:
+    """A collection in the middle of `ast.parse` lets another thread run (CPython issue 106905)."""
+    source = SMALL * 50
+    expected = analyse_source("m", source)
+
+    def let_others_run(*_: object) -> None:
+        time.sleep(0)
+
+    gc.callbacks.append(let_others_run)
+    try:
+        with ThreadPoolExecutor(4) as threads:
+            found = list(threads.map(analyse_source, ["m"] * 16, [source] * 16))
+    finally:
+        gc.callbacks.remove(let_others_run)
+    assert found == [expected] * 16
