@@ -17,7 +17,7 @@ from coord.core.workflows.definitions import Approval, Edge, Node, Wait
 from coord.core.workflows.graph import GONE, NO_NODE
 from coord.core.workflows.history import events_behind
 from coord.core.workflows.lookup import find_definition, find_workflow, place_here
-from coord.core.workflows.reasons import reason_text, whole_reason
+from coord.core.workflows.reasons import node_reason, reason_text, whole_reason
 from coord.core.workflows.records import EventKind, Facts, FlowNode, Stored, Workflow
 from coord.core.workflows.refusals import definition_not_found, workflow_not_found
 from coord.core.workflows.results import Result, result_count, results_of, workflow_result
@@ -187,7 +187,7 @@ def node_info(state: State, workflow: Workflow, place: int) -> NodeInfo:
         tuple([task.task_id for task in tasks]),
         tasks[-1].attempt if tasks else 0,
         node.facts,
-        whole_reason(state, tables, workflow, node.why),
+        node_reason(state, tables, workflow, node),
         node.total,
         node.done,
         node.failed,

@@ -6,8 +6,8 @@ from typing import Final
 
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
-from coord.core.tasks.records import serial_of
-from coord.core.workflows.records import Reason, Why, Workflow
+from coord.core.tasks.records import serial_of, task_id_of
+from coord.core.workflows.records import FlowNode, Reason, Why, Workflow
 from coord.core.workflows.tables import FlowTables
 
 _MAX_ERROR: Final = 500
@@ -21,7 +21,7 @@ _TEXTS: Final = {
     Why.TIMEOUT: "its time was over",
     Why.REJECTED: "{} rejected it",
     Why.CHILD: "workflow {} did not complete",
-    Why.ITEMS: "{} items failed, more than are tolerated",
+    Why.ITEMS: "{} of its items failed, more than are tolerated",
     Why.NODE: "node {} failed",
     Why.ASKED: "cancelled: {}",
     Why.STOPPED: "its workflow was stopped",
@@ -47,10 +47,19 @@ def whole_reason(state: State, tables: FlowTables, workflow: Workflow, reason: R
     if why == Why.NODE:
         place = tables.graph(workflow).places.get(detail, -1)
         node = tables.nodes.get((workflow.serial, place))
-        behind = "" if node is None else whole_reason(state, tables, workflow, node.why)
+        behind = "" if node is None else node_reason(state, tables, workflow, node)
     elif why == Why.TASK:
         task = state.tasks.get(serial_of(detail))
         behind = "" if task is None else error_text(task).partition("\n")[0][:_MAX_ERROR]
     else:
         behind = ""
     return f"{text}: {behind}" if behind else text
+
+
+def node_reason(state: State, tables: FlowTables, workflow: Workflow, node: FlowNode) -> str:
+    """Return why a node did not succeed. A map also names the latest task that failed."""
+    text = whole_reason(state, tables, workflow, node.why)
+    if node.why[0] != Why.ITEMS or not node.task:
+        return text
+    latest = (int(Why.TASK), task_id_of(node.task))
+    return f"{text}: {whole_reason(state, tables, workflow, latest)}"
