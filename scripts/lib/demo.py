@@ -154,6 +154,7 @@ class Demo:
             tasks_committed=counts.committed,
             duplicates_committed=counts.duplicates,
             attempts_rerun=counts.rerun,
+            attempts_failed=counts.failed,
             failover_ms=failover_ms,
             killed_node=kill.node if kill else "",
             new_leader=kill.new_leader if kill else "",

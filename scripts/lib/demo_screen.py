@@ -93,6 +93,8 @@ def _facts(verdict: Verdict) -> Sequence[tuple[str, object]]:
         ]
     else:
         facts.append(("attempts re-run", verdict.attempts_rerun))
+    if verdict.attempts_failed:
+        facts.append(("attempts failed", f"{verdict.attempts_failed}; --keep keeps the logs"))
     facts += [
         ("all nodes' states", "equal" if verdict.digests_equal else "DIFFERENT"),
         ("report", verdict.report),

@@ -13,6 +13,8 @@ class TaskRecord(Protocol):
     @property
     def state(self) -> Any: ...
     @property
+    def attempt(self) -> int: ...
+    @property
     def lost_leases(self) -> int: ...
 
 
@@ -31,6 +33,7 @@ class Verdict:
     tasks_committed: int
     duplicates_committed: int
     attempts_rerun: int
+    attempts_failed: int
     failover_ms: int | None
     killed_node: str
     new_leader: str
@@ -55,7 +58,8 @@ class Counts:
 
     committed: int
     duplicates: int
-    rerun: int
+    rerun: int  # attempts that ended with their worker
+    failed: int  # attempts whose handlers failed, though a later one succeeded
     broken: tuple[str, ...]
 
 
@@ -83,6 +87,7 @@ def count_tasks(
         committed=len(completed),
         duplicates=max(0, commits - len(completed)),
         rerun=sum(task.lost_leases for task in tasks),
+        failed=sum(max(0, task.attempt - 1 - task.lost_leases) for task in tasks),
         broken=tuple(broken),
     )
 

@@ -20,6 +20,7 @@ class State(Enum):
 class Task:
     task_id: str
     state: State = State.COMPLETED
+    attempt: int = 1
     lost_leases: int = 0
 
 
@@ -30,9 +31,15 @@ class Queue:
 
 
 def test_a_clean_run_has_nothing_broken() -> None:
-    tasks = [Task("t1"), Task("t2", lost_leases=2), Task("t3", lost_leases=1)]
+    tasks = [Task("t1"), Task("t2", attempt=3, lost_leases=2), Task("t3", attempt=2, lost_leases=1)]
     counts = count_tasks(3, tasks, [Queue(2, 2), Queue(1, 1)])
-    assert counts == Counts(committed=3, duplicates=0, rerun=3, broken=())
+    assert counts == Counts(committed=3, duplicates=0, rerun=3, failed=0, broken=())
+
+
+def test_failures_that_a_retry_hides_are_counted() -> None:
+    tasks = [Task("t1", attempt=3), Task("t2", attempt=3, lost_leases=1)]
+    counts = count_tasks(2, tasks, [Queue(2, 2)])
+    assert (counts.rerun, counts.failed) == (1, 3)
 
 
 @pytest.mark.parametrize(
@@ -84,6 +91,7 @@ def test_the_verdict_holds_only_when_nothing_is_broken() -> None:
         "tasks_committed": 1,
         "duplicates_committed": 0,
         "attempts_rerun": 0,
+        "attempts_failed": 0,
         "failover_ms": 300,
         "killed_node": "n1",
         "new_leader": "n2",
