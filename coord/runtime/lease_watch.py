@@ -51,8 +51,9 @@ class LeaseWatch:
 
     def __init__(self, state: Callable[[], State]) -> None:
         self._state = state
-        # By task; then by fencing token and by the namespace of the holder.
-        self._watches: dict[str, dict[tuple[int, str], Tell]] = {}
+        # By task: (fencing token, namespace, whom to tell). Anybody can name a lease, so a second
+        # watch must not replace that of the holder.
+        self._watches: dict[str, dict[tuple[int, str, Tell], None]] = {}
 
     def __len__(self) -> int:
         """Return the number of watched tasks."""
@@ -67,7 +68,7 @@ class LeaseWatch:
     ) -> None:
         """Call `tell` once when the task is lost, or now if it is lost already; and before that
         when it is about to be taken away."""
-        self._watches.setdefault(task_id, {})[fencing_token, namespace] = tell
+        self._watches.setdefault(task_id, {})[fencing_token, namespace, tell] = None
         self._look(task_id, fencing_token, namespace, tell)
 
     def unwatch(
@@ -78,8 +79,8 @@ class LeaseWatch:
         namespace: str = DEFAULT_NAMESPACE,
     ) -> None:
         """Stop watching, because the holder has settled the task or has disconnected."""
-        watches, key = self._watches.get(task_id), (fencing_token, namespace)
-        if watches is None or watches.get(key) != tell:
+        watches, key = self._watches.get(task_id), (fencing_token, namespace, tell)
+        if watches is None or key not in watches:
             return
         del watches[key]
         if not watches:
@@ -99,7 +100,7 @@ class LeaseWatch:
             self._look_at(task_id)
 
     def _look_at(self, task_id: str) -> None:
-        for (token, namespace), tell in list(self._watches.get(task_id, {}).items()):
+        for token, namespace, tell in list(self._watches.get(task_id, ())):
             self._look(task_id, token, namespace, tell)
 
     def _look(self, task_id: str, token: int, namespace: str, tell: Tell) -> None:

@@ -98,6 +98,16 @@ def test_who_leaves_is_told_nothing() -> None:
     assert (node.told, len(node.watch)) == ([], 0)
 
 
+def test_a_second_watch_does_not_replace_that_of_the_holder() -> None:
+    node, other = Node(), list[Lost | Ending]()
+    task_id, token = node.claimed()
+    node.watch.watch(task_id, token, node.tell)
+    node.watch.watch(task_id, token, other.append)
+    node.watch.unwatch(task_id, token, other.append)
+    node.apply(now_ms=2_000)
+    assert (len(node.told), other, len(node.watch)) == (1, [], 0)
+
+
 def test_another_namespace_is_told_nothing_of_a_task() -> None:
     node = Node()
     task_id, token = node.claimed()
