@@ -10,7 +10,7 @@ from typing import Any, Final
 from coord.core.auth.authorize import authorize, valid_grants
 from coord.core.auth.grants import Grants
 from coord.core.auth.tables import auth_tables
-from coord.core.base.access import ALL_NAMES, Needs, Subject, Verb
+from coord.core.base.access import ALL_NAMES, Needs, Span, Subject, Verb
 from coord.core.base.principal import INTERNAL
 from coord.core.base.refusal import Reason, unauthenticated
 from coord.core.state import State
@@ -45,20 +45,22 @@ class Rules:
     ) -> int:
         """Raise CallError if the caller of a call may not do what it needs. Return the revision at
         which it may. `request` is what the `spans` of the needs take; `subject_of` names what it is
-        about, for the audit log."""
+        about, for the audit log. Without it, that is the first name that the request reads."""
         state = self._host.machine.state
         if not auth_tables(state).guarded:
             return state.revision
         refused = authorize(state, call.principal, call.namespace, needs, request)
-        if refused is not None:
-            error = refusal(refused)
-            if refused.reason is Reason.PERMISSION_DENIED and _asks_for_all(
-                needs, state, call.namespace, request
-            ):
-                error.message += _NAME_IT
-            self._audit.refused(call, error, "" if subject_of is None else subject_of(request))
-            raise error
-        return state.revision
+        if refused is None:
+            return state.revision
+        error = refusal(refused)
+        is_known = refused.reason is Reason.PERMISSION_DENIED
+        read = _names_read(needs, state, call.namespace, request) if is_known else []
+        if ALL_NAMES in read:
+            error.message += _NAME_IT
+        self._audit.refused(
+            call, error, _first_name(read) if subject_of is None else subject_of(request)
+        )
+        raise error
 
     def caller(self, call: Call) -> Grants | None:
         """Return what the caller of a call may do and owns, or None if no rules hold for it."""
@@ -78,11 +80,15 @@ class Rules:
         self._audit.changed(call)
 
 
-def _asks_for_all(needs: Needs, state: State, namespace: str, request: Any) -> bool:
-    """Return whether a read could be narrowed by a name, and is not."""
-    return any(
-        need.verb is Verb.READ
-        and need.spans is not None
-        and ALL_NAMES in need.spans(state, namespace, request)
+def _names_read(needs: Needs, state: State, namespace: str, request: Any) -> list[Span]:
+    """Return the names that a request reads, as far as rules can tell names apart."""
+    return [
+        span
         for need in needs
-    )
+        if need.verb is Verb.READ and need.spans is not None
+        for span in need.spans(state, namespace, request)
+    ]
+
+
+def _first_name(spans: list[Span]) -> str:
+    return min((span.first for span in spans), default=b"").decode("utf-8", "backslashreplace")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +14,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from coord.core.auth.queries import list_audit
-from coord.pb import auth_pb2, cluster_pb2, task_pb2, work_pb2
+from coord.pb import auth_pb2, cluster_pb2, lock_pb2, task_pb2, work_pb2
 from coord.security.jwts import JwtRules
 from coord.security.passwords import hash_password
 from coord.security.tokens import Token, TokenKind, new_token
@@ -227,11 +228,25 @@ async def test_refused_calls_are_in_the_audit_log(node: Secured) -> None:
 
     def noted() -> dict[tuple[str, str], int]:
         records, _ = list_audit(node.node.server.state_machine.state)
-        return {
-            (one.user, one.outcome): one.times
-            for one in records
-            if one.action.endswith("ListUsers")
-        }
+        times = Counter[tuple[str, str]]()  # a slow node sends its notes in several parts
+        for one in records:
+            if one.action.endswith("ListUsers"):
+                times[one.user, one.outcome] += one.times
+        return times
 
     expected = {("ann", "PERMISSION_DENIED"): 3, ("", "UNAUTHENTICATED"): 3}
     await eventually(lambda: noted() == expected, what="all calls are noted")
+
+
+async def test_a_refused_read_is_in_the_audit_log_with_what_it_named(node: Secured) -> None:
+    ann = await node.person("ann")
+    submit = task_pb2.SubmitRequest(tasks=[task_pb2.TaskSpec(queue="salaries")])
+    task_id = (await node.admin.call("/coord.v1.Tasks/Submit", submit)).tasks[0].task_id
+    await reason(ann, "/coord.v1.Locks/Get", lock_pb2.GetLockRequest(name="vault"))
+    await reason(ann, "/coord.v1.Tasks/Get", task_pb2.GetTaskRequest(task_id=task_id))
+
+    def noted() -> list[str]:
+        records, _ = list_audit(node.node.server.state_machine.state)
+        return [one.subject for one in records if one.outcome == "PERMISSION_DENIED"]
+
+    await eventually(lambda: noted() == ["vault", "salaries"], what="both are noted")
