@@ -473,6 +473,7 @@ class PeerTransport:
             self._log.tick()
             late, due = now > due + interval_s, now + interval_s
             if late:  # the loop was blocked, so messages that arrived meanwhile are unread
+                self._ping_all()  # or the next look would find silence where nothing was asked
                 continue
             for peer in list(self._peers.values()):
                 self._watch_outgoing(peer, now)
@@ -481,6 +482,11 @@ class PeerTransport:
                 self._close_silent(incoming, now)
             if self._certificate_watch is not None:
                 self._certificate_watch.look(self._connections(), now)
+
+    def _ping_all(self) -> None:
+        for peer in list(self._peers.values()):
+            if peer.outgoing is not None:
+                peer.outgoing.send_ping()
 
     def _connections(self) -> list[tuple[str, Incoming | OutgoingConnection]]:
         """Return the open connections, each with the id of its peer."""

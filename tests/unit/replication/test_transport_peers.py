@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import time
 from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any
@@ -441,7 +442,7 @@ async def test_a_peer_that_accepts_and_says_nothing_is_given_up_and_tried_again(
 
 
 async def test_a_slow_reader_with_a_backlog_is_not_given_up() -> None:
-    limits = TransportLimits(ping_interval_ms=20, read_timeout_ms=150, backoff_min_ms=5)
+    limits = TransportLimits(ping_interval_ms=20, read_timeout_ms=1_500, backoff_min_ms=5)
     ended = asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -463,10 +464,10 @@ async def test_a_slow_reader_with_a_backlog_is_not_given_up() -> None:
         await eventually(lambda: a.transport.connected("b"))
         loop = asyncio.get_running_loop()
         started = loop.time()
-        for _ in range(6):
-            assert a.transport.send("b", b"x" * 2_000_000)
-        await eventually(lambda: not a.transport.send_buffer_bytes("b"))
-        assert loop.time() - started > 0.15, "not slow enough to tell"
+        while loop.time() - started < 2.5:
+            while a.transport.send_buffer_bytes("b") < 8_000_000:
+                assert a.transport.send("b", b"x" * 2_000_000)
+            await eventually(lambda: a.transport.send_buffer_bytes("b") < 6_000_000)
         assert a.events == [("connected", "b")]
         await a.transport.stop()
         await eventually(ended.is_set)
@@ -482,6 +483,18 @@ async def test_idle_connections_stay_open_by_pings() -> None:
         await eventually(lambda: heard.heard_at - opened > 1.2, what="pongs")
         assert a.events == [("connected", "b")]
         assert b.events == [("connected", "a")]
+
+
+async def test_a_blocked_loop_does_not_take_its_peers_for_silent() -> None:
+    limits = TransportLimits(ping_interval_ms=200, read_timeout_ms=1_000, backoff_min_ms=5)
+    async with Node("a", limits=limits) as a, Node("b", limits=limits) as b:
+        await linked(a, b)
+        heard = a.transport._peers["b"].outgoing
+        assert heard is not None
+        time.sleep(1.1)  # noqa: ASYNC251 - blocking the loop is what is tried
+        awake_at = asyncio.get_running_loop().time()
+        await eventually(lambda: heard.heard_at > awake_at + 0.3, what="pongs")
+        assert (a.events, b.events) == ([("connected", "b")], [("connected", "a")])
 
 
 async def test_an_exception_in_a_callback_drops_the_connection_and_nothing_else() -> None:
