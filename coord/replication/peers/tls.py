@@ -103,6 +103,9 @@ class CertificateWatch:
         before, self._trusted = self._trusted, self._security.certificates.trusted
         if before - self._trusted:
             self._old = [connection for _, connection in connections]
+            # All nodes notice at the same time. They must not all close their link to the leader.
+            self._rng.shuffle(self._old)
+            self._renew_at = now + RENEW_EVERY_S * self._rng.random()
         for node_id, connection in connections:
             try:
                 self._security.check(connection.certificate, node_id)
