@@ -76,7 +76,7 @@ class Supervisor:
         backoff_s = self._backoff_first_s
         while not self._stopping.is_set():
             started, changed = loop.time(), self._changed
-            code = await self._run_once(index, command)
+            code = await self._run_once(index, command, changed)
             if self._stopping.is_set():
                 return
             if changed.is_set():
@@ -97,7 +97,7 @@ class Supervisor:
             await self._pause(changed, backoff_s)
             backoff_s = min(backoff_s * 2, self._backoff_max_s)
 
-    async def _run_once(self, index: int, command: Sequence[str]) -> int:
+    async def _run_once(self, index: int, command: Sequence[str], changed: asyncio.Event) -> int:
         # The child gets its own group, so that Ctrl-C in a terminal reaches it through this process
         # only.
         child = await asyncio.create_subprocess_exec(
@@ -107,6 +107,8 @@ class Supervisor:
         self._log.info("worker process started", pid=child.pid)
         if self._stopping.is_set():
             child.send_signal(signal.SIGTERM)
+        elif changed.is_set():  # while it was being started, so it may have read the old sources
+            _end_at_once(child)
         return await child.wait()
 
     async def _pause(self, changed: asyncio.Event, seconds: float | None = None) -> None:
@@ -124,8 +126,12 @@ class Supervisor:
             changed, self._changed = self._changed, asyncio.Event()
             changed.set()
             for child in self._children.values():
-                if child.returncode is None:
-                    # Two signals end a worker at once, and its tasks are given back. Two of a kind
-                    # could arrive as one.
-                    child.send_signal(signal.SIGTERM)
-                    child.send_signal(signal.SIGINT)
+                _end_at_once(child)
+
+
+def _end_at_once(child: asyncio.subprocess.Process) -> None:
+    if child.returncode is None:
+        # Two signals end a worker at once, and its tasks are given back. Two of a kind could arrive
+        # as one.
+        child.send_signal(signal.SIGTERM)
+        child.send_signal(signal.SIGINT)

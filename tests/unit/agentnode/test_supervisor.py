@@ -9,6 +9,7 @@ import signal
 import sys
 from collections.abc import AsyncGenerator, AsyncIterator
 from pathlib import Path
+from typing import Any
 
 import psutil
 import pytest
@@ -97,6 +98,25 @@ async def test_changed_sources_start_the_processes_again(tmp_path: Path) -> None
             await eventually(lambda times=times: len(pids(good)) == len(pids(bad)) == times)
             names.put_nowait("tasks.py")
         assert not task.done(), "a module that cannot be loaded may be mended"
+
+
+async def test_a_change_while_a_process_is_being_started_is_not_missed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file, names = tmp_path / "a", asyncio.Queue[str]()
+    start = asyncio.create_subprocess_exec
+
+    async def start_and_change(*words: str, **options: Any) -> asyncio.subprocess.Process:
+        monkeypatch.undo()
+        child = await start(*words, **options)
+        await eventually(lambda: pids(file))
+        names.put_nowait("tasks.py")
+        await eventually(names.empty)
+        return child
+
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", start_and_change)
+    async with supervised(command(WAIT, file), changes=one_by_one(names)):
+        await eventually(lambda: len(pids(file)) == 2)
 
 
 @pytest.mark.parametrize(
