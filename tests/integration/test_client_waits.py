@@ -104,6 +104,16 @@ async def test_a_hundred_thousand_are_asked_for_some_at_a_time() -> None:
     assert max(count for count, _ in core.calls) <= LIMITS.max_batch_items
 
 
+async def test_a_first_answer_that_is_a_little_late_is_no_error() -> None:
+    class SlowCore(FakeCore):
+        async def call(self, method: Any, request: Any, deadline: Deadline, *, wait_ms: int) -> Any:
+            assert deadline.remaining_ms > wait_ms + 500
+            return await super().call(method, request, deadline, wait_ms=wait_ms)
+
+    core: Any = SlowCore()
+    assert len(await Waiting(core, False, Deadline(200)).run(["t1"])) == 1
+
+
 async def test_what_is_asked_for_after_the_time_does_not_wait() -> None:
     core: Any = FakeCore(unfinished_calls=10_000)
     began = time.monotonic()
@@ -228,9 +238,12 @@ async def test_who_has_its_share_of_waits_is_told_to_come_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(backend, "MAX_PARKED", 10)
-    async with local_node() as node, Client(node.address, timeout_ms=300) as client:
+    monkeypatch.setattr(backend, "_PARKED_RETRY_MS", 60_000)  # nobody has time to come back
+    async with local_node() as node, Client(node.address) as client:
         (task_id,) = await ids_of(client, 1)
-        waits = [asyncio.create_task(client.tasks.wait([task_id])) for _ in range(20)]
+        waits = [
+            asyncio.create_task(client.tasks.wait([task_id], timeout_ms=1_500)) for _ in range(20)
+        ]
         ends = await asyncio.gather(*waits, return_exceptions=True)
         busy = [end for end in ends if getattr(end, "reason", "") == "BUSY"]
         assert len(busy) == 15  # half of the room is for others
