@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import json
+import os
 import selectors
 import subprocess
 import sys
@@ -130,6 +131,7 @@ class ClientProcess:
     def __init__(self, process: subprocess.Popen[str], log: Path) -> None:
         self._process = process
         self._log = log
+        self._unread = bytearray()
         self._selector = selectors.DefaultSelector()
         assert process.stdout is not None
         self._selector.register(process.stdout, selectors.EVENT_READ)
@@ -146,10 +148,7 @@ class ClientProcess:
     def expect(self, key: str, timeout_s: float) -> Any:
         """Return the value under `key` of the child's next line. Raise BenchError if the child says
         or does anything else."""
-        assert self._process.stdout is not None
-        if not self._selector.select(timeout_s):
-            raise BenchError(f"the client said nothing for {timeout_s:.0f} s")
-        line = self._process.stdout.readline()
+        line = self._next_line(timeout_s)
         if not line:
             tail = self._log.read_text(encoding="utf-8", errors="replace").splitlines()[-3:]
             raise BenchError(f"the client ended early: {' / '.join(tail)}")
@@ -159,6 +158,19 @@ class ClientProcess:
         if key not in message:
             raise BenchError(f"the client said {line.strip()} instead of {key}")
         return message[key]
+
+    def _next_line(self, timeout_s: float) -> str:
+        """Return the next line, or nothing at the end. A buffered file would hide the second of two
+        lines that came together from `select`."""
+        assert self._process.stdout is not None
+        while b"\n" not in self._unread:
+            if not self._selector.select(timeout_s):
+                raise BenchError(f"the client said nothing for {timeout_s:.0f} s")
+            if not (data := os.read(self._process.stdout.fileno(), 1 << 20)):
+                return ""
+            self._unread += data
+        line, end, self._unread = self._unread.partition(b"\n")
+        return (line + end).decode()
 
     def close(self) -> None:
         self._selector.close()

@@ -4,6 +4,7 @@ for, and figures that follow from others."""
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.bench import Bench, Metrics, Timing
+from bench.bench import Bench, Metrics, Timing, client
 from bench.figures import HEADLINES, Figures
 from bench.job import Job
 from bench.plots import LATENCIES
@@ -146,3 +147,9 @@ def test_a_full_run_measures_all_claims_that_need_no_other_system(tmp_path: Path
         if finding.met is None and not claim.peer
     ]
     assert unmeasured == [9, 9, 9, *[0] * 8]
+
+
+def test_two_lines_of_a_client_that_come_together_are_both_read(tmp_path: Path) -> None:
+    program = """import os, sys; os.write(1, b'{"a": 1}\\n{"b": 2}\\n'); sys.stdin.read()"""
+    with client([sys.executable, "-c", program], tmp_path / "log") as speaking:
+        assert (speaking.expect("a", 30), speaking.expect("b", 1)) == (1, 2)
