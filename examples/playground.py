@@ -126,7 +126,7 @@ def playground(
             access["COORD_CREDENTIALS"] = str(cluster.credentials_file)
         os.environ.update(access)
         environment.update(access)
-        say(f"{cluster.leader()} leads{f'; starting {agents} agents' if agents else ''}")
+        say(f"{cluster.wait_for_leader()} leads{f'; starting {agents} agents' if agents else ''}")
         for number in range(1, agents + 1):
             place.fleet.start(f"a{number}")
         yield place

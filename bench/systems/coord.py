@@ -90,18 +90,20 @@ class CoordSystem(System):
 
     def leader_pid(self) -> int:
         """Return the process id of the current leader."""
-        leader = self.cluster.leader()
-        if leader is None:
-            raise BenchError("no node leads")
+        leader = self._leader()
         return self.cluster.pids[leader]
 
     def kill_leader(self) -> str:
         """Kill the leader with SIGKILL. Return its node id."""
-        leader = self.cluster.leader()
-        if leader is None:
-            raise BenchError("no node leads")
+        leader = self._leader()
         self.cluster.kill(leader)
         return leader
+
+    def _leader(self) -> str:
+        try:
+            return self.cluster.wait_for_leader()
+        except LocalClusterError as error:
+            raise BenchError(str(error)) from error
 
     def start_again(self, node: str) -> None:
         """Start a killed node. Return when it serves."""

@@ -170,6 +170,17 @@ class LocalCluster:
         leaders = [node for node in self.status() if node.role == "leader"]
         return max(leaders, key=lambda node: node.term).node_id if leaders else None
 
+    def wait_for_leader(self, timeout_ms: int = READY_TIMEOUT_MS) -> str:
+        """Return the leader, as soon as there is one that answers."""
+        deadline = time.monotonic() + timeout_ms / 1000
+        while (leader := self.leader()) is None:
+            if time.monotonic() >= deadline:
+                raise LocalClusterError(
+                    f"no node has led for {timeout_ms} ms; look at 'scripts/cluster logs'"
+                )
+            time.sleep(POLL_SECONDS)
+        return leader
+
     # ---- the whole cluster
 
     def up(self, timeout_ms: int = READY_TIMEOUT_MS) -> list[str]:

@@ -112,9 +112,7 @@ class Demo:
         """Kill the leader and one agent with SIGKILL. Start the node again as soon as another one
         leads, and wait for it."""
         await self._half_done.wait()
-        leader = await asyncio.to_thread(self._cluster.leader)
-        if leader is None:
-            raise DemoError("the cluster has no leader to kill")
+        leader = await asyncio.to_thread(self._cluster.wait_for_leader)
         agents = self._fleet.running
         kill = Kill(node=leader, agent=agents[0] if len(agents) > 1 else "", at=time.monotonic())
         self._kill = kill
@@ -124,8 +122,7 @@ class Demo:
         victims = f"the leader {leader}" + (f" and the agent {kill.agent}" if kill.agent else "")
         self._screen.say(f"SIGKILL to {victims}", style="bold red")
         await asyncio.to_thread(self._cluster.wait_ready)
-        successor = await asyncio.to_thread(self._cluster.leader)
-        kill.new_leader = successor or ""
+        kill.new_leader = await asyncio.to_thread(self._cluster.wait_for_leader)
         self._screen.say(f"{kill.new_leader} leads", style="green")
         await asyncio.to_thread(self._cluster.start, leader)
         self._screen.say(f"{leader} is started again and answers", style="green")

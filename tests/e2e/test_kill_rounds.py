@@ -82,8 +82,7 @@ async def test_writes_go_on_soon_after_the_leader_is_killed(
     gaps_ms = []
     for _ in range(kills):
         await acknowledged_more(load, 3)
-        leader = await asyncio.to_thread(cluster.leader)
-        assert leader is not None
+        leader = await asyncio.to_thread(cluster.wait_for_leader)
         await asyncio.to_thread(cluster.start)
         killed_at = loop.time()
         await asyncio.to_thread(cluster.kill, leader)

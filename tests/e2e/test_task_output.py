@@ -54,8 +54,7 @@ async def test_killed_leaders_leave_no_gap_in_what_workers_keep(tmp_path: Path) 
             emitting = asyncio.create_task(emit())
             for _ in range(KILLS):
                 await eventually(lambda before=emitted: everybody_has(before + BETWEEN), 60)  # type: ignore[misc]
-                leader = await asyncio.to_thread(cluster.leader)
-                assert leader is not None
+                leader = await asyncio.to_thread(cluster.wait_for_leader)
                 await asyncio.to_thread(cluster.kill, leader)
                 await eventually(lambda before=emitted: everybody_has(before + BETWEEN), 60)  # type: ignore[misc]
                 await asyncio.to_thread(cluster.start, leader)

@@ -57,8 +57,7 @@ async def test_leaders_killed_in_mid_stream_lose_no_task_and_commit_none_twice(
                         lambda n=part: sum(committed.values()) >= n * TASKS // 3,  # type: ignore[misc]
                         timeout_s=30,
                     )
-                    leader = await asyncio.to_thread(cluster.leader)
-                    assert leader is not None
+                    leader = await asyncio.to_thread(cluster.wait_for_leader)
                     await asyncio.to_thread(cluster.kill, leader)
                     await asyncio.to_thread(cluster.start, leader)
                 await eventually(lambda: sum(committed.values()) >= TASKS, timeout_s=30)

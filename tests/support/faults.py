@@ -41,9 +41,7 @@ def address_of(cluster: LocalCluster, node_id: str) -> str:
 
 def leader_and_followers(cluster: LocalCluster) -> tuple[str, list[str]]:
     """Who leads, once somebody does. Blocks."""
-    deadline = time.monotonic() + 15
-    while (leader := cluster.leader()) is None:
-        assert time.monotonic() < deadline, "nobody leads"
+    leader = cluster.wait_for_leader()
     return leader, [node_id for node_id in cluster.node_ids if node_id != leader]
 
 

@@ -115,6 +115,8 @@ def test_start_without_a_majority_does_not_wait_for_a_leader(
         cluster.kill(node_id)
     modes["n1"] = "leaderless"
     assert cluster.start("n1") == ["n1"]
+    with pytest.raises(LocalClusterError, match="no node has led for 100 ms"):
+        cluster.wait_for_leader(100)
 
 
 def test_up_fails_when_no_leader_comes_and_leaves_nothing(
