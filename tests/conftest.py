@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from contextlib import nullcontext
 
 import pytest
 from hypothesis import settings
@@ -24,12 +26,27 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="write what happened into the scenario files; read the diff before committing it",
     )
+    parser.addoption(
+        "--stall-ms",
+        type=int,
+        default=0,
+        help="freeze the tests for so long again and again, to find those with too little slack",
+    )
+
+
+@pytest.fixture(scope="session", autouse=True)
+def stalls(pytestconfig: pytest.Config) -> Iterator[None]:
+    from tests.support.stalls import stalled  # once its asserts are registered
+
+    stall_ms = pytestconfig.getoption("--stall-ms")
+    with stalled(stall_ms) if stall_ms else nullcontext():
+        yield
 
 
 def pytest_configure(config: pytest.Config) -> None:
     """Let property tests draw the same examples each time, so that a failure says something about
     the change at hand. The long forms search for new ones."""
-    settings.register_profile("suite", derandomize=not config.getoption("--long"))
+    settings.register_profile("suite", derandomize=not config.getoption("--long"), deadline=None)
     settings.load_profile("suite")
 
 

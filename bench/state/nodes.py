@@ -4,22 +4,16 @@ from __future__ import annotations
 
 import json
 import os
-import socket
 import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from bench.place import free_ports
 from bench.state.probes import AT_ONCE, BEGIN, ask_probe, probed_command, wait_for
 from coord.localcluster.probe import ask_nodes
 from coord.pb import cluster_pb2 as pb
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 @dataclass
@@ -69,10 +63,11 @@ class ProbedCluster:
     nodes: list[ProbedNode] = field(default_factory=list)
 
     def __post_init__(self) -> None:
+        ports = free_ports(2 * self.size)
         for number in range(1, self.size + 1):
             folder = self.folder / f"n{number}"
             folder.mkdir(parents=True)
-            client, peer = (f"127.0.0.1:{free_port()}" for _ in range(2))
+            client, peer = (f"127.0.0.1:{ports.pop()}" for _ in range(2))
             self.nodes.append(ProbedNode(f"n{number}", folder, client, peer))
 
     @property

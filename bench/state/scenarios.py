@@ -126,10 +126,10 @@ async def session_expiry(cluster: ProbedCluster, leases: int) -> Figures:
         session_id = await calls.open_session(3_000)
         for _ in range(0, leases, 1_000):
             await calls.claim_tasks(session_id, PENDING, 1_000)
+        began = time.monotonic()
         load = Cycles(calls, BUSY)
         running = asyncio.create_task(load.run())
         node.take()
-        began = time.monotonic()
         await _until(lambda: _none_claimed(calls))
         took_s = time.monotonic() - began
         probe = node.take()

@@ -82,7 +82,7 @@ async def test_a_slow_disk_is_slow(cluster: ClusterUnderTest) -> None:
     await nemesis.begin()
     assert await put_ms(cluster) >= 500
     await nemesis.end()
-    assert await put_ms(cluster) < 500
+    assert min([await put_ms(cluster) for _ in range(3)]) < 500
 
 
 async def test_a_full_disk_takes_nothing(cluster: ClusterUnderTest) -> None:
@@ -216,7 +216,8 @@ async def test_a_wall_clock_drifts(cluster: ClusterUnderTest) -> None:
         time.time() * 1_000 - started
     )
     await nemesis.end()
-    assert abs(await leaders_wall_ms(cluster) - time.time() * 1_000) < 400
+    before_ms = time.time() * 1_000
+    assert before_ms - 100 < await leaders_wall_ms(cluster) < time.time() * 1_000 + 100
 
 
 async def test_a_monotonic_clock_jumps(cluster: ClusterUnderTest) -> None:

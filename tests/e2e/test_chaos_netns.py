@@ -123,12 +123,12 @@ async def test_bandwidth_is_little(cluster: ClusterUnderTest) -> None:
             await client.kv.put("large", b"x" * 30_000)
             return time.monotonic() - started
 
-    assert await put_s() < 0.25
+    assert min([await put_s() for _ in range(5)]) < 0.25
     slow = make("bandwidth", "all", cluster, 100_000)
     await slow.begin()
     assert await put_s() > 0.25
     await slow.end()
-    assert await put_s() < 0.25
+    assert min([await put_s() for _ in range(5)]) < 0.25
 
 
 async def test_connections_are_reset(cluster: ClusterUnderTest) -> None:

@@ -30,7 +30,7 @@ from tests.support.faults import (
     running_cluster,
     wait_for_log,
 )
-from tests.support.replication import free_ports
+from tests.support.ports import free_ports
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration

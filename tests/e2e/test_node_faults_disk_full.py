@@ -5,8 +5,10 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import TypeVar
 
 import grpc.aio
 import pytest
@@ -33,16 +35,19 @@ from tests.support.rpc import Stubs
 from tests.support.waiting import eventually
 
 REFUSALS = 20
+RESERVE_BYTES = 65_536  # a node notices a full disk when small writes have used this up
 pytestmark = pytest.mark.integration
 LARGE = b"x" * 50_000  # a few of them use the room up that a journal has reserved
 Disks = dict[str, SmallDisk]
+Found = TypeVar("Found")
 
 
 @pytest.fixture(scope="module")
 def hardware(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[LocalCluster, Disks]]:
     """A cluster in which every node has a small disk of its own for its data."""
     directory = tmp_path_factory.mktemp("full") / "cluster"
-    cluster = LocalCluster(directory, nodes=3, base_port=free_base_port(3))
+    settings = {"journal_reserve_bytes": RESERVE_BYTES}
+    cluster = LocalCluster(directory, nodes=3, base_port=free_base_port(3), settings=settings)
     mounted: Disks = {}
     try:
         for node_id in ("n1", "n2", "n3"):
@@ -78,36 +83,45 @@ def write_block(cluster: LocalCluster, node_id: str) -> str:
     return answer.write_block_reason if answer else "no answer"
 
 
-async def blocked(cluster: LocalCluster, *node_ids: str) -> None:
-    """Return when these nodes say that their disks are full."""
-    for node_id in node_ids:
-        await eventually(
-            lambda n=node_id: write_block(cluster, n) == "DISK_FULL",  # type: ignore[misc]
-            30,
-            f"{node_id} sees its full disk",
-        )
+async def until(find: Callable[[], Found | None], what: str) -> Found:
+    """Return what a blocking function finds. The load on this event loop goes on meanwhile."""
+    deadline = time.monotonic() + 30
+    while not (found := await asyncio.to_thread(find)):
+        assert time.monotonic() < deadline, f"did not come true: {what}"
+        await asyncio.sleep(0.05)
+    return found
+
+
+async def fill(*disks: SmallDisk) -> None:
+    for disk in disks:
+        await asyncio.to_thread(disk.fill)
+
+
+async def blocked(cluster: LocalCluster, node_id: str) -> None:
+    """Return when this node says that its disk is full."""
+    await until(lambda: write_block(cluster, node_id) == "DISK_FULL", f"{node_id} is full")
 
 
 async def refusing(cluster: LocalCluster) -> str:
     """Return the leader when it takes no writes any more; another node may have room left."""
 
-    def refuses() -> bool:
-        leader = cluster.leader()
-        return leader is not None and write_block(cluster, leader) == "DISK_FULL"
+    def full_leader() -> str | None:
+        nodes = ask_nodes(cluster.endpoints).values()
+        full = [node for node in nodes if node.write_block_reason == "DISK_FULL"]
+        leaders = [node.leader for node in full if node.member.id == node.leader]
+        return leaders[0] if leaders and len(full) >= 2 else None
 
-    await eventually(refuses, 30, "the leader refuses writes")
-    leader = cluster.leader()
-    assert leader is not None
-    return leader
+    return await until(full_leader, "the leader refuses writes")
 
 
 async def put_until_refused(client: Client) -> None:
-    """These find out; the outcome of the last may be unknown."""
+    """These find out; the outcome of some may be unknown."""
     for number in range(100):
         try:
             await client.kv.put(f"finds out {number}", LARGE, timeout_ms=1_000)
-        except CoordError:
-            return
+        except CoordError as error:
+            if error.reason == "DISK_FULL":
+                return
     raise AssertionError("the disks take everything")
 
 
@@ -119,7 +133,7 @@ async def test_a_follower_with_a_full_disk_holds_nobody_up(
     load = AcknowledgedLoad(endpoints(cluster))
     load.start()
     await acknowledged_more(load, 5)
-    disks[full].fill()
+    await fill(disks[full])
     await blocked(cluster, full)
     await acknowledged_more(load, 40)
     assert cluster.leader() == leader
@@ -140,9 +154,9 @@ async def test_a_leader_with_a_full_disk_hands_over_and_loses_nothing(
     load = AcknowledgedLoad(endpoints(cluster))
     load.start()
     await acknowledged_more(load, 5)
-    disks[full].fill()
+    await fill(disks[full])
     filled_at = asyncio.get_running_loop().time()
-    await eventually(lambda: cluster.leader() in others, 10, "another node leads")
+    await until(lambda: cluster.leader() in others, "another node leads")
     await acknowledged_more(load, 40)
     gap_ms = load.longest_gap_ms(filled_at, asyncio.get_running_loop().time())
     assert write_block(cluster, full) == "DISK_FULL", "the disk was full all the time"
@@ -167,15 +181,14 @@ async def lock_of_session(cluster: LocalCluster, session_id: int) -> int:
 async def test_when_all_disks_are_full_writes_are_refused_until_there_is_room(
     cluster: LocalCluster, disks: Disks
 ) -> None:
-    ttl_ms = 1_500
+    ttl_ms = 3_000
     async with Client(endpoints(cluster), session_ttl_ms=ttl_ms, timeout_ms=5_000) as client:
         session_id = await client.open_session()
         token = await lock_of_session(cluster, session_id)
         revision = await client.kv.put("before", b"1")
         lost: list[int] = []
         client.on_session_lost(lost.append)
-        for disk in disks.values():
-            disk.fill()
+        await fill(*disks.values())
         await put_until_refused(client)
         leader = await refusing(cluster)
 
@@ -186,7 +199,7 @@ async def test_when_all_disks_are_full_writes_are_refused_until_there_is_room(
         found = await client.kv.get("before")
         assert found is not None, "reads are served"
         assert found.mod_revision == revision
-        await asyncio.sleep(ttl_ms / 1_000 * 1.5)  # no session may end while none can be renewed
+        await asyncio.sleep(ttl_ms / 1_000 * 1.2)  # no session may end while none can be renewed
         assert cluster.leader() == leader
 
         for disk in disks.values():
@@ -216,8 +229,7 @@ async def test_load_goes_on_after_all_disks_were_full(cluster: LocalCluster, dis
     load = AcknowledgedLoad(endpoints(cluster))
     load.start()
     await acknowledged_more(load, 5)
-    for disk in disks.values():
-        disk.fill()
+    await fill(*disks.values())
     await refusing(cluster)
     await told_no(load)  # what was committed before may be answered until then
     before = len(load.memory.submitted)

@@ -132,14 +132,19 @@ async def test_whoever_stops_the_event_loop_for_a_while_loses_nothing(
 async def test_a_killed_keeper_is_started_again_and_no_lease_is_lost_meanwhile(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:
+    async def outlive_the_lease() -> None:
+        held_until_s = time.monotonic() + 3.5
+        await eventually(lambda: time.monotonic() > held_until_s)
+
     task = await client.tasks.submit(queue, json.dumps(str(tmp_path)).encode(), type="wait")
-    async with agent(tmp_path, *run, "--lease-ttl-ms", "1000") as process:
+    async with agent(tmp_path, *run, "--lease-ttl-ms", "3000") as process:
         await eventually(lambda: list(tmp_path.glob("started-*")) and READY in process.log)
         (first,) = keepers(process)
+        first.suspend()  # for longer than a lease, which a new keeper would not need to start
+        await outlive_the_lease()
         first.kill()
         await eventually(lambda: process.log.count(READY) == 2)
-        held_until_s = time.monotonic() + 2.5
-        await eventually(lambda: time.monotonic() > held_until_s)
+        await outlive_the_lease()
         (tmp_path / "go").touch()
         (ended,) = await client.tasks.wait([task.task_id], timeout_ms=30_000)
     assert (ended.state, ended.lost_leases) == (TaskState.COMPLETED, 0)

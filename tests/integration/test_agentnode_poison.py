@@ -78,10 +78,10 @@ async def test_one_poison_among_nine_dies_alone(tmp_path: Path) -> None:
         ]
         tasks = await client.tasks.submit_many(specs)
         run = ["run", "handlers.py", "--queues", queue, "--endpoints", node.address]
-        options = ["--slots", "9", "--lease-ttl-ms", "1500"]
-        async with agent(tmp_path, *run, *options) as first:
+        options = ["--slots", "9", "--lease-ttl-ms"]
+        async with agent(tmp_path, *run, *options, "3000") as first:
             assert await first.wait(60) == -signal.SIGKILL
-        async with agent(tmp_path, *run, *options) as second:
+        async with agent(tmp_path, *run, *options, "15000") as second:
             ids = [task.task_id for task in tasks]
             poison, *neighbours = await client.tasks.wait(ids, timeout_ms=90_000)
             assert second.process.poll() is None, "nobody took the second worker along"

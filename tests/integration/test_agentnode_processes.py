@@ -228,13 +228,14 @@ async def test_suspended_agent_wakes_up_to_a_lost_lease_and_commits_nothing(
             assert (await client.tasks.get(task.task_id)).result == done.result
 
 
-async def test_long_handler_outlives_its_lease_many_times(
+@pytest.mark.slow
+async def test_long_handler_outlives_its_lease_twice(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
     task = await submit_step(client, queue, folder)
-    async with agent(folder, *run, "--lease-ttl-ms", "600"):
+    async with agent(folder, *run, "--lease-ttl-ms", "3000"):
         await eventually(lambda: started(folder))
-        held_until = time.monotonic() + 2.0
+        held_until = time.monotonic() + 7.0
         await eventually(lambda: time.monotonic() > held_until)
         assert len(started(folder)) == 1
         (folder / "go").touch()

@@ -228,10 +228,10 @@ async def test_handlers_that_compute_run_in_processes_that_stay(
 ) -> None:
     run = ("run", "app_of_tasks.py", "--endpoints", node.address, "--slots", "2")
     async with (
-        agent(tmp_path, *run, "--lease-ttl-ms", "1000") as worker,
+        agent(tmp_path, *run, "--lease-ttl-ms", "3000") as worker,
         app.agent.connect(node.address),
     ):
-        first = await gather(*await app.compute.map([2.0, 2.0]))
+        first = await gather(*await app.compute.map([4.0, 4.0]))
         pids = {pid for pid, _ in first}
         assert len(pids) == 2
         assert worker.pid not in pids

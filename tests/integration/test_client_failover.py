@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import socket
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -14,16 +12,9 @@ import pytest
 from coord.client import Client, CoordError, TaskSpec, Work
 from coord.node.config import ServerConfig
 from coord.node.node import Node
+from tests.support.ports import free_ports
 from tests.support.rpc import work_streams
 from tests.support.waiting import eventually
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
 
 
 def configs(directory: Path) -> list[ServerConfig]:

@@ -128,7 +128,7 @@ async def test_waiting_for_results(client: Client) -> None:
     assert not any(task.finished for task in await client.tasks.wait(ids, timeout_ms=300))
     with pytest.raises(DeadlineError):
         await client.tasks.result(ids[0], timeout_ms=200)
-    assert time.monotonic() - started < 2
+    assert time.monotonic() - started < 5
     waiting = asyncio.ensure_future(client.tasks.wait(ids[::-1]))
     claimed = await client.tasks.claim(["q"], max_tasks=20)
     await client.tasks.complete_many([(task, task.payload) for task in claimed])
@@ -184,9 +184,9 @@ async def test_locks_are_fair_and_fenced(node: LocalNode, client: Client) -> Non
         assert time.monotonic() - started < 2
         await other.locks.release(second)
         assert await client.locks.get("l") is None
-        async with client.locks.lock("ttl", ttl_ms=300) as grant:
-            assert await client.locks.refresh(grant) == 300
-            await asyncio.sleep(0.6)  # longer than its TTL: it is refreshed
+        async with client.locks.lock("ttl", ttl_ms=2_500) as grant:
+            assert await client.locks.refresh(grant) == 2_500
+            await asyncio.sleep(3)  # longer than its TTL: it is refreshed
             assert not grant.lost.is_set()
 
 

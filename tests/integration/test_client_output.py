@@ -25,7 +25,8 @@ from coord.client import (
     sync,
 )
 from tests.support.cut_link import link_to
-from tests.support.rpc import LocalNode, free_port, local_node
+from tests.support.ports import free_port
+from tests.support.rpc import LocalNode, local_node
 from tests.support.waiting import eventually
 
 COMPLETED = OutputEnd(TaskState.COMPLETED, "")

@@ -264,12 +264,12 @@ async def test_one_message_keeps_an_idle_worker_with_its_session_and_its_claim(
         monkeypatch.setattr(Session, "is_worth_renewing", lambda _: False)
     async with (
         local_node(wiring={"interceptors": [count]}) as node,
-        Client(node.address, session_ttl_ms=4_500) as client,
-        client.tasks.work(["q"], lease_ttl_ms=4_500) as work,
+        Client(node.address, session_ttl_ms=9_000) as client,
+        client.tasks.work(["q"], lease_ttl_ms=9_000) as work,
     ):
         await work.connected()
         began_s = time.monotonic()
-        await eventually(lambda: on_stream["KeepAlive"] + 2 * as_calls["KeepAlive"] >= 3)
+        await eventually(lambda: on_stream["KeepAlive"] + 2 * as_calls["KeepAlive"] >= 3, 30)
         assert (on_stream["Claim"], as_calls["KeepAlive"]) == (1, 0 if node_renews else 2)
         await submit(client, 1)
         (task,) = await take(work)

@@ -72,7 +72,7 @@ async def test_a_suspended_holder_leaves_nothing_running_beside_the_next_one() -
 
 
 async def test_a_lock_that_is_taken_away_ends_the_command() -> None:
-    async with local_node() as node, holder(node.address, 1_500) as (process, working):
+    async with local_node() as node, holder(node.address, 4_500) as (process, working):
         async with Client(node.address) as client:
             lock = await client.locks.get("l")
             assert lock is not None
@@ -81,9 +81,10 @@ async def test_a_lock_that_is_taken_away_ends_the_command() -> None:
         assert [pid for pid in working if is_running(pid)] == []
 
 
-async def test_a_command_is_kept_far_beyond_one_lease() -> None:
-    async with local_node() as node, holder(node.address, 1_000) as (process, working):
-        held_until_s = time.monotonic() + 3
+@pytest.mark.slow
+async def test_a_command_is_kept_beyond_one_lease() -> None:
+    async with local_node() as node, holder(node.address, 4_500) as (process, working):
+        held_until_s = time.monotonic() + 6
         await eventually(lambda: time.monotonic() > held_until_s)
         assert all(is_running(pid) for pid in working)
         process.terminate()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +16,9 @@ from coord.node.config import ServerConfig, load_config
 from coord.node.node import Node
 from coord.pb import cluster_pb2, common_pb2, lock_pb2, task_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
-from tests.support.rpc import Stubs, free_port, refused
-from tests.support.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.rpc import Stubs, refused
+from tests.support.waiting import eventually, once_accepted
 
 pytestmark = pytest.mark.timeout(60)
 IDS = ("n1", "n2", "n3")
@@ -138,9 +140,9 @@ async def test_a_node_that_comes_back_elsewhere_is_told_of_in_status(cluster: Cl
 async def test_leadership_can_be_handed_over(cluster: Cluster) -> None:
     target = cluster.followers()[0]
     asked = cluster.followers()[1]
-    answer = await cluster.stubs[asked].cluster.TransferLeader(
-        cluster_pb2.TransferLeaderRequest(target=target), timeout=10
-    )
+    request = cluster_pb2.TransferLeaderRequest(target=target)
+    transfer = partial(cluster.stubs[asked].cluster.TransferLeader, request, timeout=10)
+    answer = await once_accepted(transfer, "over now")  # it may still be an applicant
     assert answer.leader == target
     await eventually(lambda: cluster.leader() == target)
     await put(cluster.stubs[asked], b"k", b"v")

@@ -27,7 +27,8 @@ from coord.replication.entry_kinds import NO_OP, REGULAR
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import AppendEntry, StoreAdmission, StoreVote, WriteOp
 from tests.support.core_rows import read_rows
-from tests.support.rpc import Stubs, free_port
+from tests.support.ports import free_port
+from tests.support.rpc import Stubs
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.timeout(100)

@@ -185,12 +185,15 @@ async def test_a_claim_that_waited_in_vain_comes_back_empty(node: LocalNode) -> 
     assert node.server.claim_queue.parked == 0
 
 
-async def test_a_long_poll_ends_before_the_callers_deadline(node: LocalNode) -> None:
+async def test_a_long_poll_ends_before_the_callers_deadline(
+    node: LocalNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("coord.rpc.services.context._ANSWER_MARGIN_S", 2.0)
     session_id = await node.stubs.open_session()
     request = task_pb2.ClaimRequest(
         header=header(session_id), queues=["q"], max_tasks=1, lease_ttl_ms=1_000, wait_ms=60_000
     )
-    assert not (await node.stubs.tasks.Claim(request, timeout=0.4)).tasks
+    assert not (await node.stubs.tasks.Claim(request, timeout=2.3)).tasks
 
 
 async def test_wait_ends_when_the_last_task_does(node: LocalNode) -> None:
@@ -353,7 +356,7 @@ async def test_cluster(node: LocalNode) -> None:
 
 
 async def test_many_keep_alives_are_one_write() -> None:
-    async with local_node(hold_back_ms=100) as node:
+    async with local_node(hold_back_ms=1_500) as node:
         sessions = [await node.stubs.open_session(ttl_ms=60_000) for _ in range(20)]
         before = node.log_index()
         await asyncio.gather(
@@ -367,8 +370,8 @@ async def test_many_keep_alives_are_one_write() -> None:
 
 async def test_a_keep_alive_is_not_held_back_until_its_session_is_gone() -> None:
     async with local_node(hold_back_ms=5_000) as node:
-        session_id = await node.stubs.open_session(ttl_ms=400)
-        for _ in range(4):
+        session_id = await node.stubs.open_session(ttl_ms=3_000)
+        for _ in range(2):
             keep = session_pb2.KeepAliveRequest(session_id=session_id)
             await node.stubs.sessions.KeepAlive(keep, timeout=5)
 

@@ -65,25 +65,26 @@ async def test_no_more_tasks_come_than_slots_are_free(node: LocalNode) -> None:
 
 
 async def test_a_claim_waits_without_logging_and_is_made_again(node: LocalNode) -> None:
-    worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=300)
+    worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=3_000)
     await worker.greet(free_slots=1, claim_sequences=[1])
     logged = node.log_index()
     loop = asyncio.get_running_loop()
-    for _ in range(4):  # together four times the wait of a claim
-        until = loop.time() + 0.1
+    for _ in range(4):  # together twice the wait of a claim
+        until = loop.time() + 0.5
         await eventually(lambda at=until: loop.time() > at)  # type: ignore[misc]
         worker.clock_ms += 5_000
         await worker.say()
     assert node.log_index() == logged
     await submit(node)
+    await worker.say()  # after a stall, it has been silent for too long
     await eventually(lambda: worker.tasks)
     (since_ms,) = [a.since_clock_ms for m in worker.messages for a in m.assignments]
     # In the worker's own time; the claim was made up to a wait earlier.
-    assert 1_019_500 < since_ms <= 1_021_000
+    assert 1_017_000 < since_ms <= 1_023_000
 
 
 async def test_a_worker_that_is_silent_is_sent_nothing_until_it_speaks(node: LocalNode) -> None:
-    worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=300)
+    worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=3_000)
     await worker.greet(free_slots=1, claim_sequences=[1])
     await eventually(lambda: node.server.claim_queue.parked)
     await eventually(lambda: not node.server.claim_queue.parked)
@@ -111,7 +112,7 @@ async def test_a_cancelled_task_is_told_at_once(node: LocalNode) -> None:
 
 async def test_an_expired_lease_is_told_and_a_settled_one_is_not(node: LocalNode) -> None:
     await submit(node, 2)
-    worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=200)
+    worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=2_000)
     await worker.greet(free_slots=2, claim_sequences=[1])
     await eventually(lambda: len(worker.tasks) == 2)
     done, left = worker.tasks
@@ -191,7 +192,7 @@ async def test_the_end_of_a_session_is_told_to_its_own_streams_only(
 
     monkeypatch.setattr(work_stream._WorkerStream, "session_ended", noted)
     others = [await Worker(node, await node.stubs.open_session()).greet() for _ in range(20)]
-    worker = await Worker(node, await node.stubs.open_session(ttl_ms=200)).greet()
+    worker = await Worker(node, await node.stubs.open_session(ttl_ms=2_000)).greet()
     assert await worker.refusal() == "SESSION_NOT_FOUND"
     assert told == [worker.session_id]
     for other in others:

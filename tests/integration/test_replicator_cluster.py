@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ import pytest
 from coord.replication.port import NotLeaderError, OutcomeUnknownError, ReplicationError, Role
 from coord.replication.settings import ReplicaSettings
 from tests.support.replication import RealCluster
-from tests.support.waiting import eventually
+from tests.support.waiting import eventually, once_accepted
 
 
 async def test_three_nodes_elect_replicate_and_apply(tmp_path: Path) -> None:
@@ -120,7 +121,8 @@ async def test_leadership_is_handed_over(tmp_path: Path) -> None:
         await leader.propose(b"x")
         old = leader.status().node_id
         target = next(i for i in cluster.ids if i != old)
-        assert await leader.transfer_leadership(target) == target
+        transfer = partial(leader.transfer_leadership, target)
+        assert await once_accepted(transfer, "over now") == target  # it may still be an applicant
         await eventually(lambda: cluster.leader_id() == target)
         await cluster.propose(b"y")
         with pytest.raises(ReplicationError):

@@ -14,7 +14,8 @@ from coord.client import Client, NoLeaderError, Stale, TooStaleError
 from coord.client.sync import client as sync
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb import lock_pb2, session_pb2, task_pb2
-from tests.support.rpc import FollowerReplicator, LocalNode, free_port, local_node, refused
+from tests.support.ports import free_port
+from tests.support.rpc import FollowerReplicator, LocalNode, local_node, refused
 
 pytestmark = pytest.mark.timeout(60)
 

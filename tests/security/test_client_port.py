@@ -14,7 +14,8 @@ from coord.node.node import Node
 from coord.security.authority import Signed
 from coord.security.credentials import Credentials
 from coord.security.identity import Holder
-from tests.support.rpc import free_port, refused
+from tests.support.ports import free_port
+from tests.support.rpc import refused
 from tests.support.secure_nodes import Certificates, SecureCluster, secure_cluster
 from tests.support.secured import ADMIN, Person
 

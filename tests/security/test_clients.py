@@ -28,7 +28,7 @@ from coord.client import (
 from coord.client.sync import Client as BlockingClient
 from coord.security.tokens import hash_of
 from tests.support.agent_processes import AgentProcess, agent
-from tests.support.rpc import free_port
+from tests.support.ports import free_port
 from tests.support.secured_endpoint import secured_endpoint
 
 pytestmark = pytest.mark.timeout(90)

@@ -72,7 +72,7 @@ async def test_streams_end_soon_after_their_token(node: Secured) -> None:
 
 
 async def test_a_token_expires_by_itself(node: Secured) -> None:
-    token, _ = await node.admin.create_token(ttl_ms=400)
+    token, _ = await node.admin.create_token(ttl_ms=2_500)
     person = Person(node.channel, token)
     stream = person.channel.stream_stream("/coord.v1.Stream/Calls")(metadata=person.metadata)
     assert (await person.call(WHO)).expires_unix_ms

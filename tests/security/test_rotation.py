@@ -21,7 +21,7 @@ from coord.provision.cluster import ClusterFiles, create
 from coord.provision.layout import ClusterPlan, NodePlan
 from coord.security.credentials import Credentials, load_credentials
 from coord.security.node_certificates import utc_now
-from tests.support.rpc import free_port
+from tests.support.ports import free_port
 from tests.support.secured import authorization
 from tests.support.waiting import eventually
 

@@ -13,7 +13,7 @@ from typing import Any
 import grpc
 
 from coord.pb import etcd_rpc_pb2 as pb
-from tests.support.rpc import free_port
+from tests.support.ports import free_port
 
 ETCD = shutil.which("etcd")
 _START_S = 20.0

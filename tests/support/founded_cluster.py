@@ -15,7 +15,7 @@ from coord.node.join import Newcomer, join
 from coord.node.node import Node
 from coord.provision.cluster import ClusterFiles, create
 from coord.provision.layout import ClusterPlan, NodePlan
-from tests.support.rpc import free_ports
+from tests.support.ports import free_ports
 
 
 @dataclass

@@ -15,7 +15,7 @@ import grpc
 
 from coord.channels import INSECURE, Security, blocking_channel
 from coord.pb import session_pb2, session_pb2_grpc
-from tests.support.rpc import free_port
+from tests.support.ports import free_port
 from tests.support.secured import ADMIN, authorization
 
 PROGRAM = "import sys; from coord.cli.main import main; sys.exit(main())"

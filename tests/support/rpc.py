@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import AsyncIterator, Mapping
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
 
@@ -173,17 +172,3 @@ async def refused(call: Any) -> tuple[grpc.StatusCode, str, dict[str, str], str]
                 return error.code(), info.reason, dict(info.metadata), error.details() or ""
         return error.code(), "", {}, error.details() or ""
     raise AssertionError(f"was not refused: {answer}")
-
-
-def free_port() -> int:
-    """A port that is free now."""
-    return free_ports(1)[0]
-
-
-def free_ports(count: int) -> list[int]:
-    """Different ports that are free now."""
-    with ExitStack() as stack:
-        probes = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for probe in probes:
-            probe.bind(("127.0.0.1", 0))
-        return [int(probe.getsockname()[1]) for probe in probes]

@@ -20,7 +20,8 @@ from coord.node.node import Node
 from coord.security.authority import Authority, Signed
 from coord.security.identity import Holder, Identity
 from coord.security.private_files import replace_file
-from tests.support.rpc import Stubs, WithMetadata, free_ports
+from tests.support.ports import free_ports
+from tests.support.rpc import Stubs, WithMetadata
 from tests.support.secured import ADMIN, authorization
 from tests.support.waiting import eventually
 

@@ -11,7 +11,7 @@ from coord.node.config import load_config
 from coord.node.node import Node
 from coord.provision.cluster import create
 from coord.provision.layout import ClusterPlan, NodePlan
-from tests.support.rpc import free_port
+from tests.support.ports import free_port
 
 
 @asynccontextmanager

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+Answer = TypeVar("Answer")
 
 
 async def eventually(
@@ -15,3 +18,18 @@ async def eventually(
     while not condition():
         assert loop.time() < deadline, f"did not come true within {timeout_s} s: {what}"
         await asyncio.sleep(0.005)
+
+
+async def once_accepted(
+    call: Callable[[], Awaitable[Answer]], refusal: str, timeout_s: float = 10.0
+) -> Answer:
+    """Return the answer to a call, which is repeated as long as its error has these words."""
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + timeout_s
+    while True:
+        try:
+            return await call()
+        except Exception as error:
+            if refusal not in str(error) or loop.time() >= deadline:
+                raise
+        await asyncio.sleep(0.01)

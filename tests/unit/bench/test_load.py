@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import zlib
+from collections.abc import AsyncIterator
 
 import pytest
 
@@ -12,6 +13,15 @@ from bench.errors import BenchError
 from bench.job import Job, Outcome, latency_figures, percentile
 from bench.killer import distribution, gap_of_each_kill
 from bench.load import arrivals, closed_loop, counted, open_loop
+from coord.testing.virtual_time import VirtualTime
+
+
+@pytest.fixture
+async def virtual_time(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[None]:
+    """A clock on which no stall of this machine shows."""
+    with VirtualTime(asyncio.get_running_loop()).running() as clock:
+        monkeypatch.setattr("bench.load.now", clock.time_s)
+        yield
 
 
 class Server:
@@ -63,6 +73,7 @@ def test_a_job_survives_its_way_to_the_client() -> None:
     assert Job.from_json(job.to_json()) == job
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_closed_loop_counts_only_what_ends_inside_the_window() -> None:
     server = Server(0.01)
     begun: list[int] = []
@@ -77,6 +88,7 @@ async def test_closed_loop_counts_only_what_ends_inside_the_window() -> None:
     assert 9 <= outcome.longest_gap_ms < 300
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_closed_loop_sees_a_gap() -> None:
     loop = asyncio.get_running_loop()
     start = loop.time()
@@ -112,6 +124,7 @@ def test_the_distribution_of_gaps() -> None:
     }
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_open_loop_counts_the_wait_that_a_stall_causes() -> None:
     """A server that stands still once makes all later requests wait: a closed loop would see one
     slow request, the open loop sees them all."""
@@ -130,6 +143,7 @@ async def test_open_loop_counts_the_wait_that_a_stall_causes() -> None:
     assert outcome.latencies["p50_ms"] > 50
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_open_loop_keeps_its_rate() -> None:
     async def at_once(_: int) -> int:
         return 1

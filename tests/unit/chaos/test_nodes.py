@@ -212,14 +212,14 @@ def test_a_wall_clock_is_set_and_drifts_and_is_right_again() -> None:
     assert clock.now_ns() == real.ns
 
 
-@pytest.mark.parametrize(("permille", "low_s", "high_s"), [(4_000, 0.04, 0.15), (500, 0.35, 1.5)])
-def test_timers_run_on_the_bent_clock(permille: int, low_s: float, high_s: float) -> None:
+@pytest.mark.parametrize(("permille", "bent_s"), [(100_000, 20.0), (500, 0.1)])
+def test_timers_run_on_the_bent_clock(permille: int, bent_s: float) -> None:
     clock = BentClock(time.monotonic_ns, continuous=True)
     clock.bend(0, permille)
     with asyncio.Runner(loop_factory=lambda: BentEventLoop(clock)) as runner:
         started = time.monotonic()
-        runner.run(asyncio.sleep(0.2))
-        assert low_s <= time.monotonic() - started < high_s
+        runner.run(asyncio.sleep(bent_s))
+        assert 0.18 <= time.monotonic() - started < 10
 
 
 def test_a_jump_makes_timers_due_at_once() -> None:

@@ -22,7 +22,7 @@ from tests.support.certificates import (
 )
 from tests.support.client import fake_cluster
 from tests.support.client_methods import methods
-from tests.support.rpc import free_port
+from tests.support.ports import free_port
 
 SECRET = "s3cret"
 

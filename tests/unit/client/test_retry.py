@@ -146,8 +146,8 @@ async def test_a_node_that_came_back_is_found_again() -> None:
 
 async def test_a_silent_node_is_left_for_another(monkeypatch: pytest.MonkeyPatch) -> None:
     async with fake_cluster(2) as nodes, client_of(nodes) as client:
-        client._core.caller._attempt_timeout_s = 0.2
         await client.kv.put("k", "v")
+        client._core.caller._attempt_timeout_s = 1.0
         nodes[0].next_calls(PUT, hang)
         await client.kv.put("k", "w")
         assert nodes[0].store.count(PUT) == 2
@@ -161,19 +161,26 @@ async def test_the_time_out_holds_and_its_error_is_indefinite() -> None:
         started = time.monotonic()
         with pytest.raises(DeadlineError) as caught:
             await client.kv.put("k", "w", timeout_ms=300)
-        assert 0.25 < time.monotonic() - started < 1.0
+        assert 0.25 < time.monotonic() - started < 2.0
         assert not caught.value.definite
 
 
+@pytest.fixture
+def time_for_the_last_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A refusal that comes after the deadline would be an unknown outcome."""
+    monkeypatch.setattr(retry_module, "LAST_ATTEMPT_S", 1.0)
+
+
+@pytest.mark.usefixtures("time_for_the_last_attempt")
 async def test_refusals_until_the_time_out_are_definite() -> None:
     async with fake_cluster() as (node,), client_of([node]) as client:
         await client.kv.put("k", "v")
         node.next_calls(PUT, *[refuse(UNAVAILABLE, "NO_LEADER")] * 100)
         with pytest.raises(NoLeaderError) as caught:
-            await client.kv.put("k", "w", timeout_ms=300)
+            await client.kv.put("k", "w", timeout_ms=2_000)
         assert caught.value.definite
         assert caught.value.retryable
-        assert 2 < node.count(PUT) < 30
+        assert 2 < node.count(PUT) < 60
 
 
 def test_no_leader_is_told_although_the_last_attempt_met_a_node_that_is_down() -> None:
@@ -192,13 +199,14 @@ async def test_a_refusal_after_an_unknown_outcome_does_not_make_it_definite() ->
             await client.kv.put("k", "w", timeout_ms=300)
 
 
+@pytest.mark.usefixtures("time_for_the_last_attempt")
 async def test_a_refusal_after_a_lost_reply_makes_the_end_of_a_read_definite() -> None:
     """There is no outcome to be unsure of; what the caller has to know is why nobody answers."""
     async with fake_cluster() as (node,), client_of([node]) as client:
         await client.kv.put("k", "v")
         node.next_calls(RANGE, lose_reply, *[refuse(UNAVAILABLE, "NO_LEADER")] * 100)
         with pytest.raises(NoLeaderError) as caught:
-            await client.kv.get("k", timeout_ms=300)
+            await client.kv.get("k", timeout_ms=2_000)
         assert caught.value.definite
 
 

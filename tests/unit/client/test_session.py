@@ -104,20 +104,20 @@ async def test_a_session_that_ends_after_a_lost_reply_leaves_the_outcome_unknown
 
 
 async def test_no_session_in_time_tells_why() -> None:
-    async with fake_cluster() as (node,), client_of(node, timeout_ms=300) as client:
+    async with fake_cluster() as (node,), client_of(node, timeout_ms=3_000) as client:
         no_leader = refuse(grpc.StatusCode.UNAVAILABLE, "NO_LEADER")
-        node.next_calls(OPEN_SESSION, *[no_leader] * 100)
-        with pytest.raises(NoLeaderError, match="within 100 ms") as caught:
-            await client.kv.put("k", "v", timeout_ms=100)
+        node.next_calls(OPEN_SESSION, *[no_leader] * 1_000)
+        with pytest.raises(NoLeaderError, match="within 1000 ms") as caught:
+            await client.kv.put("k", "v", timeout_ms=1_000)
     assert (caught.value.reason, caught.value.definite) == ("NO_LEADER", True)
 
 
 async def test_a_session_of_unknown_outcome_is_no_write_of_unknown_outcome() -> None:
-    async with fake_cluster() as (node,), client_of(node, timeout_ms=300) as client:
+    async with fake_cluster() as (node,), client_of(node, timeout_ms=3_000) as client:
         lost = refuse(grpc.StatusCode.UNAVAILABLE, "OUTCOME_UNKNOWN")
-        node.next_calls(OPEN_SESSION, *[lost] * 100)
+        node.next_calls(OPEN_SESSION, *[lost] * 1_000)
         with pytest.raises(UnavailableError, match="no session could be opened") as caught:
-            await client.kv.put("k", "v", timeout_ms=100)
+            await client.kv.put("k", "v", timeout_ms=1_000)
     assert caught.value.definite
 
 
@@ -288,14 +288,14 @@ async def test_holders_are_told_apart_and_named_after_the_client() -> None:
 
 async def test_a_blocked_loop_knows_at_once_that_a_lock_is_lost() -> None:
     """As after SIGSTOP: no timer of the event loop has run yet."""
-    async with fake_cluster() as (node,), client_of(node, session_ttl_ms=300) as client:
+    async with fake_cluster() as (node,), client_of(node, session_ttl_ms=2_000) as client:
         grant = await client.locks.acquire("l")
-        with_ttl = await client.locks.acquire("m", ttl_ms=250)
+        with_ttl = await client.locks.acquire("m", ttl_ms=1_800)
         assert grant is not None
         assert with_ttl is not None
         assert not grant.lost.is_set()
         assert not with_ttl.lost.is_set()
-        time.sleep(0.35)  # noqa: ASYNC251 - blocking the loop is what is tried
+        time.sleep(2.05)  # noqa: ASYNC251 - blocking the loop is what is tried
         assert grant.lost.is_set()
         assert with_ttl.lost.is_set()
         assert await asyncio.wait_for(grant.lost.wait(), 1)
@@ -345,7 +345,7 @@ async def test_leaving_a_lost_lock_is_immediate() -> None:
 async def test_the_exception_of_a_block_is_what_comes_out(lost: bool) -> None:
     async with (
         fake_cluster() as (node,),
-        client_of(node, session_ttl_ms=200, timeout_ms=300) as client,
+        client_of(node, session_ttl_ms=1_500, timeout_ms=1_500) as client,
     ):
 
         async def block() -> None:
@@ -366,7 +366,7 @@ async def test_the_exception_of_a_blocking_block_is_what_comes_out() -> None:
 
         def block() -> None:
             with (
-                sync.Client(node.address, timeout_ms=300, session_ttl_ms=60_000) as client,
+                sync.Client(node.address, timeout_ms=1_500, session_ttl_ms=60_000) as client,
                 client.locks.lock("l"),
             ):
                 node.next_calls(RELEASE_LOCK, hang)
@@ -379,11 +379,12 @@ async def test_the_exception_of_a_blocking_block_is_what_comes_out() -> None:
 async def test_a_release_without_an_answer_at_the_end_of_a_block_is_made_up_for() -> None:
     async with (
         fake_cluster() as (node,),
-        client_of(node, session_ttl_ms=60_000, timeout_ms=200) as client,
+        client_of(node, session_ttl_ms=60_000, timeout_ms=1_500) as client,
     ):
         with pytest.raises(CoordError):
             async with client.locks.lock("l"):
                 node.next_calls(RELEASE_LOCK, unanswered)
+        assert node.count(RELEASE_LOCK), "it never had the lock"
         await eventually(lambda: node.store.locks == {})
 
 

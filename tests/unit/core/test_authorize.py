@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-import time
+import cProfile
+import timeit
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -54,6 +57,7 @@ from coord.core.tasks.commands import (
 from tests.support.core_identity import hash_of
 
 MAX_CALL_US = 5.0
+MAX_CALLS = 24
 ANN, BOB, ADMIN = [Principal("user", name) for name in ("ann", "bob", "admin")]
 CLAIM = ClaimTasks(("q",), 1, 1_000)
 
@@ -84,20 +88,31 @@ def test_without_rules_everybody_may_do_everything() -> None:
     assert not guarded(state)
 
 
-def test_a_call_takes_less_than_five_microseconds(machine: Machine) -> None:
-    """The best of many tries: others use the processor, too."""
+def checks(machine: Machine) -> list[Callable[[], object]]:
+    """The check of a write: by a user who may write everything, and by one with 64 rules."""
     narrow = tuple([Rule("write", "key", Span(b"%02d" % n, b"%02d/" % n)) for n in range(64)])
     ask(machine, INTERNAL, PutRole("narrow", narrow), PutUser("eve", (Binding("narrow", "a"),)))
     put, needs = KvPut(b"a/07", b""), REGISTRY.access[KvPut].needs
-    for principal in (ANN, Principal("user", "eve")):
-        assert authorize(machine.state, principal, "", needs, put) is None
-        best_us = float("inf")
-        for _ in range(50):
-            began = time.perf_counter()
-            for _ in range(100):
-                authorize(machine.state, principal, "", needs, put)
-            best_us = min(best_us, (time.perf_counter() - began) * 10_000)
-        assert best_us < MAX_CALL_US
+    both = [
+        partial(authorize, machine.state, principal, "", needs, put)
+        for principal in (ANN, Principal("user", "eve"))
+    ]
+    assert [check() for check in both] == [None, None]
+    return [*both]
+
+
+def test_a_check_makes_few_calls_however_many_rules_there_are(machine: Machine) -> None:
+    for check in checks(machine):
+        with cProfile.Profile() as profile:
+            check()
+        assert sum(entry.callcount for entry in profile.getstats()) <= MAX_CALLS
+
+
+@pytest.mark.long
+def test_a_check_takes_less_than_five_microseconds(machine: Machine) -> None:
+    """This needs a quiet machine."""
+    for check in checks(machine):
+        assert min(timeit.repeat(check, number=100, repeat=50)) * 10_000 < MAX_CALL_US
 
 
 def test_every_action_is_a_method() -> None:

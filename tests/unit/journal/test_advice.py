@@ -26,7 +26,7 @@ from coord.journal.advice import advice_on
 from coord.node.config import load_config
 from coord.node.node import CannotStartError, Hardware, Node
 from coord.replication.boot import open_storage
-from tests.support.rpc import free_port
+from tests.support.ports import free_port
 
 # A word of the advice on each error that nothing else is advised with.
 ADVICE = {

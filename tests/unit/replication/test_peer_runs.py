@@ -42,7 +42,8 @@ from coord.replication.peers.runs import MAX_REMEMBERED, OwnRun, PeerRuns
 from coord.replication.peers.runs_keeper import RunsKeeper
 from coord.replication.replicator import PySyncObjReplicator
 from coord.replication.settings import ReplicationConfig
-from tests.support.replication import RealCluster, free_ports
+from tests.support.ports import free_ports
+from tests.support.replication import RealCluster
 from tests.support.transports import Node, RawPeer, connect, frame, linked, old_hello
 from tests.support.waiting import eventually
 

@@ -21,7 +21,7 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
 from coord.replication.messages import InvalidMessageError, check_message
-from tests.support.replication import free_ports
+from tests.support.ports import free_ports
 
 
 class Wire(Transport):  # type: ignore[misc]

@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.ports import free_port
+
 ROOT = Path(__file__).resolve().parents[3]
 SIGINT_BIT = 1 << (signal.SIGINT - 1)
 # Runs its arguments as a background job of a shell would be run.
@@ -87,7 +89,6 @@ def test_without_a_handler_it_would_be_ignored() -> None:
     ids=lambda words: " ".join(words[1:3]),
 )
 def test_a_background_job_can_be_interrupted(words: Sequence[str]) -> None:
-    from tests.support.rpc import free_port
 
     with background(*(word.format(port=free_port()) for word in words)) as process:
         wait_until_it_takes_interrupts(process)

@@ -55,8 +55,8 @@ async def test_new_files_are_used(
     assert security.pem() is before
     assert security.present() is channels
     certificates.write(tmp_path, "n1", days=300)
-    await eventually(lambda: security.expires_at - dt.timedelta(days=200) > dt.datetime.now(dt.UTC))
-    assert security.pem() != before
+    await eventually(lambda: security.pem() != before)
+    assert security.expires_at - dt.timedelta(days=200) > dt.datetime.now(dt.UTC)
     assert security.present().pem == security.pem()
     assert [line["event"] for line in lines].count("node.certificate_expires_soon") == 1
 
