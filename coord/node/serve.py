@@ -11,6 +11,7 @@ from coord.node.connections import allow_many_files
 from coord.node.node import CannotStartError, Hardware, Node
 
 EXIT_CANNOT_START = 1
+_LAST_CALLS_S = 1.0
 
 
 def run(
@@ -30,7 +31,16 @@ def run(
 
 
 async def _run(config: ServerConfig, machine: Hardware | None) -> int:
-    return await Node(config, machine).run()
+    code = await Node(config, machine).run()
+    await _let_calls_end()
+    return code
+
+
+async def _let_calls_end() -> None:
+    """Wait a moment for the tasks of cancelled calls, which outlive the server. gRPC prints a
+    traceback for each one that the end of the event loop cancels."""
+    if others := asyncio.all_tasks() - {asyncio.current_task()}:
+        await asyncio.wait(others, timeout=_LAST_CALLS_S)
 
 
 def _loop_factory() -> type[asyncio.AbstractEventLoop] | None:

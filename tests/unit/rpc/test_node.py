@@ -12,6 +12,7 @@ import grpc.aio
 import pytest
 from structlog.testing import capture_logs
 
+from coord.node import serve
 from coord.node.config import ServerConfig, load_config
 from coord.node.node import EXIT_FATAL, EXIT_OK, CannotStartError, Node
 from coord.pb import etcd_rpc_pb2 as etcd
@@ -113,3 +114,23 @@ async def test_other_addresses_than_the_members_know_are_told(config: ServerConf
         assert config.advertise in logs[0]["why"]
     finally:
         await node.stop()
+
+
+def test_calls_that_outlive_the_server_may_end_before_the_event_loop_does(
+    config: ServerConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    calls: list[asyncio.Task[None]] = []
+
+    async def take_some_turns() -> None:
+        for _ in range(10):
+            await asyncio.sleep(0)
+
+    async def run(_: Node) -> int:
+        calls.append(asyncio.create_task(take_some_turns()))
+        return 0
+
+    monkeypatch.setattr(Node, "run", run)
+    monkeypatch.setattr(serve, "allow_many_files", lambda: None)
+    monkeypatch.setattr(serve, "_LAST_CALLS_S", 30)
+    assert serve.run(config) == 0
+    assert not calls[0].cancelled()
