@@ -43,6 +43,13 @@ def stalls(pytestconfig: pytest.Config) -> Iterator[None]:
         yield
 
 
+@pytest.fixture
+def time_for_the_last_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let clients give up a second before their deadlines. A refusal that a stall delays beyond the
+    deadline would be another error."""
+    monkeypatch.setattr("coord.client.transport.retry.LAST_ATTEMPT_S", 1.0)
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Let property tests draw the same examples each time, so that a failure says something about
     the change at hand. The long forms search for new ones."""

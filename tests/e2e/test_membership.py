@@ -181,7 +181,10 @@ async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalClust
 
 
 @pytest.mark.timeout(120)
-async def test_changes_that_are_not_possible_are_refused(cluster: LocalCluster) -> None:
+async def test_changes_that_are_not_possible_are_refused(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("coord.client.cluster.TRY_AGAIN_S", 1.0)  # the time for the last answer
     leader, (dead, _) = await asyncio.to_thread(leader_and_followers, cluster)
     refused = await asyncio.to_thread(coord, cluster, "member", "remove", "n9")
     assert refused.returncode == 1
@@ -199,7 +202,7 @@ async def test_changes_that_are_not_possible_are_refused(cluster: LocalCluster) 
             await client.cluster.add_member("n4", taken.address, "127.0.0.1:1")
         await client.cluster.add_member("n4", "127.0.0.1:1", "127.0.0.1:2")  # runs nowhere
         with pytest.raises(FailedPreconditionError, match="n4 is not up to date"):
-            await client.cluster.promote_member("n4", timeout_ms=1_000)
+            await client.cluster.promote_member("n4", timeout_ms=2_500)
         await asyncio.to_thread(cluster.kill, dead)
         other = next(node for node in cluster.node_ids if node not in (leader, dead))
         log = cluster.log_path(leader)

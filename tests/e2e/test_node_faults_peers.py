@@ -61,6 +61,7 @@ def stranger(cluster: LocalCluster, cluster_id: str, node_id: str) -> tuple[list
 
 
 @pytest.mark.parametrize(("kind", "reason"), [("cluster", "NOT_HERE"), ("node", "UNKNOWN_NODE")])
+@pytest.mark.usefixtures("time_for_the_last_attempt")
 async def test_a_stranger_is_refused_and_changes_nothing(
     cluster: LocalCluster, tmp_path: Path, kind: str, reason: str
 ) -> None:
@@ -86,8 +87,9 @@ async def test_a_stranger_is_refused_and_changes_nothing(
             if wrong_cluster:  # its clients do not end up in the cluster it takes for its own
                 async with Client(address, use_session=False) as astray:
                     with pytest.raises(NoLeaderError):
-                        await astray.kv.put("from a stranger", b"x", timeout_ms=2_500)
-            revision = await client.kv.put(f"meanwhile {kind}", b"x", timeout_ms=2_000)
+                        # Two attempts, each of which the node holds for two seconds.
+                        await astray.kv.put("from a stranger", b"x", timeout_ms=5_000)
+            revision = await client.kv.put(f"meanwhile {kind}", b"x", timeout_ms=5_000)
             assert await client.kv.get("from a stranger") is None
             assert "Traceback" not in log.read_text()
             assert "role=leader" not in log.read_text()

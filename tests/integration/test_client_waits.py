@@ -63,6 +63,7 @@ async def test_some_of_many_are_at_an_end(client: Client) -> None:
     assert [task.state is TaskState.COMPLETED for task in tasks] == [False] * 200 + [True] * 1_000
 
 
+@pytest.mark.usefixtures("time_for_the_last_attempt")
 async def test_without_a_leader_a_wait_ends_with_its_time_out() -> None:
     async with local_node(node_id="n2", follower=True, leader_wait_ms=50) as follower:
         replicator = follower.replicator

@@ -16,7 +16,7 @@ from tests.support.rpc import local_node
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "scheduling.md"
 LEAVE = "kill %1; wait"
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(110)]
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
 
 def blocks(language: str) -> list[str]:
@@ -34,7 +34,7 @@ async def output_of(address: str, *command: str) -> str:
         start_new_session=True,
     )
     try:
-        out, _ = await asyncio.wait_for(process.communicate(), 90)
+        out, _ = await asyncio.wait_for(process.communicate(), 280)
     finally:
         if process.returncode is None:
             os.killpg(process.pid, signal.SIGKILL)

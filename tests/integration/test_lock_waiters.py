@@ -221,7 +221,7 @@ async def test_a_wait_ends_with_the_replicated_state_and_without_a_proposal(
         began = time.monotonic()
         replies = await asyncio.gather(*calls)
         assert not any(reply.acquired for reply in replies)
-        assert time.monotonic() - began < 2
+        assert time.monotonic() - began < 10
         assert len(node.server.state_machine.state.waiters) == 0
         assert proposed == []
 

@@ -94,6 +94,7 @@ async def test_a_write_is_never_served_by_a_follower() -> None:
         assert (await refused(call))[1] == "NO_LEADER"
 
 
+@pytest.mark.usefixtures("time_for_the_last_attempt")
 async def test_the_client_takes_the_first_endpoint_that_is_fresh_enough() -> None:
     nobody = f"127.0.0.1:{free_port()}"
     async with AsyncExitStack() as stack:
@@ -117,7 +118,7 @@ async def test_the_client_takes_the_first_endpoint_that_is_fresh_enough() -> Non
         assert caught.value.retryable
         assert caught.value.metadata["max_stale_ms"] == "10"
         with pytest.raises(NoLeaderError):
-            await client.kv.get("k", timeout_ms=300)
+            await client.kv.get("k", timeout_ms=1_500)
 
 
 async def test_pages_of_a_list_are_as_old_as_the_oldest() -> None:

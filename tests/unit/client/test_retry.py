@@ -165,12 +165,6 @@ async def test_the_time_out_holds_and_its_error_is_indefinite() -> None:
         assert not caught.value.definite
 
 
-@pytest.fixture
-def time_for_the_last_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A refusal that comes after the deadline would be an unknown outcome."""
-    monkeypatch.setattr(retry_module, "LAST_ATTEMPT_S", 1.0)
-
-
 @pytest.mark.usefixtures("time_for_the_last_attempt")
 async def test_refusals_until_the_time_out_are_definite() -> None:
     async with fake_cluster() as (node,), client_of([node]) as client:
