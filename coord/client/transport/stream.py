@@ -112,6 +112,8 @@ class CallStream:
                 await stream.done_writing()
         except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
             return  # the reader learns why the stream has ended
+        except asyncio.CancelledError:
+            return  # see `_read`
 
     def _next_batch(self) -> pb.CallBatch:
         batch = pb.CallBatch(cancelled=self._cancelled)
@@ -135,8 +137,8 @@ class CallStream:
         except grpc.aio.AioRpcError as error:
             self._end(_as_end(error, answered=self._answered))
         except asyncio.CancelledError:
+            # Not raised again: the task would keep the traceback, and with it the closed channel.
             self._end(_broken())
-            raise
         else:
             self._end(_broken())
         finally:

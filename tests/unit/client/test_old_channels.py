@@ -6,12 +6,15 @@ from __future__ import annotations
 import asyncio
 import gc
 import socket
+import weakref
 from collections.abc import Iterator
 
 import pytest
 
 from coord.client import Client, CoordError
-from coord.client.transport.channel import RENEW_AFTER_FAILURES
+from coord.client.transport.channel import RENEW_AFTER_FAILURES, ClientMethod, Connection
+from coord.pb import etcd_rpc_pb2 as etcd
+from tests.support.waiting import eventually
 
 CONNECTIONS_S = 2.5  # of one channel, which begins anew once a second
 
@@ -59,3 +62,21 @@ async def test_replaced_channels_stop_connecting(silent: socket.socket) -> None:
             assert accept_all(silent) <= CONNECTIONS_S * (loop.time() - began) + 2
     finally:
         gc.enable()
+
+
+async def test_nothing_keeps_the_stream_of_a_replaced_channel(silent: socket.socket) -> None:
+    """Its reader and its writer are cancelled while they wait for the connection."""
+    connection = Connection(f"127.0.0.1:{silent.getsockname()[1]}")
+    method = ClientMethod("/etcdserverpb.KV/Range", etcd.RangeRequest, etcd.RangeResponse)
+    gc.disable()
+    try:
+        with pytest.raises(CoordError):
+            await connection.call(method, etcd.RangeRequest(key=b"k"), 0.05)
+        shared = connection._open_stream()
+        call = weakref.ref(shared._stream)
+        for _ in range(RENEW_AFTER_FAILURES):
+            connection.failed()
+        await eventually(lambda: call() is None, what="only the stream's own object is left")
+    finally:
+        gc.enable()
+        await connection.close()
