@@ -12,9 +12,9 @@ from coord.core.auth.grants import Grants
 from coord.core.auth.tables import auth_tables
 from coord.core.base.access import ALL_NAMES, Needs, Span, Subject, Verb
 from coord.core.base.principal import INTERNAL
-from coord.core.base.refusal import Reason, unauthenticated
+from coord.core.base.refusal import unauthenticated
 from coord.core.state import State
-from coord.rpc.audit import EdgeAudit
+from coord.rpc.audit import MAX_SUBJECT, EdgeAudit
 from coord.rpc.call import Call
 from coord.rpc.status import refusal
 from coord.runtime.errors import CallError
@@ -45,7 +45,7 @@ class Rules:
     ) -> int:
         """Raise CallError if the caller of a call may not do what it needs. Return the revision at
         which it may. `request` is what the `spans` of the needs take; `subject_of` names what it is
-        about, for the audit log. Without it, that is the first name that the request reads."""
+        about, for the audit log. Without it, that is a name that the caller may not read."""
         state = self._host.machine.state
         if not auth_tables(state).guarded:
             return state.revision
@@ -53,12 +53,11 @@ class Rules:
         if refused is None:
             return state.revision
         error = refusal(refused)
-        is_known = refused.reason is Reason.PERMISSION_DENIED
-        read = _names_read(needs, state, call.namespace, request) if is_known else []
-        if ALL_NAMES in read:
+        hidden = _hidden_names(state, call, needs, request)
+        if ALL_NAMES in hidden:
             error.message += _NAME_IT
         self._audit.refused(
-            call, error, _first_name(read) if subject_of is None else subject_of(request)
+            call, error, _one_name(hidden) if subject_of is None else subject_of(request)
         )
         raise error
 
@@ -80,15 +79,22 @@ class Rules:
         self._audit.changed(call)
 
 
-def _names_read(needs: Needs, state: State, namespace: str, request: Any) -> list[Span]:
-    """Return the names that a request reads, as far as rules can tell names apart."""
-    return [
-        span
-        for need in needs
-        if need.verb is Verb.READ and need.spans is not None
-        for span in need.spans(state, namespace, request)
-    ]
+def _hidden_names(state: State, call: Call, needs: Needs, request: Any) -> list[Span]:
+    """Return the names that a request reads although its caller may not. There are none for a
+    caller that is not known."""
+    grants = valid_grants(state, call.principal)
+    if grants is None:
+        return []
+    allowed, hidden = grants.within(call.namespace), list[Span]()
+    for verb, thing, spans in needs:
+        if verb is Verb.READ and spans is not None:
+            names = allowed.get((verb, thing))
+            read = spans(state, call.namespace, request)
+            hidden += [span for span in read if names is None or not names.covers(span)]
+    return hidden
 
 
-def _first_name(spans: list[Span]) -> str:
-    return min((span.first for span in spans), default=b"").decode("utf-8", "backslashreplace")
+def _one_name(spans: list[Span]) -> str:
+    """Return the lowest name. It is cut first, because nothing has bounded it yet."""
+    name = min((span.first for span in spans if span.first), default=b"")
+    return name[:MAX_SUBJECT].decode("utf-8", "backslashreplace")

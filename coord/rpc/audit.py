@@ -24,7 +24,7 @@ from coord.runtime.errors import CallError
 MAX_NOTES: Final = 32  # different ones; more are counted together
 _ANONYMOUS_NOTES: Final = 8
 _PAUSE_S: Final = 1.0
-_MAX_SUBJECT: Final = 200
+MAX_SUBJECT: Final = 200
 _MORE: Final = "more"
 
 Note = tuple[str, str, str, str, str]
@@ -71,7 +71,7 @@ class EdgeAudit:
             text_of_principal(caller.principal),
             caller.user,
             action,
-            subject[:_MAX_SUBJECT],
+            subject[:MAX_SUBJECT],
             outcome,
         )
         if note not in self._notes:

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from coord.core.auth.queries import list_audit
 from coord.pb import auth_pb2, cluster_pb2, lock_pb2, task_pb2, work_pb2
+from coord.pb import etcd_rpc_pb2 as etcd
 from coord.security.jwts import JwtRules
 from coord.security.passwords import hash_password
 from coord.security.tokens import Token, TokenKind, new_token
@@ -239,14 +240,25 @@ async def test_refused_calls_are_in_the_audit_log(node: Secured) -> None:
 
 
 async def test_a_refused_read_is_in_the_audit_log_with_what_it_named(node: Secured) -> None:
-    ann = await node.person("ann")
-    submit = task_pb2.SubmitRequest(tasks=[task_pb2.TaskSpec(queue="salaries")])
-    task_id = (await node.admin.call("/coord.v1.Tasks/Submit", submit)).tasks[0].task_id
+    await node.put_role("some", ("read", "queue", b"open", b"open\0"))
+    ann = await node.person("ann", "some")
+    submit = task_pb2.SubmitRequest(tasks=[{"queue": "open"}, {"queue": "salaries"}])
+    made = (await node.admin.call("/coord.v1.Tasks/Submit", submit)).tasks
+    wait = task_pb2.WaitTasksRequest(task_ids=["t999", *[task.task_id for task in made]])
     await reason(ann, "/coord.v1.Locks/Get", lock_pb2.GetLockRequest(name="vault"))
-    await reason(ann, "/coord.v1.Tasks/Get", task_pb2.GetTaskRequest(task_id=task_id))
+    await reason(ann, "/coord.v1.Tasks/Wait", wait)
 
     def noted() -> list[str]:
         records, _ = list_audit(node.node.server.state_machine.state)
         return [one.subject for one in records if one.outcome == "PERMISSION_DENIED"]
 
     await eventually(lambda: noted() == ["vault", "salaries"], what="both are noted")
+
+
+async def test_the_refusal_of_a_huge_key_costs_little(node: Secured) -> None:
+    """It takes seconds to decode so many bytes that are not text."""
+    ann, key = await node.person("ann"), b"\xff" * 4_000_000
+    began_s = time.thread_time()
+    assert await reason(ann, "/etcdserverpb.KV/Range", etcd.RangeRequest(key=key))
+    assert await reason(ann, "/etcdserverpb.KV/Put", etcd.PutRequest(key=key))
+    assert time.thread_time() - began_s < 0.4
