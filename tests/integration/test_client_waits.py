@@ -72,7 +72,7 @@ async def test_without_a_leader_a_wait_ends_with_its_time_out() -> None:
         async with Client(follower.address, timeout_ms=20_000) as client:
             began = time.monotonic()
             with pytest.raises(NoLeaderError):
-                await client.tasks.wait([f"t{n}" for n in range(1, 2_000)], timeout_ms=500)
+                await client.tasks.wait([f"t{n}" for n in range(1, 2_000)], timeout_ms=1_500)
             assert time.monotonic() - began < 5
 
 
@@ -105,14 +105,16 @@ async def test_a_hundred_thousand_are_asked_for_some_at_a_time() -> None:
     assert max(count for count, _ in core.calls) <= LIMITS.max_batch_items
 
 
-async def test_a_first_answer_that_is_a_little_late_is_no_error() -> None:
+async def test_a_late_answer_to_a_short_wait_is_no_error() -> None:
     class SlowCore(FakeCore):
         async def call(self, method: Any, request: Any, deadline: Deadline, *, wait_ms: int) -> Any:
-            assert deadline.remaining_ms > wait_ms + 500
+            if wait_ms:
+                await asyncio.sleep(deadline.remaining_s)
+                raise DeadlineError("no answer in time", "DEADLINE_EXCEEDED", retryable=True)
             return await super().call(method, request, deadline, wait_ms=wait_ms)
 
-    core: Any = SlowCore()
-    assert len(await Waiting(core, False, Deadline(200)).run(["t1"])) == 1
+    core: Any = SlowCore(unfinished_calls=10_000)
+    assert len(await Waiting(core, False, Deadline(400)).run(["t1"])) == 1
 
 
 async def test_what_is_asked_for_after_the_time_does_not_wait() -> None:
@@ -121,7 +123,7 @@ async def test_what_is_asked_for_after_the_time_does_not_wait() -> None:
     tasks = await Waiting(core, False, Deadline(400)).run([f"t{n}" for n in range(1, 5_001)])
     assert len(tasks) == 5_000
     assert time.monotonic() - began < 3
-    assert [wait_ms for _, wait_ms in core.calls[2:]] == [0] * len(core.calls[2:])
+    assert [wait_ms for _, wait_ms in core.calls[3:]] == [0] * len(core.calls[3:])
 
 
 async def test_results_that_do_not_fit_together_are_fetched_apart(
@@ -130,10 +132,10 @@ async def test_results_that_do_not_fit_together_are_fetched_apart(
     monkeypatch.setattr(task_waits, "_MAX_BYTES", 20_000)
     specs = [TaskSpec("q", bytes(5_000)) for _ in range(20)]
     ids = [task.task_id for task in await client.tasks.submit_many(specs)]
-    tasks = await client.tasks.wait(ids, timeout_ms=200)
+    tasks = await client.tasks.wait(ids, timeout_ms=1_500)
     assert [task.task_id for task in tasks] == ids
     with pytest.raises(NotFoundError):
-        await client.tasks.wait([*ids, "t9999"], timeout_ms=200)
+        await client.tasks.wait([*ids, "t9999"], timeout_ms=1_500)
 
 
 async def test_a_wait_looks_at_each_task_once_however_often_it_is_woken(
@@ -249,7 +251,7 @@ async def test_who_has_its_share_of_waits_is_told_to_come_back(
         busy = [end for end in ends if getattr(end, "reason", "") == "BUSY"]
         assert len(busy) == 15  # half of the room is for others
         async with Client(node.address, timeout_ms=5_000) as other:
-            assert len(await other.tasks.wait([task_id], timeout_ms=100)) == 1
+            assert len(await other.tasks.wait([task_id], timeout_ms=1_500)) == 1
 
 
 async def test_listings_of_several_pages_are_whole(

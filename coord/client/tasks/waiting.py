@@ -24,8 +24,7 @@ from coord.pb import task_pb2 as pb
 _Method = ClientMethod[pb.WaitTasksRequest, pb.WaitTasksResponse]
 WAIT_CHUNK = 500  # task ids per call
 _HARDLY_ANY_MS = 100
-# The time for the first answer, behind its wait. A cluster that is only slow must not seem gone.
-_FIRST_ANSWER_MS = 1_000
+_ENOUGH_TO_ANSWER_MS = 1_000
 # A node looks at every task that it is asked for, so the client asks more rarely for more tasks.
 _TASKS_A_SECOND = 20_000
 _LONGEST_PAUSE_S = 2.0
@@ -71,9 +70,9 @@ class Waiting:
             # The reply must have time to travel before the call's own deadline.
             left_ms = self._deadline.remaining_ms
             wait_ms = min(clock.poll_ms(), max(0, left_ms * 9 // 10 - 50))
-            is_tight = not self._answered and left_ms < wait_ms + _FIRST_ANSWER_MS
-            deadline = Deadline(wait_ms + _FIRST_ANSWER_MS) if is_tight else self._deadline
-            return await self._call(task_ids, wait_ms, deadline)
+            if not self._answered and left_ms - wait_ms < _ENOUGH_TO_ANSWER_MS:
+                wait_ms = 0  # or a first answer that is a little late would look like none
+            return await self._call(task_ids, wait_ms, self._deadline)
         except CoordError as error:
             # The cluster answers. There was only no time left to hear of these tasks.
             if not (self._answered and self._is_over and error.retryable):
