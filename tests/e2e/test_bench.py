@@ -7,6 +7,7 @@ import os
 import re
 import signal
 import subprocess
+import warnings
 import xml.etree.ElementTree as ET
 from pathlib import Path
 
@@ -98,13 +99,15 @@ def medians(tmp_path: Path, *arguments: str) -> dict[str, list[dict[str, float]]
 
 @pytest.mark.long
 @pytest.mark.timeout(240)
+@pytest.mark.filterwarnings("default:elections without a fault")
 def test_a_cluster_that_goes_on_is_measured(tmp_path: Path) -> None:
     found = medians(tmp_path, "--scenario", "failover,saturation,rejoin")
     (failover,) = found["failover"]
     assert failover["kills"] in {1, 2}  # a slow machine has time for one only
     assert 5 <= failover["gap_min_ms"] <= failover["gap_p50_ms"] <= failover["gap_worst_ms"] < 5_000
     if any(row["elections"] for row in (*found["saturation"], *found["rejoin"])):
-        # A stall of this machine causes one election. A fault of the nodes causes them each time.
+        # A stall of this machine causes an election too, but hardly in two runs.
+        warnings.warn(f"elections without a fault; measuring again: {found}", stacklevel=1)
         (tmp_path / "again").mkdir()
         found = medians(tmp_path / "again", "--scenario", "saturation,rejoin")
     (saturation,) = found["saturation"]

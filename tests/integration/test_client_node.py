@@ -125,7 +125,7 @@ async def test_waiting_for_results(client: Client) -> None:
     tasks = await client.tasks.submit_many([TaskSpec("q", b"%d" % i) for i in range(20)])
     ids = [task.task_id for task in tasks]
     started = time.monotonic()
-    assert not any(task.finished for task in await client.tasks.wait(ids, timeout_ms=300))
+    assert not any(task.finished for task in await client.tasks.wait(ids, timeout_ms=1_000))
     with pytest.raises(DeadlineError):
         await client.tasks.result(ids[0], timeout_ms=200)
     assert time.monotonic() - started < 5
@@ -186,7 +186,7 @@ async def test_locks_are_fair_and_fenced(node: LocalNode, client: Client) -> Non
         assert await client.locks.get("l") is None
         async with client.locks.lock("ttl", ttl_ms=2_500) as grant:
             assert await client.locks.refresh(grant) == 2_500
-            await asyncio.sleep(3)  # longer than its TTL: it is refreshed
+            await asyncio.sleep(5.1)  # longer than two TTLs: it is refreshed again and again
             assert not grant.lost.is_set()
 
 

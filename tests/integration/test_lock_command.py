@@ -82,9 +82,9 @@ async def test_a_lock_that_is_taken_away_ends_the_command() -> None:
 
 
 @pytest.mark.slow
-async def test_a_command_is_kept_beyond_one_lease() -> None:
-    async with local_node() as node, holder(node.address, 4_500) as (process, working):
-        held_until_s = time.monotonic() + 6
+async def test_a_command_is_kept_beyond_two_leases() -> None:
+    async with local_node() as node, holder(node.address, 3_000) as (process, working):
+        held_until_s = time.monotonic() + 6.5
         await eventually(lambda: time.monotonic() > held_until_s)
         assert all(is_running(pid) for pid in working)
         process.terminate()

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-import cProfile
+import gc
+import sys
 import timeit
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 import pytest
 
@@ -57,7 +59,7 @@ from coord.core.tasks.commands import (
 from tests.support.core_identity import hash_of
 
 MAX_CALL_US = 5.0
-MAX_CALLS = 24
+MAX_LINES = 64  # fewer than a walk through the rules takes
 ANN, BOB, ADMIN = [Principal("user", name) for name in ("ann", "bob", "admin")]
 CLAIM = ClaimTasks(("q",), 1, 1_000)
 
@@ -92,7 +94,7 @@ def checks(machine: Machine) -> list[Callable[[], object]]:
     """The check of a write: by a user who may write everything, and by one with 64 rules."""
     narrow = tuple([Rule("write", "key", Span(b"%02d" % n, b"%02d/" % n)) for n in range(64)])
     ask(machine, INTERNAL, PutRole("narrow", narrow), PutUser("eve", (Binding("narrow", "a"),)))
-    put, needs = KvPut(b"a/07", b""), REGISTRY.access[KvPut].needs
+    put, needs = KvPut(b"a/63", b""), REGISTRY.access[KvPut].needs
     both = [
         partial(authorize, machine.state, principal, "", needs, put)
         for principal in (ANN, Principal("user", "eve"))
@@ -101,11 +103,24 @@ def checks(machine: Machine) -> list[Callable[[], object]]:
     return [*both]
 
 
-def test_a_check_makes_few_calls_however_many_rules_there_are(machine: Machine) -> None:
+def test_a_check_runs_few_lines_however_many_rules_there_are(machine: Machine) -> None:
+    events: list[str] = []
+
+    def trace(_frame: object, event: str, _value: object) -> Any:
+        events.append(event)
+        return trace
+
     for check in checks(machine):
-        with cProfile.Profile() as profile:
+        events.clear()
+        before = sys.gettrace()
+        sys.settrace(trace)
+        gc.disable()  # finalizers would count too
+        try:
             check()
-        assert sum(entry.callcount for entry in profile.getstats()) <= MAX_CALLS
+        finally:
+            sys.settrace(before)
+            gc.enable()
+        assert events.count("line") <= MAX_LINES
 
 
 @pytest.mark.long
