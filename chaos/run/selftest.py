@@ -28,10 +28,15 @@ async def _turns(seconds: float) -> None:
 
 
 async def try_store(
-    store: MemoryStore, workload_name: str, seconds: float, seed: int = 0, rate: float = RATE
+    store: MemoryStore,
+    workload_name: str,
+    seconds: float,
+    seed: int = 0,
+    rate: float = RATE,
+    stuck_after_s: float = STUCK_AFTER_S,
 ) -> CheckResult:
     """Run a workload on the store for a while, and return the result of its checker."""
-    options = WorkloadOptions(clients=CLIENTS, rate=rate, stuck_after_s=STUCK_AFTER_S)
+    options = WorkloadOptions(clients=CLIENTS, rate=rate, stuck_after_s=stuck_after_s)
     workload = WORKLOADS[workload_name](options, seed)
     around = Surroundings(store.connect, Recorder(), asyncio.Event())
     await workload.prepare(around)

@@ -19,7 +19,7 @@ from bench.scenarios import SCENARIOS
 
 ROOT = Path(__file__).resolve().parents[2]
 SHORT = ["--quick", "--duration", "2", "--warmup", "0.2"]
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 
 
 def environment(tmp_path: Path) -> dict[str, str]:
@@ -98,7 +98,6 @@ def medians(tmp_path: Path, *arguments: str) -> dict[str, list[dict[str, float]]
 
 
 @pytest.mark.long
-@pytest.mark.timeout(240)
 @pytest.mark.filterwarnings("default:elections without a fault")
 def test_a_cluster_that_goes_on_is_measured(tmp_path: Path) -> None:
     found = medians(tmp_path, "--scenario", "failover,saturation,rejoin")

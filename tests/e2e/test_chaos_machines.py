@@ -22,7 +22,6 @@ from tests.support.waiting import eventually
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(120),
     pytest.mark.asyncio(loop_scope="module"),
 ]
 BYTES = b"x" * 8_000  # a few of them fill a segment

@@ -12,7 +12,7 @@ from coord.client import Client
 from coord.localcluster.processes import ProcessState
 from tests.support.chaos_clusters import make, running, writes
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.mark.slow

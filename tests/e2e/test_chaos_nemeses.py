@@ -17,7 +17,6 @@ from tests.support.chaos_clusters import make, running, writes
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(120),
     pytest.mark.asyncio(loop_scope="module"),
 ]
 

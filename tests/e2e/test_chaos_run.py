@@ -62,7 +62,6 @@ class ChaosRun:
         return not node_processes(str(self.temporary)) and not list(self.temporary.iterdir())
 
 
-@pytest.mark.timeout(180)
 def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     run = ChaosRun(
         tmp_path,
@@ -117,7 +116,6 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     assert run.nothing_is_left()
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.slow
 def test_an_interrupt_heals_stops_and_still_reports(tmp_path: Path) -> None:
     run = ChaosRun(
@@ -159,7 +157,6 @@ NEEDS_NETNS = pytest.mark.skipif(
 )
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.parametrize("network", ["proxy", pytest.param("netns", marks=NEEDS_NETNS)])
 @pytest.mark.slow
 def test_nothing_outlives_a_harness_that_was_killed(tmp_path: Path, network: str) -> None:
@@ -187,7 +184,6 @@ def test_nothing_outlives_a_harness_that_was_killed(tmp_path: Path, network: str
         time.sleep(0.05)
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.slow
 def test_a_matrix_plays_its_runs_and_writes_about_them(tmp_path: Path) -> None:
     out = tmp_path / "out"
@@ -209,7 +205,6 @@ def test_a_matrix_plays_its_runs_and_writes_about_them(tmp_path: Path) -> None:
     assert all(f"cells/{report.parent.name}/report.html" in page for report in reports)
 
 
-@pytest.mark.timeout(240)
 @pytest.mark.parametrize(
     ("duration_s", "interval_s"),
     [

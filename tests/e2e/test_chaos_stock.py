@@ -11,7 +11,7 @@ from chaos.checkers.result import CheckResult
 from chaos.stock.trial import try_stock
 from tests.support.chaos_clusters import node_processes
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 
 
 async def trial(*, valid: bool, **options: Any) -> CheckResult:

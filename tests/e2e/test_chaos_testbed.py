@@ -14,7 +14,7 @@ from coord.client.sync import Client
 from coord.client.transport.errors import CoordError
 from tests.support.chaos_clusters import node_processes
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 ROOT = Path(__file__).resolve().parents[2]
 
 

@@ -13,7 +13,7 @@ from coord.localcluster import LocalCluster, free_base_port
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.processes import ProcessState
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.mark.slow

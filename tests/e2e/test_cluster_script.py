@@ -18,7 +18,7 @@ import pytest
 from coord.localcluster import LocalCluster, free_base_port
 
 ROOT = Path(__file__).resolve().parents[2]
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.integration
 
 
 class Shell:

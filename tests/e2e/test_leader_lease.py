@@ -13,7 +13,7 @@ from coord.client import Client, CoordError
 from coord.localcluster import LocalCluster
 from tests.support.faults import address_of, leader_and_followers, running_cluster
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture

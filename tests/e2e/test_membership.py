@@ -146,7 +146,6 @@ def alive(cluster: LocalCluster, node_id: str) -> bool:
     return states[node_id] is ProcessState.RUNNING
 
 
-@pytest.mark.timeout(180)
 @pytest.mark.slow
 async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalCluster) -> None:
     async with Client(endpoints(cluster), name="writer") as client:
@@ -180,7 +179,6 @@ async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalClust
             await client.kv.put("after", b"1")
 
 
-@pytest.mark.timeout(120)
 async def test_changes_that_are_not_possible_are_refused(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

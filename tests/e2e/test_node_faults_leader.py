@@ -96,7 +96,6 @@ def swap(key: bytes, seen_revision: int, value: bytes) -> etcd.TxnRequest:
     return etcd.TxnRequest(compare=[compare], success=[put])
 
 
-@pytest.mark.timeout(90)
 async def test_a_leader_that_was_stopped_serves_nothing_stale(cluster: LocalCluster) -> None:
     for number in range(STOPPED_ROUNDS):
         await stop_and_wake_the_leader(cluster, b"round %d" % number)

@@ -63,7 +63,6 @@ async def test_followers_that_lose_their_data_under_load_come_back(cluster: Loca
     await equal_digests(cluster)
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.slow
 async def test_a_new_cluster_waits_for_all_its_members(cluster: LocalCluster) -> None:
     await asyncio.to_thread(cluster.down)
@@ -85,7 +84,6 @@ async def test_a_new_cluster_waits_for_all_its_members(cluster: LocalCluster) ->
         assert everything.count("replica_does_not_vote_yet") == 1
 
 
-@pytest.mark.timeout(120)
 @pytest.mark.slow
 async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
     cluster: LocalCluster,

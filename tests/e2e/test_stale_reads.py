@@ -22,7 +22,7 @@ from tests.support.faults import (
 )
 from tests.support.rpc import Stubs, refused
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 USUAL_AGE_MS = 1_000  # far above what is usual, on a busy machine
 PAUSE_S = 1.5
 

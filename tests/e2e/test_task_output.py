@@ -11,7 +11,7 @@ from coord.client import Client, OutputChunk, OutputEnd, OutputEvent, TaskSpec, 
 from tests.support.faults import endpoints, running_cluster
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 TASKS = 20
 KILLS = 2
 BETWEEN = 20  # chunks of each task

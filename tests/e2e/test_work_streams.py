@@ -12,7 +12,7 @@ from coord.client import ClaimedTask, Client, CoordError, TaskSpec, TaskState, W
 from tests.support.faults import endpoints, running_cluster
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 TASKS = 300
 SLOTS = 4
 

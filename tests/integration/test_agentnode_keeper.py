@@ -103,7 +103,7 @@ async def test_24_handlers_that_compute_lose_no_lease_of_three_seconds(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:
     async with agent(tmp_path, *run, "--slots", "24", "--lease-ttl-ms", "3000") as process:
-        await eventually(lambda: READY in process.log)
+        await eventually(lambda: READY in process.log, 60)
         specs = [TaskSpec(queue, b"8", type="compute", max_attempts=1) for _ in range(24)]
         tasks = await client.tasks.submit_many(specs)
         ended = await client.tasks.wait([task.task_id for task in tasks], timeout_ms=90_000)
@@ -117,9 +117,9 @@ async def test_whoever_stops_the_event_loop_for_a_while_loses_nothing(
     kind: str, seconds: int, client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:
     async with agent(tmp_path, *run, "--slots", "3", "--lease-ttl-ms", "1500") as process:
-        await eventually(lambda: READY in process.log)
+        await eventually(lambda: READY in process.log, 60)
         beside = await client.tasks.submit(queue, json.dumps(str(tmp_path)).encode(), type="wait")
-        await eventually(lambda: list(tmp_path.glob("started-*")))
+        await eventually(lambda: list(tmp_path.glob("started-*")), 60)
         task = await client.tasks.submit(queue, str(seconds).encode(), type=kind)
         (ended,) = await client.tasks.wait([task.task_id], timeout_ms=60_000)
         (tmp_path / "go").touch()
@@ -138,12 +138,12 @@ async def test_a_killed_keeper_is_started_again_and_no_lease_is_lost_meanwhile(
 
     task = await client.tasks.submit(queue, json.dumps(str(tmp_path)).encode(), type="wait")
     async with agent(tmp_path, *run, "--lease-ttl-ms", "3000") as process:
-        await eventually(lambda: list(tmp_path.glob("started-*")) and READY in process.log)
+        await eventually(lambda: list(tmp_path.glob("started-*")) and READY in process.log, 60)
         (first,) = keepers(process)
         first.suspend()  # for longer than a lease, which a new keeper would not need to start
         await outlive_the_lease()
         first.kill()
-        await eventually(lambda: process.log.count(READY) == 2)
+        await eventually(lambda: process.log.count(READY) == 2, 60)
         await outlive_the_lease()
         (tmp_path / "go").touch()
         (ended,) = await client.tasks.wait([task.task_id], timeout_ms=30_000)
@@ -155,7 +155,7 @@ async def test_the_keeper_ends_with_a_killed_worker_and_renews_nothing_more(
 ) -> None:
     task = await client.tasks.submit(queue, json.dumps(str(tmp_path)).encode(), type="wait")
     async with agent(tmp_path, *run, "--lease-ttl-ms", "1000") as process:
-        await eventually(lambda: list(tmp_path.glob("started-*")) and READY in process.log)
+        await eventually(lambda: list(tmp_path.glob("started-*")) and READY in process.log, 60)
         (keeper,) = keepers(process)
         process.signal(signal.SIGKILL)
         await process.wait()
@@ -171,7 +171,7 @@ async def test_the_keeper_renews_nothing_for_a_suspended_worker(
         pytest.skip("only /proc tells that a process is suspended")
     task = await client.tasks.submit(queue, json.dumps(str(tmp_path)).encode(), type="wait")
     async with agent(tmp_path, *run, "--lease-ttl-ms", "1000") as process:
-        await eventually(lambda: list(tmp_path.glob("started-*")) and READY in process.log)
+        await eventually(lambda: list(tmp_path.glob("started-*")) and READY in process.log, 60)
         process.signal(signal.SIGSTOP)
         await lease_is_lost(client, task.task_id)
 

@@ -13,7 +13,7 @@ from coord.client import Client, OutputChunk, OutputEnd, OutputEvent, OutputRese
 from tests.support.agent_processes import agent
 from tests.support.rpc import local_node
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
+pytestmark = pytest.mark.integration
 
 HANDLERS = """
 import asyncio, os

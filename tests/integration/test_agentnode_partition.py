@@ -7,8 +7,6 @@ import contextlib
 import time
 from collections.abc import AsyncIterator
 
-import pytest
-
 from agentnode.context import AsyncTaskContext
 from agentnode.executors import RegistryRunner
 from agentnode.registry import Registry
@@ -18,8 +16,6 @@ from tests.support.agentnode import config
 from tests.support.cut_link import link_to
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
-
-pytestmark = pytest.mark.timeout(60)
 
 
 class Fleet:

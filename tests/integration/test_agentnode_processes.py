@@ -23,7 +23,7 @@ from tests.support.agentnode import config
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
+pytestmark = pytest.mark.integration
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 

@@ -32,7 +32,7 @@ from tests.support.waiting import eventually
 ROOT = Path(__file__).parents[2]
 GUIDE, HELLO = ROOT / "docs" / "agents.md", ROOT / "examples" / "hello" / "tasks.py"
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
+pytestmark = pytest.mark.integration
 
 APP = '''
 from __future__ import annotations

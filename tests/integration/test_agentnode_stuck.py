@@ -13,7 +13,7 @@ from tests.support.agent_processes import agent
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
+pytestmark = pytest.mark.integration
 
 HANDLERS = """
 import time

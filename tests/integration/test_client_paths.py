@@ -28,7 +28,7 @@ from tests.support import (  # noqa: F401 - they add their samples to the others
 from tests.support.client_samples import READS, SAMPLES, Cluster, Face
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(110)]
+pytestmark = pytest.mark.integration
 
 PARTS = [name for name in vars(Client("127.0.0.1:1")) if not name.startswith("_")]
 

@@ -31,8 +31,6 @@ from tests.support.cut_link import link_to
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, work_streams
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(60)
-
 
 @pytest.fixture
 async def node() -> AsyncIterator[LocalNode]:

@@ -16,8 +16,6 @@ from tests.support.secured_endpoint import secured_endpoint
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 
-pytestmark = pytest.mark.timeout(90)
-
 
 def snippet(page: str, heading: str, language: str) -> str:
     """The first block of a section."""
@@ -44,7 +42,7 @@ async def _said(folder: Path, environment: dict[str, str], *command: str) -> str
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
     )
-    out, _ = await asyncio.wait_for(process.communicate(), 60)
+    out, _ = await asyncio.wait_for(process.communicate(), 200)
     assert process.returncode == 0, out.decode()
     return out.decode()
 

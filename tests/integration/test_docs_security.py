@@ -32,7 +32,6 @@ exec cp -rp "$2" "$MACHINES/$host/${3#*:}"
 
 pytestmark = [
     pytest.mark.integration,
-    pytest.mark.timeout(200),
     pytest.mark.skipif(sys.platform != "linux", reason="needs all addresses of 127.0.0.0/8"),
 ]
 

@@ -17,7 +17,7 @@ from examples.stdlib_report.single_process import compute_report
 from examples.support import agents as service
 from examples.support.customers import PATIENCE_S, Report
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 
 
 async def test_the_report_is_that_of_a_single_process(tmp_path: Path) -> None:

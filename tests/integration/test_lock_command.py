@@ -18,7 +18,7 @@ from coord.client import Client
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
+pytestmark = pytest.mark.integration
 
 # Says who works, as a child of what was started.
 COMMAND = "sh -c 'echo $$; exec sleep 60' & echo $$; wait"

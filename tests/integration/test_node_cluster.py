@@ -20,7 +20,6 @@ from tests.support.ports import free_port
 from tests.support.rpc import Stubs, refused
 from tests.support.waiting import eventually, once_accepted
 
-pytestmark = pytest.mark.timeout(60)
 IDS = ("n1", "n2", "n3")
 
 

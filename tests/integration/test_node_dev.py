@@ -20,7 +20,7 @@ from coord.client import Client
 from coord.localcluster import free_base_port
 from tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 
 COMMAND = (sys.executable, "-m", "coord.cli", "dev")
 

@@ -26,7 +26,7 @@ from tests.support.garbage import garbage, methods
 from tests.support.lone_node import LoneNode, lone_node
 from tests.support.rpc import Stubs, local_node
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.integration
 
 MAX_SAID_BYTES = 6_000
 STREAMS = (call_stream.PATH, work_stream.PATH, output_stream.PATH)

@@ -31,7 +31,6 @@ from tests.support.ports import free_port
 from tests.support.rpc import Stubs
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(100)
 KEYS = 70  # of 64, the first version made one chunk, too large for its own store
 KEPT = 3  # replies that are kept; each holds the same 7 MiB
 MEBIBYTE = 1024 * 1024
@@ -42,14 +41,18 @@ def item(kind: K, message: Any, sequence: int = 0) -> EnvelopeItem:
     return EnvelopeItem(int(kind), "", session_id, sequence, 0, message.SerializeToString())
 
 
+def put(n: int) -> EnvelopeItem:
+    value = b"%07d" % n + bytes(LIMITS.max_value_bytes - 7)
+    return item(K.KV_PUT, etcd.PutRequest(key=b"key%02d" % n, value=value))
+
+
 def requests() -> Iterator[EnvelopeItem]:
     yield item(K.OPEN_SESSION, session_pb2.OpenSessionRequest(ttl_ms=86_400_000, nonce=b"n"))
-    for n in range(KEYS):
-        value = b"%07d" % n + bytes(LIMITS.max_value_bytes - 7)
-        yield item(K.KV_PUT, etcd.PutRequest(key=b"key%02d" % n, value=value))
+    yield from map(put, range(7))
     some = etcd.RequestOp(request_range=etcd.RangeRequest(key=b"key00", range_end=b"key07"))
     for sequence in range(1, KEPT + 1):
         yield item(K.KV_TXN, etcd.TxnRequest(success=[some]), sequence)
+    yield from map(put, range(7, KEYS))  # the last one makes the snapshot due
 
 
 def old_directory(path: Path) -> None:

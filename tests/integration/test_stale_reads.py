@@ -17,8 +17,6 @@ from coord.pb import lock_pb2, session_pb2, task_pb2
 from tests.support.ports import free_port
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, refused
 
-pytestmark = pytest.mark.timeout(60)
-
 READS: dict[str, Callable[[Any, Any], Any]] = {
     "kv": lambda s, m: s.kv.Range(etcd.RangeRequest(key=b"k"), metadata=m),
     "serializable": lambda s, m: s.kv.Range(

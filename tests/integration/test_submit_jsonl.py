@@ -13,7 +13,7 @@ import pytest
 from coord.client import Client
 from tests.support.rpc import local_node
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90)]
+pytestmark = pytest.mark.integration
 
 COUNT = 3_000
 

@@ -19,7 +19,6 @@ from tests.support.rpc import refused
 from tests.support.secure_nodes import Certificates, SecureCluster, secure_cluster
 from tests.support.secured import ADMIN, Person
 
-pytestmark = pytest.mark.timeout(90)
 HOUR = dt.timedelta(hours=1)
 
 

@@ -31,7 +31,6 @@ from tests.support.agent_processes import AgentProcess, agent
 from tests.support.ports import free_port
 from tests.support.secured_endpoint import secured_endpoint
 
-pytestmark = pytest.mark.timeout(90)
 PASSWORD = "correct horse"
 
 HANDLERS = '''

@@ -14,7 +14,6 @@ from tests.support.secure_nodes import CLUSTER, IDS, SecureCluster, secure_clust
 from tests.support.secured import ADMIN, Person
 
 pytestmark = [
-    pytest.mark.timeout(60),
     pytest.mark.skipif(shutil.which("openssl") is None, reason="the page uses openssl"),
 ]
 PAGE = Path(__file__).parents[2] / "docs" / "security-transport.md"

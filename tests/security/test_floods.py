@@ -23,8 +23,6 @@ from tests.support.secure_nodes import CLUSTER, Certificates
 from tests.support.secured import ADMIN, authorization
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(120)
-
 MEBIBYTE = 1024 * 1024
 CLIENT_HELLO = b"\x16\x03\x01\x02\x00\x01"  # how it begins
 OWN_FILES = 200

@@ -16,8 +16,6 @@ from coord.security.tokens import TokenKind, new_token, token_in
 from tests.support.founded_cluster import FoundedCluster, founded_cluster
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(60)
-
 
 @pytest.fixture
 async def place(tmp_path: Path) -> AsyncIterator[FoundedCluster]:

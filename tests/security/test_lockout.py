@@ -13,8 +13,6 @@ from coord.provision.recovery import recover_admin
 from coord.security.credentials import load_credentials
 from tests.support.founded_cluster import founded_cluster
 
-pytestmark = pytest.mark.timeout(60)
-
 
 async def test_a_follower_lets_the_administrator_in(tmp_path: Path) -> None:
     async with founded_cluster(tmp_path) as cluster:

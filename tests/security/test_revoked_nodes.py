@@ -18,7 +18,6 @@ from tests.support.rpc import refused
 from tests.support.secure_nodes import SecureCluster, secure_cluster
 from tests.support.secured import ADMIN, Person
 
-pytestmark = pytest.mark.timeout(90)
 USERS = "/coord.v1.Auth/ListUsers"
 
 

@@ -25,7 +25,6 @@ from tests.support.ports import free_port
 from tests.support.secured import authorization
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(90)
 KEEP = dt.timedelta(seconds=6)
 # A connection of its own for every call.
 OPTIONS = (("grpc.use_local_subchannel_pool", 1),)

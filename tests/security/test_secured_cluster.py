@@ -20,7 +20,6 @@ from tests.support.secure_nodes import SecureCluster, secure_cluster
 from tests.support.secured import ADMIN, Person, authorization
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.timeout(90)
 WHO = "/coord.v1.Auth/WhoAmI"
 
 

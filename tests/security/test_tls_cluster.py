@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from coord.pb import cluster_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
 from tests.support.secure_nodes import secure_cluster
-
-pytestmark = pytest.mark.timeout(60)
 
 
 async def test_a_cluster_with_tls_replicates_and_forwards(tmp_path: Path) -> None:

@@ -27,6 +27,7 @@ from chaos.workloads.leases import SESSION_MS
 from chaos.workloads.locks import TTL_MS
 from coord.localcluster.processes import ProcessState
 from tests.support.chaos_clusters import Choosing
+from tests.support.waiting import eventually
 
 RECORDS = bytes(range(1, 201)) * 10 + bytes(93)  # of a journal, and room for more
 
@@ -269,7 +270,9 @@ async def test_flapping_joins_and_cuts_again(tmp_path: Path) -> None:
     cut = nemesis._set
     nemesis._set = lambda *, cut: changes.append(cut)
     await nemesis.begin()
-    await nemesis.last(0.05)
+    lasting = asyncio.create_task(nemesis.last(60))
+    await eventually(lambda: len(changes) >= 4)
+    lasting.cancel()
     assert changes[:4] == [True, False, True, False]
     nemesis._set = cut
     await nemesis.end()
