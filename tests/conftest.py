@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from contextlib import nullcontext
+from unittest import mock
 
 import pytest
 from hypothesis import settings
@@ -41,6 +42,22 @@ def stalls(pytestconfig: pytest.Config) -> Iterator[None]:
     stall_ms = pytestconfig.getoption("--stall-ms")
     with stalled(stall_ms) if stall_ms else nullcontext():
         yield
+
+
+@pytest.fixture(autouse=True)
+def process_as_it_was() -> Iterator[None]:
+    """Undo what commands do to their process when a test runs them in this one. The order of the
+    tests differs from run to run."""
+    before = dict(os.environ)
+    with (
+        mock.patch("coord.security.credentials._inherited", []),
+        mock.patch("agentnode.identity._taken", {}),
+    ):
+        yield
+    # Only what differs is touched, because threads of gRPC may read the environment meanwhile.
+    for name in os.environ.keys() - before.keys():
+        del os.environ[name]
+    os.environ.update(before.items() - os.environ.items())
 
 
 @pytest.fixture

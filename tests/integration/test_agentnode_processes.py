@@ -212,11 +212,11 @@ async def test_suspended_agent_wakes_up_to_a_lost_lease_and_commits_nothing(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
     task = await submit_step(client, queue, folder)
-    short = [*run, "--lease-ttl-ms", "1000"]
+    short = [*run, "--lease-ttl-ms", "2000"]
     async with agent(folder, *short) as sleeper:
         await eventually(lambda: started(folder, 1))
         sleeper.signal(signal.SIGSTOP)
-        async with agent(folder, *short) as other:
+        async with agent(folder, *run) as other:
             await eventually(lambda: started(folder, 2))
             # Both handlers may now finish; only the holder's result counts.
             sleeper.signal(signal.SIGCONT)

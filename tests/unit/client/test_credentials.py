@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from coord.client import Credentials
-from coord.security import credentials as module
 from coord.security.credentials import (
     NO_CREDENTIALS,
     CredentialsError,
@@ -118,8 +117,7 @@ def test_a_login_is_for_the_nodes_that_it_names(tmp_path: Path) -> None:
     assert origin_of(endpoints=("c:3",), environment=around).read() == NO_CREDENTIALS
 
 
-def test_a_process_can_inherit_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "_inherited", [])
+def test_a_process_can_inherit_credentials() -> None:
     passed_on = Origin.from_json(Origin(Credentials(TOKEN), namespace="n").to_json())
     inherit(passed_on)
     assert origin_of(environment={}).read() == Credentials(TOKEN, namespace="n")
