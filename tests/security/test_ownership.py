@@ -6,13 +6,13 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
-import grpc.aio
 import pytest
 
-from coord.pb import lock_pb2, output_pb2, session_pb2, task_pb2, work_pb2
+from coord.pb import lock_pb2, output_pb2, session_pb2, task_pb2
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured, secured_node
 from tests.support.waiting import eventually
+from tests.support.worker import Worker
 
 TASKS = "/coord.v1.Tasks/"
 LOCK = "/coord.v1.Locks/Acquire"
@@ -42,35 +42,6 @@ async def claimed(node: Secured, worker: Person) -> tuple[int, task_pb2.ClaimReq
         lease_ttl_ms=10_000,
     )
     return session_id, request, (await worker.call(f"{TASKS}Claim", request)).tasks[0]
-
-
-async def say(stream: Any, **fields: Any) -> None:
-    await stream.write(work_pb2.WorkerMessage(**fields).SerializeToString())
-
-
-async def hear(stream: Any) -> work_pb2.ServerMessage:
-    return work_pb2.ServerMessage.FromString(await stream.read())
-
-
-async def rest_of(stream: Any) -> list[work_pb2.ServerMessage]:
-    """End a stream, and return the answers to all that was under way."""
-    await stream.done_writing()
-    said = []
-    while (data := await stream.read()) is not grpc.aio.EOF:
-        said.append(work_pb2.ServerMessage.FromString(data))
-    return said
-
-
-async def greeted(person: Person, session_id: int, **hello: Any) -> Any:
-    """A work stream on which this person has named a session."""
-    stream = person.channel.stream_stream("/coord.v1.Work/Work")(
-        metadata=person.metadata, timeout=30
-    )
-    await say(
-        stream, hello={"session_id": session_id, "queues": ["q"], "lease_ttl_ms": 10_000, **hello}
-    )
-    assert (await hear(stream)).welcome
-    return stream
 
 
 async def test_a_worker_serves_only_queues_that_it_may_work_on(
@@ -106,14 +77,16 @@ async def test_a_session_exists_only_for_its_user(
 
 
 async def test_a_work_stream_renews_only_a_session_of_its_user(
+    node: Secured,
     people: tuple[Person, Person],
 ) -> None:
     session_id = await people[0].open_session()
     renewed = []
     for person in people:
-        stream = await greeted(person, session_id)
-        await say(stream, keep_alive=True, clock_ms=7)
-        renewed.append(any(one.alive_clock_ms == 7 for one in await rest_of(stream)))
+        worker = await Worker(node.node, session_id, metadata=person.metadata).greet()
+        await worker.say(keep_alive=True)
+        await worker.end()
+        renewed.append(any(one.alive_clock_ms == worker.clock_ms for one in worker.messages))
     assert renewed == [True, False]
 
 
@@ -123,12 +96,15 @@ async def test_a_stranger_cannot_take_the_news_of_a_lease_from_its_holder(
     ann, nobody = people[0], await node.person("nobody")
     session_id, _, task = await claimed(node, ann)
     held = [{"task_id": task.task_id, "fencing_token": task.fencing_token}]
-    holder = await greeted(ann, session_id, held=held)
-    stranger = await greeted(nobody, await nobody.open_session(), held=held)
+    holder = await Worker(node.node, session_id, metadata=ann.metadata, held=held).greet()
+    own_id = await nobody.open_session()
+    stranger = await Worker(node.node, own_id, metadata=nobody.metadata, held=held).greet()
     await node.admin.call(f"{TASKS}Cancel", task_pb2.CancelTaskRequest(task_id=task.task_id))
-    assert [lost.task_id for lost in (await hear(holder)).lost] == [task.task_id]
-    assert not [one for one in await rest_of(stranger) if one.lost]
-    holder.cancel()
+    await eventually(lambda: holder.lost, what="the holder is told")
+    assert [lost.task_id for lost in holder.lost] == [task.task_id]
+    await stranger.end()
+    assert not stranger.lost
+    await holder.end()
 
 
 async def test_a_claim_that_waits_has_its_own_session(

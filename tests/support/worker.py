@@ -18,11 +18,18 @@ from tests.support.waiting import eventually
 class Worker:
     """A stream, and what the node said on it."""
 
-    def __init__(self, node: LocalNode, session_id: int, **hello: Any) -> None:
+    def __init__(
+        self,
+        node: LocalNode,
+        session_id: int,
+        *,
+        metadata: tuple[tuple[str, str], ...] = (),
+        **hello: Any,
+    ) -> None:
         fields = {"session_id": session_id, "queues": ["q"], "lease_ttl_ms": 60_000} | hello
         self.session_id = session_id
         self.hello = pb.WorkerHello(**fields)
-        self.rpc: Any = node.stubs.channel.stream_stream(work_stream.PATH)()
+        self.rpc: Any = node.stubs.channel.stream_stream(work_stream.PATH)(metadata=metadata)
         self.messages: list[pb.ServerMessage] = []
         self.clock_ms = 1_000_000
         self.reading = asyncio.create_task(self._read())
