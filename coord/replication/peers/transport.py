@@ -176,7 +176,7 @@ class PeerTransport:
         self._running = False
         server, self._server = self._server, None
         if server is not None:
-            server.close()
+            await _stop_listening(server)
         if self._tls_acceptor is not None:
             self._tls_acceptor.stop()
         tasks = [peer.dialling for peer in self._peers.values()] + [self._watching]
@@ -531,6 +531,17 @@ class PeerTransport:
             self._log.callback_failed(name, args[0], error)
             return False
         return True
+
+
+async def _stop_listening(server: asyncio.Server) -> None:
+    """Close a server. asyncio takes up a socket a turn after it has accepted it, and never closes
+    it if the server was closed in between. So this first stops accepting, for one turn."""
+    try:
+        for listening in server.sockets:
+            asyncio.get_running_loop().remove_reader(listening.fileno())
+        await asyncio.sleep(0)
+    finally:
+        server.close()
 
 
 async def _cancel(tasks: list[asyncio.Task[None]]) -> None:

@@ -590,3 +590,17 @@ def test_addresses(address: str, parts: tuple[str, int]) -> None:
 def test_malformed_addresses(address: str) -> None:
     with pytest.raises(ValueError, match="host:port"):
         split_address(address)
+
+
+@pytest.mark.parametrize("turns", range(6))
+async def test_a_connection_that_comes_while_the_node_stops_is_closed(turns: int) -> None:
+    """An event loop takes several turns to accept one, and the node may stop in each of them."""
+    loop = asyncio.get_running_loop()
+    async with Node("a") as a:
+        with socket.create_connection(("127.0.0.1", a.port)) as late:
+            late.setblocking(False)
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            await a.transport.stop()
+            with contextlib.suppress(ConnectionResetError):
+                assert await asyncio.wait_for(loop.sock_recv(late, 1), 10) == b""
