@@ -24,6 +24,7 @@ new level. The level never goes down.
               hears of a failure before the skips that follow from it; identity: tokens end with
               their makers, those of tasks have their own sessions, added nodes need rights, each
               user has a share of the audit log
+    level 8   a task can wait for several things at the same time
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 beside it, because old logs are replayed with it.
@@ -33,5 +34,5 @@ from __future__ import annotations
 
 from typing import Final
 
-HIGHEST_LEVEL: Final = 7
+HIGHEST_LEVEL: Final = 8
 """The highest level that this build supports."""
