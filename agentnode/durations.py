@@ -1,6 +1,10 @@
-"""Times in milliseconds, as all options take them."""
+"""Durations and shares, as options take them."""
 
 from __future__ import annotations
+
+from coord.client.durations import Duration, to_ms
+
+__all__ = ["Duration", "days", "hours", "minutes", "permille", "seconds", "to_ms"]
 
 _SECOND_MS = 1_000
 
