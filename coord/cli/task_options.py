@@ -12,7 +12,7 @@ import typer
 from coord.cli.amounts import AMOUNT, amounts, conditions, costs
 from coord.cli.output import pairs
 from coord.cli.remote import Remote
-from coord.client import ConcurrencyStrategy, OnExhausted, TaskOptions
+from coord.client import ConcurrencyStrategy, OnExhausted, PayloadForm, TaskOptions
 from coord.terminal.options import whole
 
 LONGEST_MS: Final = 366 * 86_400_000
@@ -42,6 +42,7 @@ def _word(of: type[IntEnum]) -> Callable[[Any], int]:
 WORDS: Final = {
     "on_exhausted": _word(OnExhausted),
     "concurrency_strategy": _word(ConcurrencyStrategy),
+    "payload_form": _word(PayloadForm),
 }
 
 
@@ -207,6 +208,16 @@ OPTIONS: Final[dict[str, Any]] = {
         "--affinity-wait-ms",
         "Longest wait for that worker; then any one may take the task. 0 means 3000.",
     ),
+    "payload_form": Annotated[
+        int,
+        typer.Option(
+            "--payload-form",
+            parser=WORDS["payload_form"],
+            metavar="single|named|none",
+            help="Whether the payload is one argument of the task function, or arguments by name.",
+            show_default="inferred",
+        ),
+    ],
 }
 # Options that may be repeated, with what makes one value of all that was given.
 _REPEATED: Final[dict[str, Callable[[list[str]], object]]] = {

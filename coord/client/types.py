@@ -57,6 +57,19 @@ class OnExhausted(IntEnum):
     """Its queue is paused, and the task waits there with fresh attempts until you resume it."""
 
 
+class PayloadForm(IntEnum):
+    """How the payload of a task holds the arguments of its function."""
+
+    UNSPECIFIED = 0
+    """The worker infers it from the payload and the function's signature."""
+    SINGLE = 1
+    """The payload is one argument."""
+    NAMED = 2
+    """The payload is a JSON object of arguments by name."""
+    NONE = 3
+    """The task has no arguments, whatever its payload is."""
+
+
 class ConcurrencyStrategy(IntEnum):
     """The fate of a new task, or of others, while as many tasks of its concurrency key are
     unfinished as may run at a time."""
@@ -120,6 +133,7 @@ class TaskSpec:
     concurrency_strategy: int = 0  # a ConcurrencyStrategy
     affinity_key: str = ""  # tasks with the same key go to the same worker; it is waited for
     affinity_wait_ms: int = 0  # so long at most, then any worker may take the task; 0 = 3000
+    payload_form: int = 0  # a PayloadForm
 
     @classmethod
     def of(cls, queue: str, payload: bytes, options: TaskOptions) -> TaskSpec:
@@ -164,6 +178,7 @@ class TaskOptions(TypedDict, total=False):
     concurrency_strategy: int
     affinity_key: str
     affinity_wait_ms: int
+    payload_form: int
 
 
 def takes_task_options(function: F) -> F:
@@ -242,6 +257,7 @@ class ClaimedTask(NamedTuple):
     gang: Gang | None = None
     handover: Handover | None = None  # what earlier holders have left; None for the first one
     workflow: WorkflowPart | None = None  # its place in a workflow, and what others give to it
+    payload_form: int = 0  # a PayloadForm
 
 
 @dataclass(frozen=True, slots=True)

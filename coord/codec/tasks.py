@@ -264,6 +264,8 @@ class ClaimResponse:
         )
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow)
+        if task.options.payload_form:
+            claimed.payload_form = task.options.payload_form  # type: ignore[assignment]
         if _has_more(task):
             _show_more(task, claimed)
         last = task.last_attempt

@@ -59,10 +59,12 @@ free room are still accepted."""
 
 class Trim(NamedTuple):
     """How a command is cut down to what builds know that are below a level: `take_out` removes the
-    fields that came with it. Whoever is at a lower level does not see them, in whatever request."""
+    fields that came with it. Whoever is at a lower level does not see them, in whatever request.
+    A request that sets them is refused there, unless they are `optional`."""
 
     level: int
     take_out: Callable[[Any], None]
+    optional: bool = False
 
 
 class Holding(NamedTuple):
@@ -256,7 +258,7 @@ class Registry:
         """A field that is set and came with a later level than this, and that level; None if there
         is none. Then the command is as it was; otherwise it has lost the field."""
         for trim in self.trims.get(type(command), ()):
-            if level < trim.level:
+            if level < trim.level and not trim.optional:
                 before = _fields_in(command)
                 trim.take_out(command)
                 for (name, was), (_, now) in zip(before, _fields_in(command), strict=True):

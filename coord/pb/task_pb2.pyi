@@ -11,11 +11,16 @@ from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 from coord.pb.task_spec_pb2 import TaskSpec as TaskSpec
 from coord.pb.task_spec_pb2 import OnExhausted as OnExhausted
+from coord.pb.task_spec_pb2 import PayloadForm as PayloadForm
 
 DESCRIPTOR: _descriptor.FileDescriptor
 ON_EXHAUSTED_DEAD: _task_spec_pb2.OnExhausted
 ON_EXHAUSTED_PAUSE: _task_spec_pb2.OnExhausted
 ON_EXHAUSTED_ASK: _task_spec_pb2.OnExhausted
+PAYLOAD_FORM_UNSPECIFIED: _task_spec_pb2.PayloadForm
+PAYLOAD_FORM_SINGLE: _task_spec_pb2.PayloadForm
+PAYLOAD_FORM_NAMED: _task_spec_pb2.PayloadForm
+PAYLOAD_FORM_NONE: _task_spec_pb2.PayloadForm
 
 class RetentionPolicy(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -172,7 +177,7 @@ class Gang(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., index: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class ClaimedTask(_message.Message):
-    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "resources", "gang", "handover", "workflow")
+    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "resources", "gang", "handover", "workflow", "payload_form")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -205,6 +210,7 @@ class ClaimedTask(_message.Message):
     GANG_FIELD_NUMBER: _ClassVar[int]
     HANDOVER_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FORM_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     queue: str
     type: str
@@ -223,7 +229,8 @@ class ClaimedTask(_message.Message):
     gang: Gang
     handover: _journal_pb2.Handover
     workflow: _workflow_pb2.WorkflowPart
-    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ...) -> None: ...
+    payload_form: _task_spec_pb2.PayloadForm
+    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ...) -> None: ...
 
 class ClaimResponse(_message.Message):
     __slots__ = ("header", "tasks")

@@ -13,12 +13,23 @@ class OnExhausted(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ON_EXHAUSTED_DEAD: _ClassVar[OnExhausted]
     ON_EXHAUSTED_PAUSE: _ClassVar[OnExhausted]
     ON_EXHAUSTED_ASK: _ClassVar[OnExhausted]
+
+class PayloadForm(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    PAYLOAD_FORM_UNSPECIFIED: _ClassVar[PayloadForm]
+    PAYLOAD_FORM_SINGLE: _ClassVar[PayloadForm]
+    PAYLOAD_FORM_NAMED: _ClassVar[PayloadForm]
+    PAYLOAD_FORM_NONE: _ClassVar[PayloadForm]
 ON_EXHAUSTED_DEAD: OnExhausted
 ON_EXHAUSTED_PAUSE: OnExhausted
 ON_EXHAUSTED_ASK: OnExhausted
+PAYLOAD_FORM_UNSPECIFIED: PayloadForm
+PAYLOAD_FORM_SINGLE: PayloadForm
+PAYLOAD_FORM_NAMED: PayloadForm
+PAYLOAD_FORM_NONE: PayloadForm
 
 class TaskSpec(_message.Message):
-    __slots__ = ("queue", "payload", "priority", "idempotency_key", "type", "delay_ms", "not_before_unix_ms", "max_attempts", "backoff_initial_ms", "backoff_max_ms", "backoff_multiplier_permille", "attempt_timeout_ms", "progress_timeout_ms", "total_timeout_ms", "retention_ms", "labels", "max_lost_leases", "needs", "schedule_to_start_timeout_ms", "retry_jitter_permille", "on_exhausted", "deadline_ms", "weight", "size")
+    __slots__ = ("queue", "payload", "priority", "idempotency_key", "type", "delay_ms", "not_before_unix_ms", "max_attempts", "backoff_initial_ms", "backoff_max_ms", "backoff_multiplier_permille", "attempt_timeout_ms", "progress_timeout_ms", "total_timeout_ms", "retention_ms", "labels", "max_lost_leases", "needs", "schedule_to_start_timeout_ms", "retry_jitter_permille", "on_exhausted", "deadline_ms", "weight", "size", "payload_form")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -50,6 +61,7 @@ class TaskSpec(_message.Message):
     DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
     WEIGHT_FIELD_NUMBER: _ClassVar[int]
     SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FORM_FIELD_NUMBER: _ClassVar[int]
     queue: str
     payload: bytes
     priority: int
@@ -74,4 +86,5 @@ class TaskSpec(_message.Message):
     deadline_ms: int
     weight: int
     size: int
-    def __init__(self, queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., type: _Optional[str] = ..., delay_ms: _Optional[int] = ..., not_before_unix_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., backoff_initial_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., backoff_multiplier_permille: _Optional[int] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., total_timeout_ms: _Optional[int] = ..., retention_ms: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_lost_leases: _Optional[int] = ..., needs: _Optional[_Union[_scheduling_pb2.Needs, _Mapping]] = ..., schedule_to_start_timeout_ms: _Optional[int] = ..., retry_jitter_permille: _Optional[int] = ..., on_exhausted: _Optional[_Union[OnExhausted, str]] = ..., deadline_ms: _Optional[int] = ..., weight: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
+    payload_form: PayloadForm
+    def __init__(self, queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., type: _Optional[str] = ..., delay_ms: _Optional[int] = ..., not_before_unix_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., backoff_initial_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., backoff_multiplier_permille: _Optional[int] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., total_timeout_ms: _Optional[int] = ..., retention_ms: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., max_lost_leases: _Optional[int] = ..., needs: _Optional[_Union[_scheduling_pb2.Needs, _Mapping]] = ..., schedule_to_start_timeout_ms: _Optional[int] = ..., retry_jitter_permille: _Optional[int] = ..., on_exhausted: _Optional[_Union[OnExhausted, str]] = ..., deadline_ms: _Optional[int] = ..., weight: _Optional[int] = ..., size: _Optional[int] = ..., payload_form: _Optional[_Union[PayloadForm, str]] = ...) -> None: ...

@@ -301,6 +301,8 @@ def task_of(form: TaskForm) -> task_spec_pb2.TaskSpec:
     requires = given.pop("requires", [])
     if "on_exhausted" in given:
         given["on_exhausted"] = number_of(task_spec_pb2.OnExhausted, form.on_exhausted)
+    if "payload_form" in given:
+        given["payload_form"] = number_of(task_spec_pb2.PayloadForm, form.payload_form)
     if "concurrency_strategy" in given:
         kinds = scheduling_pb2.ConcurrencyStrategy
         given["concurrency_strategy"] = number_of(kinds, form.concurrency_strategy)

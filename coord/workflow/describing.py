@@ -18,6 +18,7 @@ _ENUMS: Final = {
     "on": pb.EdgeKind,
     "on_timeout": pb.OnTimeout,
     "on_exhausted": task_spec_pb2.OnExhausted,
+    "payload_form": task_spec_pb2.PayloadForm,
     "concurrency_strategy": scheduling_pb2.ConcurrencyStrategy,
 }
 _JSON: Final = frozenset({"input_schema", "answer_schema"})

@@ -12,10 +12,15 @@ DIGEST_LENGTH: Final = 64
 
 def canonical_bytes(definition: pb.WorkflowDefinition) -> bytes:
     """Return the one form in which a definition is stored and hashed: fields by number, maps by
-    key, nothing that this version does not know."""
+    key, nothing that this version does not know. Payload forms are left out, so that a definition
+    has the same digest at every feature level."""
     known = pb.WorkflowDefinition()
     known.CopyFrom(definition)
     known.DiscardUnknownFields()
+    for node in known.nodes:
+        for work in (node.task, node.compensate):
+            if work.task.payload_form:
+                work.task.ClearField("payload_form")
     return known.SerializeToString(deterministic=True)
 
 

@@ -179,6 +179,7 @@ class TaskForm(Form):
     fairness_key: Text = ""
     affinity_key: Text = ""
     affinity_wait_ms: Duration = 0
+    payload_form: Literal["unspecified", "single", "named", "none"] = "unspecified"
 
 
 class ApproveForm(Form):

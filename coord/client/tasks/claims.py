@@ -263,6 +263,7 @@ def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> 
         gang_of(task) if task.HasField("gang") else None,
         handover_from(task.handover) if task.HasField("handover") else None,
         task.workflow if task.HasField("workflow") else None,
+        task.payload_form,
     )
 
 

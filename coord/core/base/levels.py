@@ -24,7 +24,8 @@ new level. The level never goes down.
               hears of a failure before the skips that follow from it; identity: tokens end with
               their makers, those of tasks have their own sessions, added nodes need rights, each
               user has a share of the audit log
-    level 8   a task can wait for several things at the same time
+    level 8   a task can wait for several things at the same time;
+              a task records how its payload holds its arguments
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 beside it, because old logs are replayed with it.

@@ -41,6 +41,7 @@ class TaskSpec:
     deadline_ms: int = 0
     weight: int = 0
     size: int = 0
+    payload_form: int = field(default=0, compare=False)  # a `PayloadForm`; in no digest
     # What `coord.core.tasks.digests` makes of it; kept, since a task with a key is hashed twice.
     digested: bytes | None = field(default=None, init=False, repr=False, compare=False)
 
@@ -217,6 +218,15 @@ class DeleteQueue:
     queue: str
     force: bool
     limit: int
+
+
+class PayloadForm(IntEnum):
+    """How the payload holds the arguments of a function: see coord.v1.PayloadForm."""
+
+    UNSPECIFIED = 0
+    SINGLE = 1
+    NAMED = 2
+    NONE = 3
 
 
 class OnExhausted(IntEnum):

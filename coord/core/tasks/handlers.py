@@ -182,6 +182,7 @@ def _options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> TaskOptions
         or spec.schedule_to_start_timeout_ms
         or spec.retry_jitter_permille
         or spec.on_exhausted
+        or spec.payload_form
     ):
         return default
     initial_ms = spec.backoff_initial_ms or default.backoff_initial_ms
@@ -200,6 +201,7 @@ def _options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> TaskOptions
         spec.schedule_to_start_timeout_ms,
         spec.retry_jitter_permille,
         spec.on_exhausted,
+        spec.payload_form,
     )
     return tables.share(options)
 

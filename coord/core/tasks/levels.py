@@ -5,7 +5,8 @@ anything looks at the command."""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Iterable
+from typing import Any, Final
 
 from coord.core.domain import Trim
 from coord.core.tasks.commands import (
@@ -14,11 +15,13 @@ from coord.core.tasks.commands import (
     OnExhausted,
     SetQueue,
     SubmitTasks,
+    TaskSpec,
 )
 
 SCHEDULING_LEVEL: Final = 3
 PLACEMENT_LEVEL: Final = 4
 WORKFLOW_LEVEL: Final = 6
+PAYLOAD_FORM_LEVEL: Final = 8
 
 
 def _submit(command: SubmitTasks) -> None:
@@ -75,13 +78,37 @@ def _without_asking(command: SubmitTasks) -> None:
             spec.on_exhausted = int(OnExhausted.DEAD)
 
 
+def _without_forms(command: SubmitTasks) -> None:
+    for spec in command.tasks:
+        spec.payload_form = 0
+
+
+def drop_payload_forms(nodes: Iterable[Any]) -> None:
+    """Clear the payload form in the tasks of these workflow nodes."""
+    for node in nodes:
+        for spec in (node.does, node.compensate):
+            if isinstance(spec, TaskSpec):
+                spec.payload_form = 0
+
+
+def _without_forms_of_added_nodes(command: CompleteTasks) -> None:
+    for item in command.items:
+        if item.commit is not None:
+            drop_payload_forms(item.commit.children)
+
+
 TRIMS: Final = {
     SubmitTasks: (
         Trim(SCHEDULING_LEVEL, _submit),
         Trim(PLACEMENT_LEVEL, _place_tasks),
         Trim(WORKFLOW_LEVEL, _without_asking),
+        Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
     ),
-    CompleteTasks: (Trim(SCHEDULING_LEVEL, _complete), Trim(WORKFLOW_LEVEL, _without_commits)),
+    CompleteTasks: (
+        Trim(SCHEDULING_LEVEL, _complete),
+        Trim(WORKFLOW_LEVEL, _without_commits),
+        Trim(PAYLOAD_FORM_LEVEL, _without_forms_of_added_nodes, optional=True),
+    ),
     FailTasks: (Trim(SCHEDULING_LEVEL, _fail),),
     SetQueue: (
         Trim(SCHEDULING_LEVEL, _set_queue),

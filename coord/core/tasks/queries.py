@@ -231,6 +231,7 @@ def _spec_of(task: Task) -> TaskSpec:
         deadline_ms=hints.deadline_ms,
         weight=hints.weight,
         size=hints.size,
+        payload_form=options.payload_form,
         needs=task.needs,
     )
 

@@ -28,7 +28,7 @@ from coord.core.tasks.states import FINISHED
 
 _SERIAL_MASK: Final = (1 << 64) - 1
 _LEVEL_1_OPTIONS: Final = 11  # how many fields of `TaskOptions` there are up to level 2
-_NO_RETRY_OPTIONS: Final = (0, 0, 0)  # the others
+_LEVEL_3_OPTIONS: Final = 14  # and up to level 7
 
 
 def task_id_of(serial: int) -> str:
@@ -77,6 +77,8 @@ class TaskOptions(NamedTuple):
     schedule_to_start_timeout_ms: int = 0  # 0: none
     retry_jitter_permille: int = 0  # 0: the default
     on_exhausted: int = 0  # an `OnExhausted`
+    # ---- from level 8 on
+    payload_form: int = 0  # a `PayloadForm`
 
 
 class Hints(NamedTuple):
@@ -453,8 +455,8 @@ def _options_row(options: TaskOptions) -> Row:
     """The row of options. Those that came with a feature level stand in it only where they are
     set."""
     row = tuple(options)
-    if row[_LEVEL_1_OPTIONS:] != _NO_RETRY_OPTIONS:
-        return row
+    if any(row[_LEVEL_1_OPTIONS:]):
+        return row if any(row[_LEVEL_3_OPTIONS:]) else row[:_LEVEL_3_OPTIONS]
     return row[: _LEVEL_1_OPTIONS if options.max_lost_leases else _LEVEL_1_OPTIONS - 1]
 
 

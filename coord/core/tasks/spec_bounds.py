@@ -15,11 +15,12 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.bounds import check_needs
-from coord.core.tasks.commands import OnExhausted, TaskSpec
+from coord.core.tasks.commands import OnExhausted, PayloadForm, TaskSpec
 
 _MAX_UNIX_MS: Final = (1 << 53) - 1
 _ON_EXHAUSTED: Final = frozenset(int(one) for one in OnExhausted)
 _ON_EXHAUSTED_NAMES: Final = ", ".join(one.name for one in OnExhausted)
+_PAYLOAD_FORMS: Final = frozenset(int(one) for one in PayloadForm)
 _MAX_PRIORITY: Final = (1 << 31) - 1
 _MIN_PRIORITY: Final = -(1 << 31)
 _MAX_HINT: Final = 1_000_000_000
@@ -51,6 +52,8 @@ def check_spec(spec: TaskSpec) -> Rejected | None:
         return refused
     if len(spec.payload) > LIMITS.max_payload_bytes:
         return check_bytes("payload", spec.payload, LIMITS.max_payload_bytes)
+    if spec.payload_form not in _PAYLOAD_FORMS:
+        return invalid("payload_form", "payload_form must be SINGLE, NAMED, NONE or unspecified")
     if spec.needs is not None:
         refused = check_needs(spec.needs)
         if refused is not None:

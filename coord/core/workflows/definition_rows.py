@@ -27,6 +27,7 @@ from coord.core.workflows.definitions import (
 
 _TASK, _APPROVAL, _WAIT, _CHILD = range(4)
 _SPEC_FIELDS: Final = tuple([one.name for one in fields(TaskSpec) if one.init])
+_LEVEL_6_FIELDS: Final = _SPEC_FIELDS.index("size") + 1  # later ones are stored only if one is set
 
 
 def spec_row(spec: TaskSpec) -> Row:
@@ -39,7 +40,7 @@ def spec_row(spec: TaskSpec) -> Row:
         elif name == "needs" and value is not None:
             value = encode_needs(value)
         row.append(value)
-    return tuple(row)
+    return tuple(row if any(row[_LEVEL_6_FIELDS:]) else row[:_LEVEL_6_FIELDS])
 
 
 def spec_in_row(row: GivenRow) -> TaskSpec:

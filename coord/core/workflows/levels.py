@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.domain import Trim
-from coord.core.workflows.commands import ControlNode
+from coord.core.tasks.levels import PAYLOAD_FORM_LEVEL, drop_payload_forms
+from coord.core.workflows.commands import ControlNode, PutDefinition
 
 _OPERATOR_LEVEL: Final = 7
 
@@ -14,4 +15,11 @@ def _without_items(command: ControlNode) -> None:
     command.items = ()
 
 
-TRIMS: Final[dict[type, tuple[Trim, ...]]] = {ControlNode: (Trim(_OPERATOR_LEVEL, _without_items),)}
+def _without_forms(command: PutDefinition) -> None:
+    drop_payload_forms(command.definition.nodes)
+
+
+TRIMS: Final[dict[type, tuple[Trim, ...]]] = {
+    ControlNode: (Trim(_OPERATOR_LEVEL, _without_items),),
+    PutDefinition: (Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),),
+}

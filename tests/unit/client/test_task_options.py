@@ -54,6 +54,7 @@ ALL: dict[str, Any] = {
     "concurrency_strategy": 2,
     "affinity_key": "ada",
     "affinity_wait_ms": 16,
+    "payload_form": 2,
 }
 # How those options are written on the command line that are not `--name value`.
 WRITTEN = {
@@ -62,7 +63,7 @@ WRITTEN = {
     "resources": ["--resource", "gpu=1"],
     "limits": ["--limit", "openai=2"],
 }
-WORDS = {"on_exhausted": "pause", "concurrency_strategy": "cancel-oldest"}
+WORDS = {"on_exhausted": "pause", "concurrency_strategy": "cancel-oldest", "payload_form": "named"}
 # The message has what schedules a task in a message of its own, `needs`.
 _OTHERS = {one.name for one in pb.TaskSpec.DESCRIPTOR.fields} - {"queue", "payload", "needs"}
 _REQUIREMENTS = {"requirements": "requires"}
