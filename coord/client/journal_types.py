@@ -52,7 +52,8 @@ class JournalEntry(NamedTuple):
 class Handover(NamedTuple):
     """What earlier holders of a task have left: who had it last (`attempt` 0: not known), why that
     attempt ended, and the end of the journal. `open_effects` are effects that were begun, before
-    those entries, and not ended."""
+    those entries, and not ended. `wait_key` is the wait that suspended the task, if the journal has
+    no outcome for it yet, and `wait_deadline_ms` is its deadline in cluster time (0: none)."""
 
     worker: str
     attempt: int
@@ -61,3 +62,5 @@ class Handover(NamedTuple):
     journal_length: int
     journal: tuple[JournalEntry, ...]
     open_effects: tuple[JournalEntry, ...]
+    wait_key: str = ""
+    wait_deadline_ms: int = 0

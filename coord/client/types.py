@@ -258,6 +258,9 @@ class ClaimedTask(NamedTuple):
     handover: Handover | None = None  # what earlier holders have left; None for the first one
     workflow: WorkflowPart | None = None  # its place in a workflow, and what others give to it
     payload_form: int = 0  # a PayloadForm
+    feature_level: int = 0  # of the cluster, if it is 8 or higher
+    cluster_time_ms: int = 0  # when the task was handed out (from level 8 on)
+    claimed_unix_ms: int = 0  # the same moment on the cluster's wall clock
 
 
 @dataclass(frozen=True, slots=True)

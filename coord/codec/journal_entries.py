@@ -42,7 +42,10 @@ def handover_message(state: State, task: Task, last: LastAttempt, room: int) -> 
     holder reads what does not fit."""
     found = handover(state, task, last, min(room, MAX_TAIL_BYTES))
     entries, serial = journal_of(state).entries, task.serial
+    wait = task.wait if state.level >= 8 and task.wait is not None and task.wait.key else None
     return pb.Handover(
+        wait_key=wait.key if wait else "",
+        wait_deadline_ms=wait.ends_at_ms if wait else 0,
         worker=found.last.worker,
         attempt=found.last.attempt,
         reason=found.reason,

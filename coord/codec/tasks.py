@@ -262,6 +262,10 @@ class ClaimResponse:
             max_attempts=lookup.attempts_allowed(task),
             lease_ttl_ms=lease_ttl_ms,
         )
+        state = lookup.state
+        if state.level >= 8:
+            claimed.feature_level = state.level
+            claimed.cluster_time_ms, claimed.claimed_unix_ms = state.now_ms, state.wall_ms
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow)
         if task.options.payload_form:

@@ -23,8 +23,9 @@ class WaitKind(Kind):
 
 def _wait(m: pb.SuspendRequest) -> WaitTask:
     timeout_ms = m.timeout_ms if m.HasField("timeout_ms") else None
+    length = m.journal_length if m.HasField("journal_length") else None
     return WaitTask(
-        m.task_id, m.fencing_token, m.key, tuple(m.signals), timeout_ms, m.keep_concurrency
+        m.task_id, m.fencing_token, m.key, tuple(m.signals), timeout_ms, m.keep_concurrency, length
     )
 
 

@@ -118,7 +118,7 @@ class ReadJournalResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class Handover(_message.Message):
-    __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects")
+    __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms")
     WORKER_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -126,6 +126,8 @@ class Handover(_message.Message):
     JOURNAL_LENGTH_FIELD_NUMBER: _ClassVar[int]
     JOURNAL_FIELD_NUMBER: _ClassVar[int]
     OPEN_EFFECTS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_KEY_FIELD_NUMBER: _ClassVar[int]
+    WAIT_DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
     worker: str
     attempt: int
     reason: str
@@ -133,4 +135,6 @@ class Handover(_message.Message):
     journal_length: int
     journal: _containers.RepeatedCompositeFieldContainer[JournalEntry]
     open_effects: _containers.RepeatedCompositeFieldContainer[JournalEntry]
-    def __init__(self, worker: _Optional[str] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ..., ended_unix_ms: _Optional[int] = ..., journal_length: _Optional[int] = ..., journal: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., open_effects: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ...) -> None: ...
+    wait_key: str
+    wait_deadline_ms: int
+    def __init__(self, worker: _Optional[str] = ..., attempt: _Optional[int] = ..., reason: _Optional[str] = ..., ended_unix_ms: _Optional[int] = ..., journal_length: _Optional[int] = ..., journal: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., open_effects: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., wait_key: _Optional[str] = ..., wait_deadline_ms: _Optional[int] = ...) -> None: ...

@@ -26,7 +26,7 @@ from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 from coord.pb import journal_pb2 as coord_dot_v1_dot_journal__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/wait.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\"\xc1\x01\n\x0eSuspendRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07signals\x18\x05 \x03(\t\x12\x17\n\ntimeout_ms\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x18\n\x10keep_concurrency\x18\x07 \x01(\x08\x42\r\n\x0b_timeout_ms\"b\n\x0fSuspendResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x05\x65nded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"y\n\rSignalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x11\n\tsignal_id\x18\x05 \x01(\t\"X\n\x0eSignalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\r\n\x05known\x18\x02 \x01(\x08\x12\r\n\x05woken\x18\x03 \x01(\x08\x32\x84\x01\n\x05Waits\x12>\n\x07Suspend\x12\x18.coord.v1.SuspendRequest\x1a\x19.coord.v1.SuspendResponse\x12;\n\x06Signal\x12\x17.coord.v1.SignalRequest\x1a\x18.coord.v1.SignalResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/wait.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x16\x63oord/v1/journal.proto\"\xf1\x01\n\x0eSuspendRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x0f\n\x07signals\x18\x05 \x03(\t\x12\x17\n\ntimeout_ms\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x18\n\x10keep_concurrency\x18\x07 \x01(\x08\x12\x1b\n\x0ejournal_length\x18< \x01(\x04H\x01\x88\x01\x01\x42\r\n\x0b_timeout_msB\x11\n\x0f_journal_length\"b\n\x0fSuspendResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x05\x65nded\x18\x02 \x01(\x0b\x32\x16.coord.v1.JournalEntry\"y\n\rSignalRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12\r\n\x05value\x18\x04 \x01(\x0c\x12\x11\n\tsignal_id\x18\x05 \x01(\t\"X\n\x0eSignalResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\r\n\x05known\x18\x02 \x01(\x08\x12\r\n\x05woken\x18\x03 \x01(\x08\x32\x84\x01\n\x05Waits\x12>\n\x07Suspend\x12\x18.coord.v1.SuspendRequest\x1a\x19.coord.v1.SuspendResponse\x12;\n\x06Signal\x12\x17.coord.v1.SignalRequest\x1a\x18.coord.v1.SignalResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,13 +34,13 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.wait_pb2', _global
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_SUSPENDREQUEST']._serialized_start=81
-  _globals['_SUSPENDREQUEST']._serialized_end=274
-  _globals['_SUSPENDRESPONSE']._serialized_start=276
-  _globals['_SUSPENDRESPONSE']._serialized_end=374
-  _globals['_SIGNALREQUEST']._serialized_start=376
-  _globals['_SIGNALREQUEST']._serialized_end=497
-  _globals['_SIGNALRESPONSE']._serialized_start=499
-  _globals['_SIGNALRESPONSE']._serialized_end=587
-  _globals['_WAITS']._serialized_start=590
-  _globals['_WAITS']._serialized_end=722
+  _globals['_SUSPENDREQUEST']._serialized_end=322
+  _globals['_SUSPENDRESPONSE']._serialized_start=324
+  _globals['_SUSPENDRESPONSE']._serialized_end=422
+  _globals['_SIGNALREQUEST']._serialized_start=424
+  _globals['_SIGNALREQUEST']._serialized_end=545
+  _globals['_SIGNALRESPONSE']._serialized_start=547
+  _globals['_SIGNALRESPONSE']._serialized_end=635
+  _globals['_WAITS']._serialized_start=638
+  _globals['_WAITS']._serialized_end=770
 # @@protoc_insertion_point(module_scope)

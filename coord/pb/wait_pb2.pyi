@@ -9,7 +9,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class SuspendRequest(_message.Message):
-    __slots__ = ("header", "task_id", "fencing_token", "key", "signals", "timeout_ms", "keep_concurrency")
+    __slots__ = ("header", "task_id", "fencing_token", "key", "signals", "timeout_ms", "keep_concurrency", "journal_length")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -17,6 +17,7 @@ class SuspendRequest(_message.Message):
     SIGNALS_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     KEEP_CONCURRENCY_FIELD_NUMBER: _ClassVar[int]
+    JOURNAL_LENGTH_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     fencing_token: int
@@ -24,7 +25,8 @@ class SuspendRequest(_message.Message):
     signals: _containers.RepeatedScalarFieldContainer[str]
     timeout_ms: int
     keep_concurrency: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ..., signals: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., keep_concurrency: _Optional[bool] = ...) -> None: ...
+    journal_length: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ..., signals: _Optional[_Iterable[str]] = ..., timeout_ms: _Optional[int] = ..., keep_concurrency: _Optional[bool] = ..., journal_length: _Optional[int] = ...) -> None: ...
 
 class SuspendResponse(_message.Message):
     __slots__ = ("header", "ended")

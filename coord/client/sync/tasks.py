@@ -75,6 +75,7 @@ class Tasks:
         *,
         wait_ms: int | None = None,
         keep_concurrency: bool = False,
+        journal_length: int | None = None,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
         """Wait on behalf of the handler of a task: for one of these signals, or only for a time.
@@ -83,7 +84,11 @@ class Tasks:
         Returns the entry of the journal that says how the wait under this key has ended. None means
         that it goes on: the caller does not hold the task any more, and whoever gets it next makes
         the same call. `wait_ms` None is without end, and 0 only looks. With `keep_concurrency`, no
-        other task gets the concurrency key of this one meanwhile."""
+        other task gets the concurrency key of this one meanwhile.
+
+        A handler that waits for several things passes an empty key and the `journal_length` that it
+        has seen (feature level 8). Any signal or the timeout then resumes the task, and nothing is
+        recorded. If the journal has grown, the call returns its last entry instead."""
         return self._loop.run(
             self._inner.suspend(
                 task,
@@ -91,6 +96,7 @@ class Tasks:
                 signals,
                 wait_ms=wait_ms,
                 keep_concurrency=keep_concurrency,
+                journal_length=journal_length,
                 timeout_ms=timeout_ms,
             )
         )

@@ -264,6 +264,9 @@ def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> 
         handover_from(task.handover) if task.HasField("handover") else None,
         task.workflow if task.HasField("workflow") else None,
         task.payload_form,
+        task.feature_level,
+        task.cluster_time_ms,
+        task.claimed_unix_ms,
     )
 
 

@@ -211,6 +211,8 @@ def handover_from(message: journal_pb2.Handover) -> Handover:
         message.journal_length,
         tuple(journal_entry(entry) for entry in message.journal),
         tuple(journal_entry(entry) for entry in message.open_effects),
+        message.wait_key,
+        message.wait_deadline_ms,
     )
 
 

@@ -90,6 +90,7 @@ class HeldTasks:
         *,
         wait_ms: int | None = None,
         keep_concurrency: bool = False,
+        journal_length: int | None = None,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
         """Wait on behalf of the handler of a task: for one of these signals, or only for a time.
@@ -98,7 +99,11 @@ class HeldTasks:
         Returns the entry of the journal that says how the wait under this key has ended. None means
         that it goes on: the caller does not hold the task any more, and whoever gets it next makes
         the same call. `wait_ms` None is without end, and 0 only looks. With `keep_concurrency`, no
-        other task gets the concurrency key of this one meanwhile."""
+        other task gets the concurrency key of this one meanwhile.
+
+        A handler that waits for several things passes an empty key and the `journal_length` that it
+        has seen (feature level 8). Any signal or the timeout then resumes the task, and nothing is
+        recorded. If the journal has grown, the call returns its last entry instead."""
 
         def build(header: common_pb2.RequestHeader) -> wait_pb2.SuspendRequest:
             return wait_pb2.SuspendRequest(
@@ -109,6 +114,7 @@ class HeldTasks:
                 signals=signals,
                 timeout_ms=wait_ms,
                 keep_concurrency=keep_concurrency,
+                journal_length=journal_length,
             )
 
         reply = await self._core.write(SUSPEND, build, timeout_ms)

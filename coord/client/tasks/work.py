@@ -160,6 +160,7 @@ class Work(HeldTasks):
         *,
         wait_ms: int | None = None,
         keep_concurrency: bool = False,
+        journal_length: int | None = None,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
         """Do the same as `Tasks.suspend`. What was emitted travels first."""
@@ -171,6 +172,7 @@ class Work(HeldTasks):
             signals,
             wait_ms=wait_ms,
             keep_concurrency=keep_concurrency,
+            journal_length=journal_length,
             timeout_ms=timeout_ms,
         )
 

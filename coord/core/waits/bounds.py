@@ -19,8 +19,10 @@ from coord.core.waits.commands import SignalTask, WaitTask
 
 
 def _wait(command: WaitTask, level: int) -> Rejected | None:
-    if not command.key:
+    if command.journal_length is None and not command.key:
         return invalid("key", "key must not be empty")
+    if command.journal_length is not None and (command.key or command.timeout_ms == 0):
+        return invalid("journal_length", "journal_length needs an empty key and a timeout above 0")
     if not command.names and not command.timeout_ms:
         return invalid("names", "a wait needs the name of a signal, or a time")
     return (

@@ -13,7 +13,7 @@ def check(state: State) -> None:
     for serial, journal in journals.journals.items():
         task = state.tasks.get(serial)
         wait = None if task is None else task.wait
-        if task is None or wait is None:
+        if task is None or wait is None or not wait.key:
             continue
         invariant(wait.key not in journal.waits, "a wait has not ended yet", task.task_id)
         if task.lease is None and journal.signals is not None and not task.finished:

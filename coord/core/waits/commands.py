@@ -10,7 +10,10 @@ from typing import NamedTuple
 class WaitTask:
     """Wait in the middle of an attempt, for a signal with one of these names or, without any, for
     the time alone. `key`: the name of this wait in the journal. `timeout_ms`: None is without end,
-    0 only looks. `keeps_key`: nobody else gets the concurrency key of the task meanwhile."""
+    0 only looks. `keeps_key`: nobody else gets the concurrency key of the task meanwhile.
+
+    With `journal_length`, the number of entries that the caller has seen, the task only sleeps
+    until the next signal of any name or the timeout. Such a wait has no key and records nothing."""
 
     task_id: str
     fencing_token: int
@@ -18,6 +21,7 @@ class WaitTask:
     names: tuple[str, ...]
     timeout_ms: int | None
     keeps_key: bool = False
+    journal_length: int | None = None
 
 
 @dataclass(slots=True)

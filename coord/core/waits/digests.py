@@ -10,7 +10,8 @@ from coord.core.waits.commands import SignalTask, WaitTask
 
 def _wait(crc: int, m: WaitTask) -> int:
     told = (m.task_id, m.fencing_token, m.key, m.names, m.timeout_ms, m.keeps_key)
-    return mix_plain(crc, told)
+    crc = mix_plain(crc, told)
+    return crc if m.journal_length is None else mix_plain(crc, (m.journal_length,))
 
 
 def _signal(crc: int, m: SignalTask) -> int:

@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.replies import ReplyKind
-from coord.core.domain import Cost, Domain
+from coord.core.domain import Cost, Domain, Trim
 from coord.core.state import State
 from coord.core.waits.access import ACCESS
 from coord.core.waits.bounds import BOUNDS
@@ -38,6 +38,10 @@ def _grows(command: SignalTask) -> bool:
     return True
 
 
+def _one_wait_only(command: WaitTask) -> None:
+    command.journal_length = None
+
+
 COSTS: Final[Mapping[type, Cost]] = {WaitTask: _cost, SignalTask: _cost}
 
 WAITS: Final = Domain(
@@ -53,5 +57,6 @@ WAITS: Final = Domain(
     size=_size,
     replies={42: ReplyKind(Waited), 43: ReplyKind(Signalled)},
     costs=COSTS,
+    trims={WaitTask: (Trim(8, _one_wait_only),)},
     grows={SignalTask: _grows},
 )

@@ -7,7 +7,10 @@ Its end is an entry of the journal, under the key of the wait. The handler start
 then, asks for the same wait, and gets that entry.
 
 A time-out only hands out the task again. Its entry is written when the next holder asks, and it
-stands even if a signal has come meanwhile."""
+stands even if a signal has come meanwhile.
+
+A handler that waits for several things at the same time suspends its task without a key. Any signal
+resumes it, and the next holder decides which of its waits has ended."""
 
 from __future__ import annotations
 
@@ -46,6 +49,10 @@ def wait_task(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected |
         return held.rejected
     task, lease = held
     journal = journals.journals.get(task.serial) or Journal()
+    if command.journal_length is not None:
+        if journal.last > command.journal_length:
+            return Waited(journal.last)
+        return _suspend(ctx, journals, task, lease, command)
     known = journal.waits.get(command.key)
     if known is not None:
         return Waited(known)
@@ -59,9 +66,15 @@ def wait_task(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected |
         return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, outcome))
     if is_over or command.timeout_ms == 0:
         return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, None))
+    return _suspend(ctx, journals, task, lease, command)
+
+
+def _suspend(
+    ctx: Context, tables: JournalTables, task: Task, lease: Lease, command: WaitTask
+) -> Waited:
     ends_at_ms = ctx.now_ms + command.timeout_ms if command.timeout_ms else 0
     wait = Wait(command.key, command.names, ends_at_ms, command.keeps_key)
-    suspend(ctx, journals.tasks, task, lease, wait)
+    suspend(ctx, tables.tasks, task, lease, wait)
     return Waited(0)
 
 
@@ -122,18 +135,17 @@ def signal_task(ctx: Context, tables: WaitTables, command: SignalTask) -> Reject
     if refused is not None:
         return refused
     task = journals.tasks.tasks.edit(task.serial)
-    wait = task.wait
-    if (
-        task.state is SUSPENDED
-        and not task.parked
-        and wait is not None
-        and command.name in wait.names
-    ):
+    wait = task.wait if task.state is SUSPENDED and not task.parked else None
+    if wait is not None and wait.key and command.name in wait.names:
         _wake(ctx, journals, task, wait, command, outcome)
         return Signalled(known=False, woken=True)
+    wakes = wait is not None and not wait.key
+    if wakes:
+        resume(ctx, journals.tasks, journals.tasks.queues.edit(task.queue), task)
+        task.wait = None
     task.mod_revision = ctx.next_revision()
     add_entry(journals, task, Entry(command.signal_id, _SIGNAL, outcome, 0, 0, "", ctx.wall_ms))
-    return Signalled(known=False, woken=False)
+    return Signalled(known=False, woken=wakes)
 
 
 def _check_unread(ctx: Context, signals: Signals | None) -> Rejected | None:
