@@ -15,7 +15,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol
 
 from agentnode.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
-from agentnode.flow_input import Input, parts_of
+from agentnode.flow_input import Input, parts_of, payload_of
 from agentnode.held import HeldTask
 from agentnode.outcome import (
     Done,
@@ -105,7 +105,7 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
 async def _input(handler: Handler, held: HeldTask, services: ContextServices) -> Input:
     """Return what the handler works on."""
     parts = parts_of(held.claim, services.flows)
-    return await handler.form.gathered(parts) if parts else held.claim.payload
+    return await handler.form.gathered(parts) if parts else payload_of(held.claim)
 
 
 def _done(handler: Handler, context: BaseContext, result: object) -> Done:

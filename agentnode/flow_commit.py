@@ -9,7 +9,7 @@ from typing import Any, Final
 from agentnode.errors import PermanentError
 from agentnode.outcome import text_of
 from agentnode.results import Item, Result
-from agentnode.values import to_bytes
+from agentnode.values import to_message
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.conditions import MAX_FACT_BYTES, fact_value
 from coord.workflow.problems import shown
@@ -34,7 +34,7 @@ def commit_of(result: Result[Any], children: Sequence[pb.NodeSpec] = ()) -> pb.C
 
 def _data(what: str, value: Any) -> bytes:
     try:
-        return to_bytes(value)
+        return to_message(value)
     except Exception as error:
         raise PermanentError(f"{what} cannot be sent: {text_of(error)}") from None
 

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple
 
 from agentnode.errors import PermanentError
 from agentnode.ports import ClaimedTask, FlowsApi
+from coord.client import PayloadForm
 from coord.pb.workflow_pb2 import Argument, NodeInput
 from coord.workflow.arguments import field_of, grouped, joined, json_list
 
@@ -87,15 +88,28 @@ class Part(NamedTuple):
     value: bytes | Given | Picked | Listed | None
 
 
-Input = bytes | Sequence[Part]
+@dataclass(frozen=True, slots=True)
+class Payload:
+    """A payload whose task says how it holds the arguments. `form` is a `PayloadForm`."""
+
+    data: bytes
+    form: int
+
+
+Input = bytes | Payload | Sequence[Part]
 """What a handler works on."""
+
+
+def payload_of(claim: ClaimedTask) -> bytes | Payload:
+    """Return the payload of a task, with its form if it has one."""
+    return Payload(claim.payload, claim.payload_form) if claim.payload_form else claim.payload
 
 
 def parts_of(claim: ClaimedTask, flows: FlowsApi) -> list[Part]:
     """Return what a task works on; [] if that is its payload. Raises PermanentError if the input of
     the workflow does not fit."""
     place = claim.workflow
-    if place is None:
+    if place is None or claim.payload_form == PayloadForm.NONE:
         return []
     if not (place.arguments or place.inputs or place.items):
         return [Part("", claim.payload or None)] if place.is_value else []

@@ -13,11 +13,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Protocol, TypeVar
 
-import pydantic
-
 from agentnode.errors import LoadError, PermanentError
-from agentnode.flow_input import Input, Part, composed
-from agentnode.values import ValueType, annotated, encode, to_bytes
+from agentnode.flow_input import Input, Part, Payload, composed
+from agentnode.results import value_type
+from agentnode.values import UNUSABLE, ValueType, annotated, encode, to_bytes
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
@@ -67,20 +66,20 @@ class Handler:
 
     def encode(self, value: object) -> bytes:
         """Return a result in the form in which it is stored. Raises PermanentError when it is not
-        JSON, or too large."""
+        JSON, does not match its annotation, or is too large."""
         return encode(value, f"handler {self.name!r}", self.form.result)
 
     def check(self) -> None:
         """Resolve the annotations now. Raises LoadError when that fails."""
         try:
             self.form.check()
-        except (NameError, TypeError, pydantic.errors.PydanticUserError) as error:
+        except UNUSABLE as error:
             raise LoadError(
                 f"handler {self.name!r}: cannot use its payload annotation: {error}"
             ) from None
 
 
-class PayloadForm:
+class RegistryForm:
     """The form of the handlers of a registry: they take nothing, the payload, or the payload and a
     context."""
 
@@ -95,11 +94,24 @@ class PayloadForm:
         return await composed(parts)
 
     def arguments(self, given: Input, context: object) -> Arguments:
-        assert isinstance(given, bytes)
-        return (self._type.read(given), context)[: self._parameters], {}
+        data = given.data if isinstance(given, Payload) else given
+        assert isinstance(data, bytes)
+        return (self._type.read(data), context)[: self._parameters], {}
 
     def result(self, value: object) -> bytes:
-        return to_bytes(value)
+        return to_bytes(value) if isinstance(value, bytes) else self._result_type.write(value)
+
+    @cached_property
+    def _result_type(self) -> ValueType:
+        """No handle reads these results, so they need only be convertible to their annotation, and
+        one that cannot be used is ignored."""
+        try:
+            hints = typing.get_type_hints(annotated(self._function), include_extras=True)
+            kind = ValueType(value_type(hints.get("return", Any)).annotation, strict=False)
+            kind.check()
+        except UNUSABLE:
+            return ValueType(Any)
+        return kind
 
     @cached_property
     def _type(self) -> ValueType:
@@ -139,7 +151,7 @@ class Registry:
                 Handler(
                     name=name or _name_of(function),
                     function=function,
-                    form=PayloadForm(function),
+                    form=RegistryForm(function),
                     is_async=is_async(function),
                     timeout_ms=timeout_ms,
                     permanent=permanent,

@@ -75,7 +75,7 @@ class Results(Generic[T]):
         """Return results that are read when they are asked for, if they are not here."""
 
         def value(data: bytes | None) -> T | None:
-            return None if data is None else kind.read(data)
+            return None if data is None else kind.receive(data)
 
         async def fetch() -> AsyncIterator[T | None]:
             async for data in many.all():
@@ -152,6 +152,13 @@ class Results(Generic[T]):
             ],
             serialization=core_schema.plain_serializer_function_ser_schema(_as_list),
         )
+
+
+def value_type(returns: Any) -> ValueType:
+    """Return the type of the value that a function with this return annotation commits."""
+    if returns is Result or typing.get_origin(returns) is Result:
+        (returns,) = typing.get_args(returns) or (Any,)
+    return ValueType(returns)
 
 
 def _as_list(results: Results[Any]) -> list[Any]:

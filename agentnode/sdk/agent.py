@@ -119,7 +119,8 @@ class Agent:
         try:
             awaited = is_async(function)
             signature = TaskSignature(function)
-            found = {**resolved(options, name, signature.names), "type": name}
+            found = resolved(options, name, signature.names)
+            found |= {"type": name, "payload_form": signature.payload_form}
         except TypeError as error:
             raise TypeError(f"task {name!r}: {error}") from None
         handler = Handler(

@@ -17,6 +17,7 @@ from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, Ta
 
 _NOT_HERE: Final = {
     "payload": "the payload is made of the arguments",
+    "payload_form": "it follows from the signature",
     "type": "the type of a task is its name: write name=",
     "timeout": "write attempt_timeout_ms= or total_timeout_ms=",
     "timeout_ms": "write attempt_timeout_ms= or total_timeout_ms=",

@@ -4,7 +4,8 @@
     def write(topic: str, *, words: int = 100) -> str   {"topic": "raft", "words": 100}
 
 The context is the first parameter, or there is none. A single argument is the payload itself.
-Several are an object with their names; a list in their order is read too.
+Several are an object with their names; a list in their order is read too. See
+`agentnode.sdk.payloads` for payloads that were written before the signature changed.
 """
 
 from __future__ import annotations
@@ -19,11 +20,14 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from agentnode.context import AsyncTaskContext, BaseContext, TaskContext
-from agentnode.flow_input import Given, Input, Listed, Part, Picked, composed, fetched
+from agentnode.flow_input import Given, Input, Listed, Part, Payload, Picked, composed, fetched
 from agentnode.outcome import text_of
 from agentnode.registry import Arguments, is_async
-from agentnode.results import Result, Results
-from agentnode.values import ValueType
+from agentnode.results import Results, value_type
+from agentnode.sdk.payloads import PayloadReader
+from agentnode.values import UNUSABLE, ValueType
+from coord.client import PayloadForm
+from coord.workflow.arguments import joined
 
 _CONTEXTS: Final = ("Context", TaskContext.__name__, AsyncTaskContext.__name__)
 
@@ -58,40 +62,61 @@ class TaskSignature:
 
     def as_json(self, name: str, value: object) -> Any:
         """Return an argument as plain data. Raises TypeError for one that is not JSON."""
-        kind = self._kind(name)
+        kind = self._types[name]
         if kind.is_raw or isinstance(value, bytes):
             raise TypeError("bytes can be the only argument: send text, or where the bytes are")
-        try:
-            data = kind.write(value)
-            kind.read(data)
-        except Exception as error:
-            raise TypeError(f"the argument {name!r} cannot be sent: {text_of(error)}") from None
+        data = self._written(name, kind.write, value)
+        self._written(name, kind.receive, data)
         return json.loads(data)
 
     def payload(self, given: Mapping[str, Any]) -> bytes:
         """Return the payload with these arguments. Raises TypeError for values that are not JSON,
-        and for those that the function would refuse."""
+        that the function would refuse, or that would not arrive equal."""
         if not self._parameters:
             return b""
-        value = dict(given) if self._single is None else given[self._single.name]
         try:
-            payload = self._type.write(value)
-        except Exception as error:
-            hint = "; bytes can be the only argument" if bytes in map(type, given.values()) else ""
-            raise TypeError(f"the arguments cannot be sent: {text_of(error)}{hint}") from None
+            self._reader.check()
+        except UNUSABLE as error:
+            raise TypeError(f"the arguments cannot be sent: {text_of(error)}") from None
+        if self._single is not None:
+            name = self._single.name
+            return self._written(name, self._types[name].write, given[name])
+        payload = joined(
+            [
+                (name, self._written(name, self._types[name].write_json, given[name]))
+                for name in given
+            ]
+        )
         try:
-            self._type.read(payload)
+            self._reader.read(payload, PayloadForm.NAMED)
         except ValueError as error:
             raise TypeError(str(error)) from None
         return payload
 
+    def _written(self, name: str, write: Callable[[Any], bytes], value: object) -> bytes:
+        try:
+            return write(value)
+        except Exception as error:
+            is_bytes = isinstance(value, bytes) and self._single is None
+            hint = "; bytes can be the only argument" if is_bytes else ""
+            raise TypeError(
+                f"the argument {name!r} cannot be sent: {text_of(error)}{hint}"
+            ) from None
+
+    @property
+    def payload_form(self) -> PayloadForm:
+        """How `payload` holds the arguments."""
+        if not self._parameters:
+            return PayloadForm.NONE
+        return PayloadForm.NAMED if self._single is None else PayloadForm.SINGLE
+
     @property
     def takes_bytes(self) -> bool:
         """True if the payload is bytes, and not JSON."""
-        return self._single is not None and self._type.is_raw
+        return self._single is not None and self._types[self._single.name].is_raw
 
     def check(self) -> None:
-        self._type.check()
+        self._reader.check()
         self.result_type.check()
 
     async def gathered(self, parts: Sequence[Part]) -> Input:
@@ -104,9 +129,12 @@ class TaskSignature:
         ]
 
     def arguments(self, given: Input, context: object) -> Arguments:
-        by_position, by_name = (
-            self._read(given) if isinstance(given, bytes) else self._arguments_in(given)
-        )
+        if isinstance(given, Payload):
+            by_position, by_name = self._reader.read(given.data, given.form)
+        elif isinstance(given, bytes):
+            by_position, by_name = self._reader.read(given, PayloadForm.UNSPECIFIED)
+        else:
+            by_position, by_name = self._arguments_in(given)
         return self.with_context(context, by_position), by_name
 
     def _arguments_in(self, parts: Sequence[Part]) -> Arguments:
@@ -138,10 +166,7 @@ class TaskSignature:
             return Results.given(value, ValueType(kind))
         if value is None and self._signature.parameters[name].default is not Parameter.empty:
             return Parameter.empty
-        return self._kind(name).read(value or b"")
-
-    def _kind(self, name: str) -> ValueType:
-        return ValueType(self._hints.get(name, Any))
+        return self._types[name].receive(value or b"")
 
     def result(self, value: object) -> bytes:
         if isinstance(value, bytes) and not self.result_type.is_raw:
@@ -152,18 +177,6 @@ class TaskSignature:
         """Return the arguments by position, with the context if the function takes it."""
         return (context, *args) if self._takes_context else args
 
-    def _read(self, payload: bytes) -> Arguments:
-        if not self._parameters:
-            return (), {}
-        if self._single is None:
-            arguments: Arguments = self._type.read(payload or b"{}")
-            return arguments
-        if not payload and self._single.default is not Parameter.empty and not self._type.is_raw:
-            return (), {}
-        bound = self._signature.bind_partial()
-        bound.arguments[self._single.name] = self._type.read(payload)
-        return bound.args, bound.kwargs
-
     @property
     def _single(self) -> Parameter | None:
         return self._parameters[0] if len(self._parameters) == 1 else None
@@ -172,10 +185,7 @@ class TaskSignature:
     def result_type(self) -> ValueType:
         """The type of what the function returns, or of the value in the `Result` that it
         returns."""
-        kind = self._hints.get("return", Any)
-        if kind is Result or typing.get_origin(kind) is Result:
-            (kind,) = typing.get_args(kind) or (Any,)
-        return ValueType(kind)
+        return value_type(self._hints.get("return", Any))
 
     @cached_property
     def type_of_results(self) -> ValueType:
@@ -184,16 +194,12 @@ class TaskSignature:
         return ValueType(kind[self.result_type.annotation])
 
     @cached_property
-    def _type(self) -> ValueType:
-        if self._single is not None:
-            return ValueType(self._hints.get(self._single.name, Any))
+    def _types(self) -> Mapping[str, ValueType]:
+        return {name: ValueType(self._hints.get(name, Any)) for name in self.names}
 
-        def collect(*args: object, **kwargs: object) -> Arguments:
-            return args, kwargs
-
-        vars(collect)["__signature__"] = self._signature
-        collect.__annotations__ = {name: self._hints.get(name, Any) for name in self.names}
-        return ValueType(collect)
+    @cached_property
+    def _reader(self) -> PayloadReader:
+        return PayloadReader(self._signature, self._types)
 
     @cached_property
     def _hints(self) -> Mapping[str, Any]:

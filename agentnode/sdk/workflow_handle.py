@@ -8,7 +8,7 @@ from typing import Any, Generic, TypeVar
 
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.progress import progress_shown
-from agentnode.values import ValueType, to_bytes
+from agentnode.values import ValueType, to_message
 from coord.client import (
     NodeState,
     OutputEvent,
@@ -128,7 +128,9 @@ class WorkflowHandle(Generic[R]):
         """Send the workflow a signal, which stays until a node takes it (`wait_for`). Return
         whether it is new: sent again under the same `signal_id`, it does not count."""
         workflows = await self._workflows()
-        return await workflows.signal(self.workflow_id, name, to_bytes(value), signal_id=signal_id)
+        return await workflows.signal(
+            self.workflow_id, name, to_message(value), signal_id=signal_id
+        )
 
     async def decide(
         self, node: str, approve: bool = True, *, answer: Any = None, by: str = ""
@@ -137,7 +139,7 @@ class WorkflowHandle(Generic[R]):
         long as others have to decide, too. `by` says who decides; in a cluster with users, it is
         the one who calls this."""
         workflows = await self._workflows()
-        data = b"" if answer is None else to_bytes(answer)
+        data = b"" if answer is None else to_message(answer)
         return await workflows.decide(self.workflow_id, node, approve=approve, answer=data, by=by)
 
     async def pause(self, reason: str = "") -> WorkflowState:
@@ -169,7 +171,7 @@ class WorkflowHandle(Generic[R]):
     async def complete(self, node: str, result: Any = None, reason: str = "") -> NodeState:
         """Complete a node that has not ended with this result, in the place of its worker."""
         workflows = await self._workflows()
-        return await workflows.complete(self.workflow_id, node, to_bytes(result), reason=reason)
+        return await workflows.complete(self.workflow_id, node, to_message(result), reason=reason)
 
     async def _workflows(self) -> Workflows:
         return (await self._connections.client()).workflows

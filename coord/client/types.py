@@ -133,7 +133,7 @@ class TaskSpec:
     concurrency_strategy: int = 0  # a ConcurrencyStrategy
     affinity_key: str = ""  # tasks with the same key go to the same worker; it is waited for
     affinity_wait_ms: int = 0  # so long at most, then any worker may take the task; 0 = 3000
-    payload_form: int = 0  # a PayloadForm
+    payload_form: int = field(default=0, compare=False)  # a PayloadForm
 
     @classmethod
     def of(cls, queue: str, payload: bytes, options: TaskOptions) -> TaskSpec:

@@ -6,11 +6,11 @@ The leader holds output only in memory, so another leader gets these again.
 
 from __future__ import annotations
 
-import json
 from collections import deque
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+from coord.client.values import json_of
 from coord.pb import output_pb2 as pb
 
 MAX_CHUNK_BYTES: Final = 65_536
@@ -35,8 +35,7 @@ def encode(chunk: Any) -> Encoded:
     elif isinstance(chunk, bytes | bytearray | memoryview):
         encoded = Encoded(bytes(chunk), pb.OUTPUT_FORMAT_BYTES)
     else:
-        data = json.dumps(chunk, allow_nan=False).encode()
-        encoded = Encoded(data, pb.OUTPUT_FORMAT_JSON)
+        encoded = Encoded(json_of(chunk, exact=False), pb.OUTPUT_FORMAT_JSON)
     if len(encoded.data) > MAX_CHUNK_BYTES:
         raise ValueError(f"a chunk has at most {MAX_CHUNK_BYTES} bytes, not {len(encoded.data)}")
     return encoded

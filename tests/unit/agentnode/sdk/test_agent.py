@@ -144,11 +144,12 @@ def test_payloads_from_elsewhere() -> None:
     call = handler_of(agents[0]).call
     assert call(b'{"page": "a"}', None) == ("a", 1, True)
     assert call(b'["a"]', None) == ("a", 1, True)
+    assert call(b'"a"', None) == ("a", 1, True)
     for payload, problem in (
         (b"", 'Missing required argument at ["page"]'),
         (b'{"page": "a", "size": 3}', 'Unexpected keyword argument at ["size"]'),
         (b'{"page": 3}', 'valid string at ["page"]'),
-        (b'"a"', "must be an array or an object"),
+        (b"3", "must be an array or an object"),
         (b"{", "Invalid JSON"),
     ):
         with pytest.raises(PermanentError, match="does not fit handler 'render'") as caught:
@@ -367,11 +368,11 @@ def unknown(value: Nowhere) -> None: ...  # type: ignore[name-defined]  # noqa: 
     [
         (alone, (), "alone: missing a required argument: 'text'"),
         (alone, ("a", "b"), "alone: too many positional arguments"),
-        (alone, (3,), "alone: Input should be a valid string"),
+        (alone, (3,), "alone: the argument 'text' cannot be sent: Input should be a valid string"),
         (several, ("a", ADA), "argument: 'when'"),
         (raw, ("text",), "bytes are expected, not str"),
-        (untyped, (Odd(),), "cannot be sent: Unable to serialize unknown type"),
-        (untyped, (float("nan"),), "cannot be sent: NaN is not JSON"),
+        (untyped, (Odd(),), "has no JSON form (Unable to serialize unknown type"),
+        (untyped, (float("nan"),), "has no JSON form (NaN is not JSON)"),
         (lambda data, n: n, (b"\xff", 1), "bytes can be the only argument"),
         (odd, (Odd(),), "cannot be sent"),
         (unknown, (1,), "name 'Nowhere' is not defined"),
@@ -387,7 +388,7 @@ def test_wrong_arguments_are_refused_where_they_are_given(
 
 async def test_a_map_says_which_item_is_wrong() -> None:
     task = Agent().task()(alone)
-    with pytest.raises(TypeError, match=r"alone: .*valid string \(item 1\)"):
+    with pytest.raises(TypeError, match=r"alone: .*valid string.* \(item 1\)"):
         await task.map(["a", 3])  # type: ignore[list-item]
     with pytest.raises(TypeError, match="several items, not one str"):
         await task.map("abc")

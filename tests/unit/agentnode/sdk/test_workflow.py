@@ -132,7 +132,8 @@ def test_a_single_parameter_is_the_whole_input() -> None:
     def flow(topic: str) -> None:
         make_plan.node(topic)
 
-    assert nodes_of(flow) == {"make_plan": {"queue": "llm", "type": "make_plan"}}
+    node = {"queue": "llm", "type": "make_plan", "payload_form": "single"}
+    assert nodes_of(flow) == {"make_plan": node}
 
 
 def test_maps_take_further_arguments() -> None:

@@ -1,0 +1,80 @@
+"""The JSON form of values that have no annotation, and errors that name a field."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final, TypeVar
+
+import pydantic
+import pydantic_core
+
+SECRETS: Final = (pydantic.SecretStr, pydantic.SecretBytes, pydantic.Secret)
+
+_T = TypeVar("_T")
+_MAX_DEPTH: Final = 32
+
+
+class FieldError(ValueError):
+    """A part of a value that cannot be sent or read. `path` leads from the value to that part."""
+
+    def __init__(self, problem: str) -> None:
+        super().__init__(problem)
+        self.path: list[object] = []
+
+    def __str__(self) -> str:
+        steps = [f".{one}" if isinstance(one, str) else f"[{one}]" for one in self.path]
+        where = f"field {''.join(steps).removeprefix('.')!r}" if steps else "the value"
+        return f"{where} {self.args[0]}"
+
+
+def within(step: object, function: Callable[..., _T], *arguments: Any) -> _T:
+    """Call a function for a part of a value, and add `step` to the path of its FieldError."""
+    try:
+        return function(*arguments)
+    except FieldError as error:
+        error.path.insert(0, step)
+        raise
+
+
+def is_record(value: object) -> bool:
+    """Return whether a value is an instance of a pydantic model or a dataclass."""
+    return isinstance(value, pydantic.BaseModel) or dataclasses.is_dataclass(type(value))
+
+
+def to_json(value: object) -> bytes:
+    """Return the JSON form of a value. Raises an exception that says why if it has none."""
+    data = pydantic_core.to_json(value)
+    if b"NaN" in data or b"Infinity" in data:
+        json.loads(data, parse_constant=no_constant)
+    return data
+
+
+def no_constant(name: str) -> float:
+    """Refuse NaN and Infinity, for `json.loads(parse_constant=...)`."""
+    raise ValueError(f"{name} is not JSON")
+
+
+def plain_json(value: object, depth: int = 0) -> bytes:
+    """Do the same as `to_json`, but raise a FieldError that names the part without a JSON form."""
+    try:
+        return to_json(value)
+    except Exception as error:
+        if depth < _MAX_DEPTH:
+            for step, part in _parts(value):
+                within(step, plain_json, part, depth + 1)
+        remedy = "None or a string" if isinstance(value, float) else "plain data or a model"
+        raise FieldError(f"has no JSON form ({error}): use {remedy}") from error
+
+
+def _parts(value: Any) -> Iterable[tuple[object, object]]:
+    if isinstance(value, Mapping):
+        return value.items()
+    if isinstance(value, list | tuple):
+        return enumerate(value)
+    if isinstance(value, pydantic.BaseModel):
+        return value
+    if is_record(value):
+        return [(one.name, getattr(value, one.name, None)) for one in dataclasses.fields(value)]
+    return ()

@@ -1,0 +1,174 @@
+"""The translation of pydantic's core schemas to shapes.
+
+The core schema has generics, aliases and forward references resolved, and it is what the reader
+follows. A kind of schema that is unknown here is compared as a whole, with `==`.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Mapping
+from typing import Any, Final, TypeAlias
+
+from pydantic_core import SchemaValidator
+
+from coord.client.serializer.records import Field, NamedItems, Record, Root
+from coord.client.serializer.shapes import (
+    ANYTHING,
+    MISSING,
+    Choice,
+    Entries,
+    Items,
+    Nullable,
+    Shape,
+    Wrapper,
+)
+
+Schema: TypeAlias = Mapping[str, Any]
+_Validate: TypeAlias = Callable[[Any], Any]
+
+_ANY: Final = {"type": "any"}
+_PLAIN: Final = frozenset({"none", "bool", "int", "float", "str"})
+_LISTS: Final = frozenset({"list", "set", "frozenset", "deque", "generator"})
+_DICTS: Final = frozenset({"dict", "ordered-dict", "counter"})
+_RECORDS: Final = frozenset({"model", "dataclass", "typed-dict"})
+_TEXT_CONVERSIONS: Final = ("strip_whitespace", "to_lower", "to_upper")
+# Schemas that only wrap another one, and the key of that one.
+_INNER: Final = {
+    "custom-error": "schema",
+    "default": "schema",
+    "definitions": "schema",
+    "function-after": "schema",
+    "function-before": "schema",
+    "function-wrap": "schema",
+    "json": "schema",
+    "json-or-python": "json_schema",
+    "lax-or-strict": "strict_schema",
+}
+
+
+class Shapes:
+    """The shapes of one annotation. `root` is that of the whole value."""
+
+    def __init__(self, schema: Schema) -> None:
+        self._definitions = {one["ref"]: one for one in schema.get("definitions", ())}
+        self._referenced: dict[str, Wrapper] = {}
+        self.root = self._shape(schema.get("schema", _ANY) if self._definitions else schema)
+
+    def _shape(self, schema: Schema) -> Shape:
+        validate, converts = self._validator(schema), False
+        reversible = "serialization" in schema
+        while True:
+            converts = converts or _converts(schema)
+            if schema["type"] == "chain":
+                schema = schema["steps"][0]
+            elif _INNER.get(schema["type"]) in schema:
+                schema = schema[_INNER[schema["type"]]]
+            else:
+                break
+            reversible = reversible or "serialization" in schema
+        shape = self._unwrapped(schema, validate)
+        return Wrapper(shape, converts=True) if converts and not reversible else shape
+
+    def _unwrapped(self, schema: Schema, validate: _Validate) -> Shape:
+        kind = schema["type"]
+        if kind == "any":
+            return ANYTHING
+        if kind == "definition-ref":
+            return self._reference(schema["schema_ref"])
+        if kind == "nullable":
+            return Nullable(self._shape(schema["schema"]))
+        if kind in {"union", "tagged-union"}:
+            return Choice(validate, [self._shape(one) for one in _members(schema)])
+        if kind in _RECORDS:
+            return self._record(schema, validate)
+        return self._collection(schema, validate) or Shape(validate, plain=kind in _PLAIN)
+
+    def _collection(self, schema: Schema, validate: _Validate) -> Shape | None:
+        kind = schema["type"]
+        if kind in _LISTS:
+            return Items(validate, (), self._shape(schema.get("items_schema", _ANY)))
+        if kind in _DICTS:
+            keys, values = [schema.get(one, _ANY) for one in ("keys_schema", "values_schema")]
+            return Entries(validate, self._shape(keys), self._shape(values))
+        if kind == "tuple":
+            shapes = [self._shape(one) for one in schema["items_schema"]]
+            at = schema.get("variadic_item_index")
+            return Items(validate, shapes[:at], None if at is None else shapes[at])
+        if kind == "named-tuple":
+            cls, fields = schema["cls"], schema["fields"]
+        elif kind == "call":  # a named tuple in older versions of pydantic
+            cls, fields = schema["function"], schema["arguments_schema"]["arguments_schema"]
+        else:
+            return None
+        return NamedItems(validate, cls, [self._shape(one["schema"]) for one in fields])
+
+    def _reference(self, ref: str) -> Shape:
+        if ref not in self._referenced:
+            self._referenced[ref] = Wrapper(ANYTHING)
+            self._referenced[ref].inner = self._shape(self._definitions[ref])
+        return self._referenced[ref]
+
+    def _record(self, schema: Schema, validate: _Validate) -> Shape:
+        config = schema.get("config", {})
+        if schema.get("root_model"):
+            root = Field("root", self._shape(schema["schema"]), ())
+            return Root(validate, schema["cls"], [root], "ignore")
+        cls, inner = (dict, schema) if schema["type"] == "typed-dict" else (schema["cls"], schema)
+        while inner["type"] not in {"model-fields", "dataclass-args", "typed-dict"}:
+            if "schema" not in inner:
+                return Shape(validate)
+            inner = inner["schema"]
+        given = inner["fields"]
+        named = given.items() if isinstance(given, dict) else [(one["name"], one) for one in given]
+        fields = [
+            Field(
+                name,
+                self._shape(one["schema"]),
+                _path(one, name) if config.get("validate_by_alias", True) else [name],
+                one["schema"].get("default", MISSING),
+                one.get("serialization_exclude", False),
+                one.get("init", True),
+            )
+            for name, one in named
+        ]
+        extra = inner.get("extra_behavior") or config.get("extra_fields_behavior") or "ignore"
+        return Record(validate, cls, fields, extra)
+
+    def _validator(self, schema: Schema) -> _Validate:
+        """Return a strict validator, which is built on first use: most are never needed."""
+
+        @functools.cache
+        def built() -> SchemaValidator:
+            whole: Any = {key: value for key, value in schema.items() if key != "ref"}
+            if self._definitions:
+                definitions = [*self._definitions.values()]
+                whole = {"type": "definitions", "schema": whole, "definitions": definitions}
+            return SchemaValidator(whole)
+
+        return lambda value: built().validate_python(value, strict=True)
+
+
+def _members(union: Schema) -> list[Schema]:
+    choices = union["choices"]
+    members = choices.values() if isinstance(choices, dict) else choices
+    return [one[0] if isinstance(one, tuple) else one for one in members]
+
+
+def _path(field: Schema, name: str) -> list[str | int]:
+    """Return the first place where the reader looks for a field."""
+    alias = field.get("validation_alias") or name
+    if isinstance(alias, str):
+        return [alias]
+    return [*(alias[0] if isinstance(alias[0], list) else alias)]
+
+
+def _converts(schema: Schema) -> bool:
+    """Return whether the user has asked for a conversion. Pydantic uses validators of its own to
+    build paths, secrets and the like."""
+    if not schema["type"].startswith("function-"):
+        return any(schema.get(one) for one in _TEXT_CONVERSIONS)
+    function = schema["function"]["function"]
+    while isinstance(function, functools.partial):
+        function = function.func
+    return not str(getattr(function, "__module__", "")).startswith("pydantic")

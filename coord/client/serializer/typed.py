@@ -1,0 +1,214 @@
+"""Annotated values: they arrive equal, or the sender gets an error that names the field.
+
+A value is written in its usual JSON form and read back. Only if that would change it is it written
+in another form: one with the aliases that the reader expects, with secrets and with excluded
+fields, or the one that the serializers in its annotation produce.
+"""
+
+from __future__ import annotations
+
+import functools
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from functools import cached_property
+from typing import Any, Final
+
+import pydantic
+import pydantic_core
+
+from coord.client.serializer.plain import (
+    SECRETS,
+    FieldError,
+    is_record,
+    plain_json,
+    to_json,
+    within,
+)
+from coord.client.serializer.records import Record, origin
+from coord.client.serializer.schemas import Shapes
+from coord.client.serializer.shapes import MISSING, Choice, Mode, Shape, Wrapper
+
+UNUSABLE: Final = (NameError, TypeError, pydantic.errors.PydanticUserError)
+"""What an annotation raises that cannot be resolved, or that pydantic does not support."""
+
+_SCALARS: Final = frozenset({str, int, bool, float, type(None)})
+_MASK: Final = "**********"
+_FIRST: Final = Mode()
+_AGAIN: Final = Mode(rewritten=True)
+
+
+class ValidationError(ValueError):
+    """Data that does not match an annotation."""
+
+
+class _Compiled:
+    """What is derived from an annotation once."""
+
+    def __init__(self, annotation: Any) -> None:
+        self.adapter: pydantic.TypeAdapter[Any] = pydantic.TypeAdapter(annotation)
+
+    @cached_property
+    def shape(self) -> Shape:
+        return Shapes(self.adapter.core_schema).root
+
+
+@functools.lru_cache(1_024)
+def _cached(annotation: Any, _spelling: str) -> _Compiled:
+    return _Compiled(annotation)
+
+
+class ValueType:
+    """The type of a value, given by its annotation. If that is a function, `read` calls it with the
+    arguments that the data holds. A type that is not `strict` also converts as pydantic does by
+    default, for example "3" to 3."""
+
+    def __init__(self, annotation: Any, *, strict: bool = True) -> None:
+        self.annotation = annotation
+        self._strict = strict or None
+
+    @property
+    def is_raw(self) -> bool:
+        """True for bytes, which are not JSON."""
+        return self.annotation is bytes
+
+    def check(self) -> None:
+        """Raise one of `UNUSABLE` if the annotation cannot be used."""
+        _ = self.is_raw or self._compiled
+
+    def write(self, value: object) -> bytes:
+        """Return the data that `read` turns into this value. Raises a ValueError or TypeError that
+        names the field and the remedy if there is none."""
+        if not self.is_raw:
+            return self.write_json(value)
+        if not isinstance(value, bytes):
+            raise TypeError(f"bytes are expected, not {type(value).__name__}")
+        return memoryview(value).tobytes()  # of a subclass, too, only the bytes
+
+    def write_json(self, value: object) -> bytes:
+        """Do the same as `write`, but write bytes as JSON too."""
+        annotation = self.annotation
+        if annotation is Any or (type(value) is annotation and annotation in _SCALARS):
+            return plain_json(value)
+        if isinstance(value, Iterator):
+            value = [*value]
+        try:
+            return self._verified(value, to_json(value), _FIRST)
+        except (ValueError, TypeError):
+            return self._rewritten(value)
+
+    def read(self, data: bytes) -> Any:
+        """Return the value. Raises a ValueError that says where the data does not match.
+
+        No data stands for JSON null."""
+        return data if self.is_raw else self._read_json(data)
+
+    def receive(self, data: bytes) -> Any:
+        """Do the same as `read` for data whose sender did not know this annotation. Raises a
+        ValueError instead of guessing between the classes of a union or accepting a masked
+        secret."""
+        value = self.read(data)
+        if not (self.is_raw or self._compiled.shape.plain):
+            _refuse_guesses(self._compiled.shape, value)
+        return value
+
+    def _rewritten(self, value: object) -> bytes:
+        compiled = self._compiled
+        try:
+            return self._verified(value, plain_json(compiled.shape.exact(value)), _AGAIN)
+        except RecursionError:
+            raise FieldError("is circular or nested too deeply: flatten it") from None
+        except (ValueError, TypeError) as error:
+            with suppress(ValueError, TypeError):
+                data = compiled.adapter.dump_json(
+                    value, by_alias=True, round_trip=True, warnings=False
+                )
+                return self._verified(value, to_json(pydantic_core.from_json(data)), _AGAIN)
+            if isinstance(error, ValidationError):
+                raise ValidationError(f"{error}: fix the value or its annotation") from None
+            raise
+
+    def _verified(self, value: object, data: bytes, mode: Mode) -> bytes:
+        self._compiled.shape.check(value, self._read_json(data), mode)
+        return data
+
+    def _read_json(self, data: bytes) -> Any:
+        try:
+            return self._compiled.adapter.validate_json(data or b"null", strict=self._strict)
+        except pydantic.ValidationError as error:
+            raise ValidationError(_first_problem(error)) from None
+
+    @cached_property
+    def _compiled(self) -> _Compiled:
+        annotation = self.annotation
+        try:
+            hash(annotation)
+        except TypeError:
+            return _Compiled(annotation)
+        # `A | B` equals `B | A`, but the order of the members matters to the reader.
+        return _cached(annotation, "" if isinstance(annotation, type) else repr(annotation))
+
+
+def write_by_class(value: object) -> bytes:
+    """Return JSON for a value whose annotation only the receiver knows, such as a signal. Models,
+    dataclasses and secrets in it are written as if they were annotated with their own classes."""
+    try:
+        return plain_json(_by_class(value))
+    except RecursionError:
+        raise FieldError("is circular or nested too deeply: flatten it") from None
+
+
+def _by_class(value: Any) -> Any:
+    if type(value) in _SCALARS:
+        return value
+    if isinstance(value, SECRETS):
+        return _by_class(value.get_secret_value())
+    if is_record(value):
+        try:
+            return pydantic_core.from_json(ValueType(type(value)).write(value))
+        except (*UNUSABLE, ValidationError):
+            return value  # a receiver that annotates it gets this error; others read plain JSON
+    if isinstance(value, Mapping):
+        return {key: within(key, _by_class, one) for key, one in value.items()}
+    if isinstance(value, list | tuple | set | frozenset):
+        return [within(index, _by_class, one) for index, one in enumerate(value)]
+    return value
+
+
+def _refuse_guesses(shape: Shape, value: Any) -> None:
+    if isinstance(value, SECRETS) and value.get_secret_value() in (_MASK, _MASK.encode()):
+        raise FieldError("is a masked secret: annotate it in the function that returns it")
+    if isinstance(shape, Choice) and is_record(value):
+        for member in shape.members:
+            _refuse_twin(member, value)
+    for step, inner, part in shape.parts(value):
+        if inner.plain and not isinstance(part, SECRETS):
+            continue
+        if step is MISSING:
+            _refuse_guesses(inner, part)
+        else:
+            within(step, _refuse_guesses, inner, part)
+
+
+def _refuse_twin(member: Shape, value: object) -> None:
+    """Raise FieldError if an instance of another class has the same JSON as this value."""
+    while isinstance(member, Wrapper):
+        member = member.inner
+    if not isinstance(member, Record) or member.cls in (dict, origin(type(value))):
+        return
+    try:
+        data, other = write_by_class(value), ValueType(member.cls)
+        is_twin = json.loads(other.write(other.read(data))) == json.loads(data)
+    except (*UNUSABLE, ValueError):
+        return
+    if is_twin:
+        raise FieldError(
+            f"could be a {type(value).__name__} or a {member.cls.__name__}, which have the same"
+            ' JSON: give each a field such as `kind: Literal["..."]`'
+        )
+
+
+def _first_problem(error: pydantic.ValidationError) -> str:
+    problem = error.errors(include_url=False, include_input=False)[0]
+    where = json.dumps([str(part) for part in problem["loc"]]) if problem["loc"] else ""
+    return f"{problem['msg']}{' at ' + where if where else ''}"
