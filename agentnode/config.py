@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from agentnode.durations import to_ms
+
 DEFAULT_LEASE_TTL_MS = 15_000
 DEFAULT_DRAIN_TIMEOUT_MS = 30_000
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerConfig:
-    """The queues that a worker serves, and how it serves them. Times are in milliseconds. A wrong
-    field raises a ValueError that names it."""
+    """The queues that a worker serves, and how it serves them. Times are in milliseconds, and a
+    `timedelta` is converted. A wrong field raises a ValueError that names it."""
 
     queues: tuple[str, ...]
     slots: int = 1
@@ -45,6 +47,7 @@ class WorkerConfig:
             ("connect_timeout_ms", 0, 86_400_000),
             ("restart_stuck_after_ms", 0, 86_400_000),
         ):
-            value = getattr(self, name)
+            value = to_ms(getattr(self, name))
+            object.__setattr__(self, name, value)
             if not low <= value <= high:
                 raise ValueError(f"{name}: must be {low} to {high}, not {value}")

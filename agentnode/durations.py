@@ -2,9 +2,19 @@
 
 from __future__ import annotations
 
-from coord.client.durations import Duration, to_ms
+from coord.client.durations import Duration, Share, to_ms, to_permille
 
-__all__ = ["Duration", "days", "hours", "minutes", "permille", "seconds", "to_ms"]
+__all__ = [
+    "Duration",
+    "Share",
+    "days",
+    "hours",
+    "minutes",
+    "permille",
+    "seconds",
+    "to_ms",
+    "to_permille",
+]
 
 _SECOND_MS = 1_000
 

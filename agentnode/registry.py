@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Protocol, TypeVar
 
+from agentnode.durations import Duration, to_ms
 from agentnode.errors import LoadError, PermanentError
 from agentnode.flow_input import Input, Part, Payload, composed
 from agentnode.results import value_type
@@ -133,7 +134,7 @@ class Registry:
         self,
         name: str | None = None,
         *,
-        timeout_ms: int = 0,
+        timeout_ms: Duration = 0,
         permanent: tuple[type[BaseException], ...] = (),
     ) -> Callable[[_F], _F]:
         """Register a function under `name`, which is its own name by default. Use it as a
@@ -143,6 +144,7 @@ class Registry:
         `timeout_ms` bounds one attempt (0: no bound). Exceptions of the `permanent` types make the
         task dead at once; after all others it is tried again. Raises ValueError for a name that is
         used twice, and TypeError for a function that cannot be a handler."""
+        timeout_ms = to_ms(timeout_ms)
         if timeout_ms < 0:
             raise ValueError(f"timeout_ms must be 0 or more, not {timeout_ms}")
 

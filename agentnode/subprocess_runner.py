@@ -38,6 +38,7 @@ from typing import Any, cast
 
 from agentnode.context import AsyncTaskContext, BaseContext, ContextServices
 from agentnode.dialogue import Dialogue, is_request
+from agentnode.durations import Duration, to_ms
 from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.flow_input import composed, parts_of
 from agentnode.held import HeldTask
@@ -72,7 +73,7 @@ class ExecRunner:
         command: Sequence[str],
         *,
         types: Sequence[str] = (),
-        kill_after_ms: int = 1_000,
+        kill_after_ms: Duration = 1_000,
         dialogue: bool = False,
         roles: Sequence[str] = (),
     ) -> None:
@@ -80,7 +81,7 @@ class ExecRunner:
         self._dialogue = dialogue
         self._roles = tuple(roles)
         self._types = tuple(types)
-        self._kill_after_s = kill_after_ms / 1000
+        self._kill_after_s = to_ms(kill_after_ms) / 1000
 
     def timeout_ms(self, held: HeldTask) -> int:
         """Return 0: the runner has no limit of its own, but the task may have one."""

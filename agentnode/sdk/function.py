@@ -7,6 +7,7 @@ import functools
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
+from agentnode.durations import Share
 from agentnode.prerequisites import Prerequisites, limits_defined
 from agentnode.results import Result, Results
 from agentnode.sdk import local
@@ -77,7 +78,7 @@ class TaskFunction(Generic[P, R]):
         /,
         *args: Any,
         window: int = 100,
-        tolerate: int = 0,
+        tolerate: Share = 0,
         batch: int = 1,
         **kwargs: Any,
     ) -> Node[Results[R]]: ...
@@ -97,7 +98,8 @@ class TaskFunction(Generic[P, R]):
         the tasks before them stay accepted.
 
         In the function of a workflow, `f.map(plan.items)` adds such tasks to the workflow. Up to
-        `window` run at a time, `tolerate` in 1,000 may fail, and each gets `batch` items."""
+        `window` run at a time, the share `tolerate` may fail (0.05, or 50 in 1,000), and each gets
+        `batch` items."""
         if isinstance(items, Placeholder):
             return map_node(self.name, self._signature, self._options, (items, *args), kwargs)
         return self._submit_for_each(items, args, kwargs)

@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
 from contextlib import aclosing, contextmanager
 from typing import Any, Generic, Literal, TypeVar, overload
 
+from agentnode.durations import Duration, to_ms
 from agentnode.sdk.connections import Connections
 from agentnode.values import ValueType
 from coord.client import OutputChunk, OutputEvent, Task, TaskState
@@ -36,7 +37,7 @@ class Handle(Generic[R]):
     def __repr__(self) -> str:
         return f"Handle({self.task_id!r})"
 
-    async def result(self, *, timeout_ms: int | None = None) -> R:
+    async def result(self, *, timeout_ms: Duration | None = None) -> R:
         """Wait for the result, and return it as the function's annotation says. Raises
         TaskFailedError when the task ends without a result, and DeadlineError when it has not ended
         within `timeout_ms` (default: any time)."""
@@ -115,7 +116,7 @@ async def gather(
 
 
 async def as_completed(
-    handles: Iterable[Handle[R]], *, timeout_ms: int | None = None, progress: str = ""
+    handles: Iterable[Handle[R]], *, timeout_ms: Duration | None = None, progress: str = ""
 ) -> AsyncGenerator[Handle[R]]:
     """Yield each handle once its task has ended, so that `result` returns at once. Raises
     DeadlineError when they have not all ended within `timeout_ms` (default: any time). `progress`
@@ -126,7 +127,7 @@ async def as_completed(
     if not waiting:
         return
     client = await handle._connections.client()
-    ends = client.tasks.as_completed([*waiting], wait_ms=timeout_ms, omit_payload=True)
+    ends = client.tasks.as_completed([*waiting], wait_ms=to_ms(timeout_ms), omit_payload=True)
     with _bar(progress, len(waiting)) as show:
         async with aclosing(ends) as tasks:
             async for task in tasks:

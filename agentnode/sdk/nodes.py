@@ -18,11 +18,13 @@ from typing import Any, Final, Generic, Literal, Self, TypeVar
 import pydantic
 
 from agentnode.draft import current
+from agentnode.durations import Duration, Share, to_ms, to_permille
 from agentnode.sdk.options import rates_of, spec_of
 from agentnode.sdk.signature import TaskSignature
 from agentnode.values import ValueType
+from coord.client.durations import option_value
 from coord.client.tasks.convert import spec_message
-from coord.workflow.builder import NodeBuilder
+from coord.workflow.builder import HasOptions, NodeBuilder
 from coord.workflow.describing import task_data
 from coord.workflow.expressions import Condition, Fact, Input, Items, Placeholder
 
@@ -47,6 +49,16 @@ class Node(NodeBuilder, Generic[R]):
         """Give the node another name than that of its function, before others use the node."""
         current().rename(self, name)
         return self
+
+    def map(self, items: Items, *, window: int = 100, tolerate: Share = 0, batch: int = 1) -> Self:
+        """Do it once for each item of another node. `tolerate` can also be a fraction below 1."""
+        return super().map(items, window=window, tolerate=to_permille(tolerate), batch=batch)
+
+    def compensate(self, task: HasOptions | None = None, /, **options: Any) -> Self:
+        """Undo it with a task, if the workflow fails or is cancelled later. The task gets its
+        result. It is a function with `@agent.task()`, or has these options."""
+        converted = {name: option_value(name, value) for name, value in options.items()}
+        return super().compensate(task, **converted)
 
     def loop(self, *, until: Condition, max_iterations: int) -> Self:
         """Repeat it until a condition on its facts holds. From the second time on, its result takes
@@ -76,7 +88,7 @@ def approve(
     question: str = "",
     roles: Sequence[str] = (),
     quorum: int = 1,
-    timeout: int | None = None,
+    timeout: Duration | None = None,
     on_timeout: Literal["fail", "approve", "reject"] = "fail",
     answer: Any = None,
     starter_may_decide: bool = False,
@@ -95,7 +107,7 @@ def approve(
         "starter_may_decide": starter_may_decide,
     }
     if timeout is not None:
-        options |= {"timeout_ms": timeout, "on_timeout": on_timeout}
+        options |= {"timeout_ms": to_ms(timeout), "on_timeout": on_timeout}
     if answer is not None:
         options["answer_schema"] = pydantic.TypeAdapter(answer).json_schema()
     kind = ValueType(Any if answer is None else answer)
@@ -105,21 +117,21 @@ def approve(
 def wait_for(
     *signals: str,
     all: bool = False,  # noqa: A002 - it is called so everywhere
-    timeout: int | None = None,
+    timeout: Duration | None = None,
     on_timeout: Literal["fail", "go_on"] = "fail",
 ) -> Node[Any]:
     """Add a wait for signals to the workflow (`handle.signal`): the first of them or, with `all`,
     each. The result is the value of the signal, and the facts are `signal` and `timed_out`."""
     options: dict[str, Any] = {"signals": [*signals], "all": all}
     if timeout is not None:
-        options |= {"timeout_ms": timeout, "on_timeout": on_timeout}
+        options |= {"timeout_ms": to_ms(timeout), "on_timeout": on_timeout}
     name = f"wait_for_{signals[0]}" if signals else "wait_for"
     return _added(Node(current().free_name(name), {"wait": options}))
 
 
-def delay(duration_ms: int) -> Node[None]:
+def delay(duration_ms: Duration) -> Node[None]:
     """Add a time to wait: `remind.node().after(delay(days(3)))`."""
-    return _added(Node(current().free_name("delay"), {"sleep_ms": duration_ms}))
+    return _added(Node(current().free_name("delay"), {"sleep_ms": to_ms(duration_ms)}))
 
 
 N = TypeVar("N", bound=Node[Any])

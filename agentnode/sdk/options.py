@@ -12,8 +12,10 @@ from typing import Any, Final, TypeVar
 
 import pydantic
 
+from agentnode.durations import Duration, Share
 from agentnode.sdk.keys import Key, checked_key, key_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
+from coord.client.durations import option_value
 
 _NOT_HERE: Final = {
     "payload": "the payload is made of the arguments",
@@ -40,10 +42,10 @@ class Retry:
 
     max_attempts: int = 0
     _: KW_ONLY
-    backoff_initial_ms: int = 0
+    backoff_initial_ms: Duration = 0
     backoff_multiplier_permille: int = 0
-    backoff_max_ms: int = 0
-    retry_jitter_permille: int = 0
+    backoff_max_ms: Duration = 0
+    retry_jitter_permille: Share = 0
     max_lost_leases: int = 0
     on_exhausted: OnExhausted = OnExhausted.DEAD
 
@@ -159,7 +161,7 @@ def _checked(name: str, value: object, arguments: Sequence[str]) -> object:
         hint = f"; did you mean {near[0]!r}?" if near else ""
         raise TypeError(f"there is no option {name!r}{hint}")
     try:
-        return adapter.validate_python(value, strict=True)
+        return adapter.validate_python(option_value(name, value), strict=True)
     except pydantic.ValidationError as error:
         problem = error.errors(include_url=False)[0]["msg"]
         raise TypeError(f"{name}={value!r}: {problem}") from None

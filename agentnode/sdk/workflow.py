@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Generic, ParamSpec, TypedDict, TypeVar, cast
 
 from agentnode.draft import Draft, current, drawing
+from agentnode.durations import Duration, Share, to_ms
 from agentnode.prerequisites import limits_defined
 from agentnode.results import Results
 from agentnode.sdk.budgets import Budget
@@ -28,7 +29,7 @@ _GUARDS: Final = ("max_tasks", "max_depth", "max_repeats")
 class WorkflowOptions(TypedDict, total=False):
     """The options of a workflow as keywords."""
 
-    deadline: int  # ms from its start; what is not done then is cancelled
+    deadline: Duration  # from its start; what is not done then is cancelled
     budget: Budget
     max_tasks: int
     max_depth: int  # of workflows in workflows
@@ -42,7 +43,7 @@ def workflow_options(options: WorkflowOptions) -> dict[str, Any]:
         name = min(unknown)
         raise TypeError(f"there is no option {name!r}{did_you_mean(name, known)}")
     guards = {name: options[name] for name in _GUARDS if name in options}
-    found: dict[str, Any] = {"deadline_ms": options.get("deadline", 0)}
+    found: dict[str, Any] = {"deadline_ms": to_ms(options.get("deadline", 0))}
     return {**found, "guards": guards} if guards else found
 
 
@@ -81,7 +82,7 @@ class WorkflowFunction(Generic[P, R]):
         *args: Any,
         id: str = "",  # noqa: A002 - it is called so everywhere
         attributes: Mapping[str, str | int | bool] | None = None,
-        retention_ms: int = 0,
+        retention_ms: Duration = 0,
         **kwargs: Any,
     ) -> WorkflowHandle[R]:
         """Start a workflow with these arguments: `await research.start("raft", id="research-42")`.
@@ -101,7 +102,7 @@ class WorkflowFunction(Generic[P, R]):
                 payload,
                 workflow_id=id,
                 attributes=attributes,
-                retention_ms=retention_ms,
+                retention_ms=to_ms(retention_ms),
             )
         return WorkflowHandle(
             started.workflow_id, self._connections, self.result_type, existed=started.existed
@@ -122,13 +123,13 @@ class WorkflowFunction(Generic[P, R]):
         /,
         *args: Any,
         window: int = 100,
-        tolerate: int = 0,
+        tolerate: Share = 0,
         abandon: bool = False,
         **kwargs: Any,
     ) -> Node[Results[R]]:
         """Add this workflow to another one, once for each item of a node: `polish.map(plan.items)`.
-        The item is the first argument. Up to `window` run at a time, of which `tolerate` in 1,000
-        may fail."""
+        The item is the first argument. Up to `window` run at a time, and the share `tolerate`
+        may fail (0.05, or 50 in 1,000)."""
         if not isinstance(items, Items):
             raise TypeError(f"map takes the items of a node, as plan.items, not {items!r}")
         kind: Any = Results

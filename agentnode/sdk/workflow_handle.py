@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, Generic, TypeVar
 
+from agentnode.durations import Duration, to_ms
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.progress import progress_shown
 from agentnode.values import ValueType, to_message
@@ -45,7 +46,7 @@ class WorkflowHandle(Generic[R]):
     def __repr__(self) -> str:
         return f"WorkflowHandle({self.workflow_id!r})"
 
-    async def result(self, *, timeout_ms: int | None = None, progress: str = "") -> R:
+    async def result(self, *, timeout_ms: Duration | None = None, progress: str = "") -> R:
         """Wait for the result, and return it as the annotation of its task says. Raises
         WorkflowFailedError when the workflow ends without a result, also if it is completed but the
         node that gives the result was skipped. Raises DeadlineError when it has not ended within
@@ -54,7 +55,7 @@ class WorkflowHandle(Generic[R]):
         text of a progress bar, which is shown on a terminal."""
         workflows = await self._workflows()
         async with progress_shown(progress, workflows.watch(self.workflow_id)):
-            end = await workflows.wait(self.workflow_id, wait_ms=timeout_ms)
+            end = await workflows.wait(self.workflow_id, wait_ms=to_ms(timeout_ms))
         check_completed(end)
         data = end.result
         if end.has_results:
@@ -150,11 +151,11 @@ class WorkflowHandle(Generic[R]):
         """End a pause."""
         return await (await self._workflows()).resume(self.workflow_id, reason)
 
-    async def cancel(self, reason: str = "", *, grace_ms: int = 0) -> WorkflowState:
+    async def cancel(self, reason: str = "", *, grace_ms: Duration = 0) -> WorkflowState:
         """Cancel the workflow. Tasks that run may end within `grace_ms` (0: 10 seconds). Then what
         is done is compensated."""
         workflows = await self._workflows()
-        return await workflows.cancel(self.workflow_id, reason, grace_ms=grace_ms)
+        return await workflows.cancel(self.workflow_id, reason, grace_ms=to_ms(grace_ms))
 
     async def retry(self, node: str, reason: str = "") -> NodeState:
         """Have the dead task of a node done again, if the node waits for a decision about it."""

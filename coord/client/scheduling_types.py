@@ -5,8 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from coord.client.durations import Duration, Share, to_ms, to_permille
 
-@dataclass(frozen=True, slots=True)
+
+def _set_fields(frozen: object, **values: int) -> None:
+    for name, value in values.items():
+        object.__setattr__(frozen, name, value)
+
+
+@dataclass(frozen=True, slots=True, init=False)
 class Rate:
     """A rate: `count` in every `period_ms`, evenly spread. `burst` is how much may come at once; 0
     means what the rate allows in a tenth of a second, and at least 1."""
@@ -15,8 +22,11 @@ class Rate:
     period_ms: int = 1_000
     burst: int = 0
 
+    def __init__(self, count: int, period_ms: Duration = 1_000, burst: int = 0) -> None:
+        _set_fields(self, count=count, period_ms=to_ms(period_ms), burst=burst)
 
-@dataclass(frozen=True, slots=True)
+
+@dataclass(frozen=True, slots=True, init=False)
 class Budget:
     """An amount that may be spent in every period of wall time, in whole units of your choice. 0 as
     the period means that the amount is for ever."""
@@ -24,8 +34,11 @@ class Budget:
     amount: int
     period_ms: int = 0
 
+    def __init__(self, amount: int, period_ms: Duration = 0) -> None:
+        _set_fields(self, amount=amount, period_ms=to_ms(period_ms))
 
-@dataclass(frozen=True, slots=True)
+
+@dataclass(frozen=True, slots=True, init=False)
 class Breaker:
     """A circuit breaker. It opens for `open_ms` when `failures_permille` (thousandths) of at least
     `min_calls` calls in the last `window_ms` have failed. Then one task tries whether things are
@@ -35,6 +48,21 @@ class Breaker:
     min_calls: int
     open_ms: int
     window_ms: int = 60_000
+
+    def __init__(
+        self,
+        failures_permille: Share,
+        min_calls: int,
+        open_ms: Duration,
+        window_ms: Duration = 60_000,
+    ) -> None:
+        _set_fields(
+            self,
+            failures_permille=to_permille(failures_permille),
+            min_calls=min_calls,
+            open_ms=to_ms(open_ms),
+            window_ms=to_ms(window_ms),
+        )
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypedDict, TypeVar
 
+from coord.client.durations import Duration, Share
 from coord.client.journal_types import Handover
 from coord.client.scheduling_types import Blocker
 from coord.client.transport.errors import CoordError
@@ -146,25 +147,26 @@ class TaskSpec:
 
 class TaskOptions(TypedDict, total=False):
     """The options of a task as keywords, for all functions that submit tasks: `submit("q",
-    **options)`. They are the fields of `TaskSpec` after the payload, and have the same meaning."""
+    **options)`. They are the fields of `TaskSpec` after the payload, and have the same meaning. A
+    duration can also be a `timedelta`, and `retry_jitter_permille` a fraction below 1."""
 
     priority: int
     idempotency_key: str
     type: str
-    delay_ms: int
+    delay_ms: Duration
     not_before_unix_ms: int
     max_attempts: int
-    backoff_initial_ms: int
-    backoff_max_ms: int
+    backoff_initial_ms: Duration
+    backoff_max_ms: Duration
     backoff_multiplier_permille: int
-    attempt_timeout_ms: int
-    progress_timeout_ms: int
-    total_timeout_ms: int
-    retention_ms: int
+    attempt_timeout_ms: Duration
+    progress_timeout_ms: Duration
+    total_timeout_ms: Duration
+    retention_ms: Duration
     labels: Mapping[str, str] | None
     max_lost_leases: int
-    schedule_to_start_timeout_ms: int
-    retry_jitter_permille: int
+    schedule_to_start_timeout_ms: Duration
+    retry_jitter_permille: Share
     on_exhausted: int
     requires: Sequence[str]
     resources: Mapping[str, int] | None
@@ -172,12 +174,12 @@ class TaskOptions(TypedDict, total=False):
     concurrency_key: str
     concurrency_limit: int
     fairness_key: str
-    deadline_ms: int
+    deadline_ms: Duration
     weight: int
     size: int
     concurrency_strategy: int
     affinity_key: str
-    affinity_wait_ms: int
+    affinity_wait_ms: Duration
     payload_form: int
 
 
@@ -198,9 +200,8 @@ def takes_task_options(function: F) -> F:
 
 
 def _option(option: Field[Any]) -> inspect.Parameter:
-    annotation, default = option.type, option.default
-    if default is MISSING:
-        annotation, default = f"{annotation} | None", None
+    annotation = TaskOptions.__annotations__[option.name].__forward_arg__
+    default = None if option.default is MISSING else option.default
     return inspect.Parameter(
         option.name, inspect.Parameter.KEYWORD_ONLY, annotation=annotation, default=default
     )

@@ -13,6 +13,7 @@ from types import TracebackType
 from typing import Any, Final
 
 from agentnode.config import DEFAULT_LEASE_TTL_MS, WorkerConfig
+from agentnode.durations import Duration, Share, to_ms, to_permille
 from agentnode.registry import Registry
 from agentnode.sdk.agent import Agent
 from agentnode.sdk.connections import provided
@@ -57,13 +58,13 @@ class LocalCluster:
         self,
         *,
         seed: int = 0,
-        crash_permille: int = 0,
+        crash_permille: Share = 0,
         crash_at: int | None = None,
         start: datetime = START,
         roles: Iterable[str] = (),
     ) -> None:
         self.seed = seed
-        self._crashes = Crashes(seed, crash_permille, crash_at)
+        self._crashes = Crashes(seed, to_permille(crash_permille), crash_at)
         self._start = start
         self._roles = tuple(roles)
         self._worker_token = ""
@@ -105,7 +106,7 @@ class LocalCluster:
         name: str = "worker",
         labels: Mapping[str, str] | None = None,
         resources: Mapping[str, int] | None = None,
-        lease_ttl_ms: int = DEFAULT_LEASE_TTL_MS,
+        lease_ttl_ms: Duration = DEFAULT_LEASE_TTL_MS,
     ) -> Workers:
         """Start workers for the tasks of an agent or a registry, as `agentnode run` does.
 
@@ -118,7 +119,7 @@ class LocalCluster:
             name=name,
             labels=dict(labels or {}),
             resources=dict(resources or {}),
-            lease_ttl_ms=lease_ttl_ms,
+            lease_ttl_ms=to_ms(lease_ttl_ms),
         )
         fleet = Fleet(
             registry,

@@ -9,6 +9,7 @@ from typing import Any, Protocol, TypeVar
 
 from google.protobuf.message import Message
 
+from coord.client.durations import option_value
 from coord.client.journal_types import Handover, JournalEntry, JournalState
 from coord.client.scheduling_types import Blocker
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
@@ -100,6 +101,8 @@ def spec_message(spec: TaskSpec) -> pb.TaskSpec:
 
 
 def _set_number(message: pb.TaskSpec, name: str, number: object) -> None:
+    if not isinstance(number, int):
+        number = option_value(name, number)
     try:
         setattr(message, name, number)
     except (TypeError, ValueError) as error:

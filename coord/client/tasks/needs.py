@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from operator import attrgetter
 from typing import Any, Final, cast
 
+from coord.client.durations import to_ms
 from coord.client.types import TaskSpec
 from coord.pb import scheduling_pb2 as pb
 from coord.workflow.requirements import requirement_of, text_of
@@ -42,7 +43,7 @@ def needs_message(spec: TaskSpec) -> pb.Needs:
         fairness_key=spec.fairness_key,
         concurrency_strategy=cast("pb.ConcurrencyStrategy", spec.concurrency_strategy),
         affinity_key=spec.affinity_key,
-        affinity_wait_ms=spec.affinity_wait_ms,
+        affinity_wait_ms=to_ms(spec.affinity_wait_ms),
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import typing
 from dataclasses import fields
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -83,6 +84,10 @@ def test_options_and_fields_have_the_same_types() -> None:
     known = typing.get_type_hints(TaskSpec)
     for name in ("labels", "resources", "limits"):
         assert options.pop(name) == known[name] | None
+    for name in [*options]:
+        if name.endswith("_ms") and name != "not_before_unix_ms":
+            assert options.pop(name) == known[name] | timedelta
+    assert options.pop("retry_jitter_permille") == int | float
     assert options == {name: known[name] for name in options}
 
 
