@@ -54,7 +54,7 @@ class Record(Shape):
                 mode = mode._replace(validated=True, converted=False)
             self._check_fields(sent, got, mode)
             extra = [getattr(one, "__pydantic_extra__", None) or {} for one in (sent, got)]
-            ANYTHING.check(*extra, mode)  # type: ignore[call-arg]
+            ANYTHING.check(extra[0], extra[1], mode)
         elif isinstance(sent, Mapping) and isinstance(got, Mapping):
             self._check_typed_dict(sent, got, mode)
         else:

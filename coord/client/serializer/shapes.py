@@ -299,7 +299,9 @@ def _equal(one: Any, other: Any) -> bool:
 
 def _is_comparable(value: Any) -> bool:
     """Return whether `==` compares the contents of such values."""
-    has_own = isinstance(value, Enum) or type(value).__eq__ is not object.__eq__
+    has_own = isinstance(value, Enum) or any(
+        "__eq__" in vars(one) for one in type(value).__mro__[:-1]
+    )
     try:
         return has_own and (value == value) is True  # noqa: PLR0124
     except Exception:
