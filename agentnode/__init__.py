@@ -8,6 +8,7 @@ from agentnode.context import AsyncTaskContext, TaskContext
 from agentnode.durations import days, hours, minutes, permille, seconds
 from agentnode.errors import (
     NotConnectedError,
+    Overloaded,
     PermanentError,
     RetryLater,
     ServiceFault,
@@ -48,6 +49,7 @@ __all__ = [
     "Item",
     "Node",
     "NotConnectedError",
+    "Overloaded",
     "PermanentError",
     "Rate",
     "Registry",

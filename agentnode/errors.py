@@ -5,6 +5,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from agentnode.durations import Duration, to_ms
+
 MAX_RETRY_MS: Final = 366 * 86_400_000  # the longest time that the store lets anything wait
 
 
@@ -24,22 +26,32 @@ class PermanentError(Exception):
 class RetryLater(Exception):  # noqa: N818 - reads as the instruction it is
     """Raise it in a handler to end this attempt and ask for the next one after `after_ms`."""
 
-    def __init__(self, after_ms: int, message: str = "") -> None:
-        self.after_ms = check_retry_ms("after_ms", after_ms)
-        super().__init__(message or f"the handler asked to be tried again in {after_ms} ms")
+    def __init__(self, after_ms: Duration, message: str = "") -> None:
+        self.after_ms = check_retry_ms("after_ms", to_ms(after_ms))
+        super().__init__(message or f"the handler asked to be tried again in {self.after_ms} ms")
 
 
 class ServiceFault(Exception):  # noqa: N818 - a fault of the service, not an error of the handler
-    """Raise it in a handler when the service that the limits of its task protect has failed or is
-    overloaded. The circuit breakers of these limits count it.
+    """Raise it in a handler when the service that the limits of its task protect has failed.
+    The circuit breakers of these limits count it.
 
     The next attempt comes after `retry_after_ms`, or else after the task's backoff."""
 
-    def __init__(self, message: str = "", *, retry_after_ms: int | None = None) -> None:
-        if retry_after_ms is not None:
-            check_retry_ms("retry_after_ms", retry_after_ms)
+    def __init__(self, message: str = "", *, retry_after_ms: Duration | None = None) -> None:
+        self.retry_after_ms = to_ms(retry_after_ms)
+        if self.retry_after_ms is not None:
+            check_retry_ms("retry_after_ms", self.retry_after_ms)
         super().__init__(message or "the service has failed")
-        self.retry_after_ms = retry_after_ms
+
+
+class Overloaded(ServiceFault):
+    """Raise it in a handler when a service asks to be called again later, as with HTTP 429.
+
+    The task is retried after `retry_after_ms`, or else after its backoff. The first 100 overloads
+    of a task do not use up an attempt. Circuit breakers count each one as a ServiceFault."""
+
+    def __init__(self, message: str = "", *, retry_after_ms: Duration | None = None) -> None:
+        super().__init__(message or "the service is overloaded", retry_after_ms=retry_after_ms)
 
 
 class TaskCancelledError(Exception):

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import concurrent.futures
 import traceback
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import coord.client
 from agentnode.errors import (
     MAX_RETRY_MS,
+    Overloaded,
     PermanentError,
     RetryLater,
     ServiceFault,
@@ -23,6 +24,8 @@ from coord.pb.workflow_pb2 import Commit
 # The store accepts 16 KiB, but people have to read the error.
 MAX_ERROR_BYTES = 8_192
 _TRACEBACK_FRAMES = 8
+_RELATED_ERRORS = 4  # causes, or other members of a group, that an error names
+_RELATED_ERROR_BYTES = 500
 # The number of frames that are searched for those: endless recursion has very many.
 _FRAMES_LOOKED_AT = 64
 # The frames of these are no code of the user. Calls of a context in a thread go through futures.
@@ -48,12 +51,13 @@ class Done:
 @dataclass(frozen=True, slots=True)
 class Failed:
     """The end of an attempt that failed. `fault` means that the service has failed which the limits
-    of the task protect."""
+    of the task protect. An `overloaded` attempt does not count against `max_attempts`."""
 
     error: str
     retryable: bool = True
     retry_after_ms: int | None = None
     fault: bool = False
+    overloaded: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,16 +110,54 @@ def _meaning(error: BaseException, permanent: tuple[type[BaseException], ...]) -
             return Suspended(text_of(error))
         case BaseExceptionGroup() if (waits := error.subgroup(TaskSuspended)) is not None:
             return _meaning(waits.exceptions[0], permanent)  # it was in an asyncio.TaskGroup
+        case BaseExceptionGroup():
+            return _group_meaning(error, permanent)
         case RetryLater():
             return _retry_later(error)
         case ServiceFault():
             after_ms = error.retry_after_ms
             known = after_ms if type(after_ms) is int and 0 <= after_ms <= MAX_RETRY_MS else None
-            return Failed(describe(error), retry_after_ms=known, fault=True)
+            overloaded = isinstance(error, Overloaded)
+            return Failed(describe(error), True, known, fault=True, overloaded=overloaded)
         case PermanentError():
             return Failed(describe(error), retryable=False)
         case _:
             return Failed(describe(error), retryable=not isinstance(error, permanent))
+
+
+def _group_meaning(
+    group: BaseExceptionGroup[BaseException], permanent: tuple[type[BaseException], ...]
+) -> Outcome:
+    """Combine the meanings of a group's members. One permanent error makes the task dead, the
+    longest requested delay applies, and the attempt is free only if every member is an overload."""
+    if isinstance(group, permanent):
+        permanent = (BaseException,)
+    meanings = [(_meaning(member, permanent), member) for member in members_of(group)]
+    failed = [(one, member) for one, member in meanings if isinstance(one, Failed)]
+    if not failed:
+        return Stopped()
+    failed.sort(key=lambda pair: (pair[0].retryable, pair[0].overloaded))
+    first, failures = failed[0][0], [one for one, _ in failed]
+    others = [f"Also raised: {_summary(member)}" for _, member in failed[1 : 1 + _RELATED_ERRORS]]
+    if (more := len(failed) - 1 - len(others)) > 0:
+        others.append(f"... and {more} more")
+    delays = [one.retry_after_ms for one in failures if one.retry_after_ms is not None]
+    return Failed(
+        bounded("\n".join([first.error, *others])),
+        first.retryable,
+        max(delays, default=None),
+        fault=any(one.fault for one in failures),
+        overloaded=first.overloaded,
+    )
+
+
+def members_of(error: BaseException) -> Iterator[BaseException]:
+    """Yield the exceptions in a group and its nested groups, or else the exception itself."""
+    if isinstance(error, BaseExceptionGroup):
+        for member in error.exceptions:
+            yield from members_of(member)
+    else:
+        yield error
 
 
 def _retry_later(error: RetryLater) -> Failed:
@@ -126,10 +168,20 @@ def _retry_later(error: RetryLater) -> Failed:
 
 
 def describe(error: BaseException) -> str:
-    """Return the type, the message and the innermost frames of the user's code, as text of bounded
-    size."""
+    """Return the type, the message, the innermost frames of the user's code and the causes
+    (`raise ... from`), as text of bounded size."""
     head = f"{_type_name(error)}: {text_of(error)}"
-    return bounded(f"{head}\n{_frames(error)}".rstrip())
+    lines = [f"{head}\n{_frames(error)}".rstrip()]
+    cause = error.__cause__
+    while cause is not None and len(lines) <= _RELATED_ERRORS:
+        lines.append(f"Caused by: {_summary(cause)}")
+        cause = cause.__cause__
+    return bounded("\n".join(lines))
+
+
+def _summary(error: BaseException) -> str:
+    first = next(members_of(error))
+    return bounded(f"{_type_name(first)}: {text_of(first)}", _RELATED_ERROR_BYTES)
 
 
 def text_of(error: BaseException) -> str:

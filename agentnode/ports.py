@@ -14,6 +14,7 @@ from coord.client import (
     CoordError,
     DefiniteError,
     EndingTask,
+    ErrorClass,
     Gang,
     Handover,
     HeartbeatItem,
@@ -36,6 +37,7 @@ __all__ = [
     "DefiniteError",
     "DefinitionsApi",
     "EndingTask",
+    "ErrorClass",
     "FlowsApi",
     "Gang",
     "Handover",
@@ -96,6 +98,7 @@ class HeldTasksApi(Protocol):
         *,
         retryable: bool = True,
         retry_after_ms: int | None = None,
+        error_class: ErrorClass | None = None,
         charges: Mapping[str, int] | None = None,
         fault: bool = False,
     ) -> object: ...

@@ -31,6 +31,7 @@ from agentnode.outcome import (
 from agentnode.ports import (
     CoordError,
     DefiniteError,
+    ErrorClass,
     HeldTasksApi,
     IndefiniteError,
     is_worth_repeating,
@@ -132,7 +133,9 @@ class Settlement:
             retryable=failed.retryable,
             retry_after_ms=failed.retry_after_ms,
         )
-        given = {"charges": held.charges, "fault": failed.fault}
+        given: dict[str, object] = {"charges": held.charges, "fault": failed.fault}
+        if failed.overloaded:
+            given["error_class"] = ErrorClass.OVERLOAD
         refusal = await _deliver_with(held, fail, **given)
         return _refused(refusal) or Ending(
             "task failed",

@@ -16,7 +16,9 @@ With `dialogue`, standard input stays open, and the command may ask for steps, e
 
 Exit code 0: the result is committed. 65 (EX_DATAERR): failed for good, the task is dead. 69
 (EX_UNAVAILABLE): failed because the service that the task's limits protect has failed. Any other
-code, or death by a signal: failed, another attempt may follow.
+code, or death by a signal: failed, another attempt may follow. A command that reports
+`"overloaded": true` or `"overloaded": {"retry_after_ms": N}` before it fails does not use up an
+attempt, like a handler that raises `Overloaded`.
 
 When a task is cancelled, its whole process group gets SIGTERM, and SIGKILL if that does not end it
 in time. What a command has left behind when it ends is removed in the same way. When the worker
@@ -39,7 +41,7 @@ from typing import Any, cast
 from agentnode.context import AsyncTaskContext, BaseContext, ContextServices
 from agentnode.dialogue import Dialogue, is_request
 from agentnode.durations import Duration, to_ms
-from agentnode.errors import PermanentError, TaskCancelledError
+from agentnode.errors import Overloaded, PermanentError, TaskCancelledError
 from agentnode.flow_input import composed, parts_of
 from agentnode.held import HeldTask
 from agentnode.outcome import Done, Failed, Outcome, Stopped, bounded, from_exception
@@ -52,7 +54,7 @@ EXIT_PERMANENT = 65
 EXIT_FAULT = 69
 MAX_OUTPUT_BYTES = 1_048_576
 _CONTROL = b"@agentnode "
-_REPORTS = frozenset({"checkpoint", "progress", "emit", "charge", "facts", "items"})
+_REPORTS = frozenset({"checkpoint", "progress", "emit", "charge", "facts", "items", "overloaded"})
 _MAX_LOG_LINES = 200
 # Longer lines are cut for the log. Control lines may be as long as a checkpoint.
 _MAX_LOG_LINE = 2_000
@@ -230,11 +232,10 @@ class _Output(asyncio.SubprocessProtocol):
             what = f"the command was killed by signal {-returncode}"
         else:
             what = f"the command ended with exit code {returncode}"
-        return Failed(
-            bounded("\n".join([what, *self._stderr.tail])),
-            retryable=returncode != EXIT_PERMANENT,
-            fault=returncode == EXIT_FAULT,
-        )
+        error, overload = bounded("\n".join([what, *self._stderr.tail])), self._stderr.overload
+        if overload is not None and returncode != EXIT_PERMANENT:
+            return Failed(error, True, overload.retry_after_ms, fault=True, overloaded=True)
+        return Failed(error, retryable=returncode != EXIT_PERMANENT, fault=returncode == EXIT_FAULT)
 
 
 class _StderrLines:
@@ -245,6 +246,7 @@ class _StderrLines:
         self.dialogue: Dialogue | None = None
         self.facts: dict[str, Any] = {}
         self.items: list[Any] = []
+        self.overload: Overloaded | None = None
         self._context = context
         self._rest = bytearray()
         self._lines = 0
@@ -296,6 +298,8 @@ class _StderrLines:
                 self._context.emit(report["emit"])
             for limit, amount in dict(report.get("charge", {})).items():
                 self._context.charge(limit, amount)
+            if "overloaded" in report:
+                self.overload = _overload_of(report["overloaded"])
             self.facts |= dict(report.get("facts", {}))
             self.items += list(report.get("items", []))
         except (ValueError, TypeError, TaskCancelledError) as error:
@@ -305,6 +309,14 @@ class _StderrLines:
         if self.dialogue is None:
             raise ValueError("there are no answers without --dialogue")
         self.dialogue.take(request)
+
+
+def _overload_of(report: object) -> Overloaded | None:
+    if isinstance(report, bool):
+        return Overloaded() if report else None
+    if not isinstance(report, dict) or report.keys() - {"retry_after_ms"}:
+        raise ValueError('overloaded must be true, false or {"retry_after_ms": N}')
+    return Overloaded(retry_after_ms=report.get("retry_after_ms"))
 
 
 def _report_of(text: bytes) -> dict[str, Any]:

@@ -110,8 +110,8 @@ def outcome_to_json(outcome: Outcome) -> dict[str, Any]:
                 "commit": message_to_json(commit),
                 "prerequisites": _prerequisites_to_json(prerequisites),
             }
-        case Failed(error, retryable, retry_after_ms, fault):
-            return {"failed": [error, retryable, retry_after_ms, fault]}
+        case Failed(error, retryable, retry_after_ms, fault, overloaded):
+            return {"failed": [error, retryable, retry_after_ms, fault, overloaded]}
         case Unhandled(reason):
             return {"unhandled": reason}
         case Suspended(waits_for):

@@ -42,6 +42,7 @@ class FakeTask:
     errors: list[tuple[str, bool, int | None]] = field(default_factory=list)
     charges: list[Mapping[str, int] | None] = field(default_factory=list)  # of the attempts
     faults: int = 0
+    error_classes: list[int | None] = field(default_factory=list)
     released: int = 0
     delays_ms: list[int] = field(default_factory=list)  # of the releases
     reasons: list[str] = field(default_factory=list)
@@ -202,12 +203,14 @@ class FakeTasks:
         retry_after_ms: int | None = None,
         charges: Mapping[str, int] | None = None,
         fault: bool = False,
+        error_class: int | None = None,
     ) -> None:
         self.calls.append(("fail", task.task_id))
         known = self._checked("fail", task)
         known.errors.append((error, retryable, retry_after_ms))
         known.charges.append(charges)
         known.faults += fault
+        known.error_classes.append(error_class)
         if retryable and known.claim.attempt < self._max_attempts:
             known.state = "ready"
             self._put(task.task_id)
