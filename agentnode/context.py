@@ -12,6 +12,7 @@ import concurrent.futures
 import inspect
 import json
 import os
+import threading
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -22,7 +23,7 @@ from collections.abc import (
     Mapping,
 )
 from contextlib import asynccontextmanager, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, Protocol, TypeVar, TypeVarTuple, Unpack, overload
 
@@ -54,9 +55,12 @@ from agentnode.ports import (
     WaitsApi,
 )
 from agentnode.prerequisites import Prerequisites
+from agentnode.shared_client import SharedBlockingClient, SharedClient
 from agentnode.waits import Event, SleepOptions, WaitOptions, Waits, event_of
 from coord import clock
+from coord.client import Client
 from coord.client.shielding import shielded
+from coord.client.sync import Client as BlockingClient
 from coord.pb.workflow_pb2 import Commit
 
 MAX_CHECKPOINT_BYTES = 1_048_576
@@ -87,6 +91,8 @@ class ContextServices:
     flows: FlowsApi
     loop: asyncio.AbstractEventLoop
     draining: Callable[[], bool]
+    client: Callable[[], Client]
+    loop_thread: int = field(default_factory=threading.get_ident)
 
 
 class BaseContext:
@@ -110,6 +116,8 @@ class BaseContext:
         )
         self._children = Children(claim.workflow)
         self.task_id: str = claim.task_id
+        # The workflow that this task is a node of; None outside workflows.
+        self.workflow_id: str | None = held.workflow_id
         self.queue: str = claim.queue
         self.type: str = claim.type
         self.priority: int = claim.priority
@@ -126,11 +134,8 @@ class BaseContext:
 
     @cached_property
     def logger(self) -> Any:
-        """A logger of structlog that names the task and the attempt."""
-        claim = self._held.claim
-        return structlog.get_logger("agentnode.task").bind(
-            task_id=claim.task_id, queue=claim.queue, attempt=claim.attempt
-        )
+        """A logger of structlog that names the task, its workflow and the attempt."""
+        return structlog.get_logger("agentnode.task").bind(**self._held.log_fields)
 
     @property
     def checkpoint(self) -> bytes:
@@ -298,6 +303,13 @@ class TaskContext(BaseContext):
     """The context of a handler that runs in a thread. Use it from that thread, or from threads that
     it starts."""
 
+    @cached_property
+    def client(self) -> BlockingClient:
+        """The worker's client, in its blocking form. Its calls are not recorded, so they run again
+        when the handler restarts, unless they are inside a step."""
+        services = self._services
+        return SharedBlockingClient(services.client(), services.loop, services.loop_thread)
+
     @property
     def cancelled(self) -> Any:
         """A threading.Event that is set when the attempt is given up. A handler can `wait` on it
@@ -452,6 +464,12 @@ class TaskContext(BaseContext):
 class AsyncTaskContext(BaseContext):
     """The context of a coroutine handler. An attempt that was given up is cancelled like any
     asyncio task."""
+
+    @cached_property
+    def client(self) -> Client:
+        """The worker's client. Its calls are not recorded, so they run again when the handler
+        restarts, unless they are inside a step."""
+        return SharedClient(self._services.client())
 
     async def flush(self) -> None:
         """Wait until what was saved and reported so far is durable.

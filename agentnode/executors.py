@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import os
 import threading
 from collections.abc import Callable, Coroutine, Sequence
@@ -158,7 +159,8 @@ async def _in_thread(work: Callable[[], Outcome], *, name: str) -> Outcome:
                 loop.call_soon_threadsafe(settle, outcome)
 
     try:
-        threading.Thread(target=body, name=name, daemon=True).start()
+        in_context = contextvars.copy_context().run
+        threading.Thread(target=in_context, args=(body,), name=name, daemon=True).start()
     except RuntimeError as error:
         return Failed(f"no thread could be started for the handler: {error}")
     return await ended

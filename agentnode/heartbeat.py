@@ -206,9 +206,7 @@ class Heartbeats:
             # The report is at fault, not the lease. It must never be repeated.
             held.confirm(report)
             self._due[held.key] = asyncio.get_running_loop().time() + _RETRY_S
-            self._log.error(
-                "heartbeat refused", task_id=held.claim.task_id, reason=result.error.reason
-            )
+            self._log.error("heartbeat refused", **held.log_fields, reason=result.error.reason)
 
     def _expire(self, held: HeldTask) -> None:
         """Give up a lease that is over as far as this process knows. The keeper may have renewed it
@@ -226,7 +224,7 @@ class Heartbeats:
             return
         self._log.warning(
             "lease lost",
-            task_id=held.claim.task_id,
+            **held.log_fields,
             fencing_token=held.claim.fencing_token,
             detail=detail,
         )

@@ -84,6 +84,19 @@ class HeldTask:
         """The task, and the fencing token under which it is held."""
         return self.claim.task_id, self.claim.fencing_token
 
+    @property
+    def workflow_id(self) -> str | None:
+        """The workflow that the task is a node of, if any."""
+        place = self.claim.workflow
+        return None if place is None else place.workflow_id
+
+    @property
+    def log_fields(self) -> dict[str, object]:
+        """The fields that identify this attempt in the log."""
+        claim, workflow_id = self.claim, self.workflow_id
+        fields = {"task_id": claim.task_id, "queue": claim.queue, "attempt": claim.attempt}
+        return fields if workflow_id is None else {**fields, "workflow_id": workflow_id}
+
     def cancel(self, reason: CancelReason, detail: str = "") -> None:
         """Tell the handler to stop. The first reason stays, but a lost lease overrides it."""
         if reason is CancelReason.LEASE_LOST:

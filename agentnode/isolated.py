@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import socket
@@ -32,6 +33,7 @@ from agentnode.loop import guarded, new_loop
 from agentnode.outcome import Done, Failed, Outcome, give_up_locks
 from agentnode.ports import ClaimedTask, JournalEntry, NewToken
 from agentnode.registry import Registry
+from coord.client import Client
 from coord.client.tasks.emitting import Emitter
 from coord.pb.output_pb2 import EmitItem
 from coord.pb.task_pb2 import ItemResult
@@ -193,6 +195,13 @@ async def _listen(reader: asyncio.StreamReader, worker: _Worker, held: HeldTask)
     os._exit(_EXIT_ORPHANED)  # nobody is there to commit what the handler would go on with
 
 
+@functools.cache
+def _client() -> Client:
+    """Return the client behind `ctx.client`. It has the worker's endpoints and credentials, and
+    lives as long as this process."""
+    return Client()
+
+
 async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadError) -> Outcome:
     if isinstance(registry, LoadError):
         return Failed(f"the process of the handler could not load it: {registry}")
@@ -207,6 +216,7 @@ async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadErr
         flows=worker,
         loop=asyncio.get_running_loop(),
         draining=lambda: worker.draining,
+        client=_client,
     )
     return await in_task(RegistryRunner(registry).run(held, services))
 

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Coroutine, Sequence
-from typing import Any, Protocol
+from typing import Any, Protocol, cast
 
 import structlog
 
@@ -45,6 +45,7 @@ from agentnode.ports import (
 )
 from agentnode.settlement import Ending, Settlement
 from coord import clock
+from coord.client import Client
 
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0
@@ -148,6 +149,7 @@ class Worker:
             loop=asyncio.get_running_loop(),
             draining=self._stop.is_set,
             flows=self._client.workflows,
+            client=lambda: cast(Client, self._client),
         )
         offering = asyncio.create_task(self._offer.run())
         try:
@@ -261,7 +263,7 @@ class Worker:
         claim = held.claim
         self._log.warning(
             "handler ignores its cancellation and keeps its slot",
-            task_id=claim.task_id,
+            **held.log_fields,
             type=claim.type,
         )
         self._stuck[held.key] = claim.task_id
@@ -296,8 +298,7 @@ class Worker:
         self, held: HeldTask, services: ContextServices
     ) -> asyncio.Task[Outcome] | None:
         """Run a task and settle its outcome. Return the handler, or None if it was not started."""
-        claim = held.claim
-        about = {"task_id": claim.task_id, "queue": claim.queue, "attempt": claim.attempt}
+        claim, about = held.claim, held.log_fields
         loop = asyncio.get_running_loop()
         try:
             if not await self._is_ours(held):

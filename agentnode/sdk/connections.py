@@ -12,12 +12,13 @@ import asyncio
 import os
 from asyncio import AbstractEventLoop
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Final
 
 from agentnode.errors import NotConnectedError
 from coord.client import Client, UnavailableError
 from coord.client.transport.endpoints import VARIABLE
+from coord.client.transport.stand_in import StandIn, stand_in
 
 _HELP: Final = (
     "there is no cluster to talk to: do this inside `async with agent.connect("
@@ -50,17 +51,21 @@ class Connections:
             if not clients:
                 del self._clients[loop]
 
+    def current(self) -> Client:
+        """Return the client to use here. Raises NotConnectedError if there is none."""
+        loop = asyncio.get_running_loop()
+        if clients := self._clients.get(loop):
+            return clients[-1]
+        if provider := _providers.get(loop):
+            return provider()
+        if stand_in() is not None or os.environ.get(VARIABLE, "").strip():
+            return _client_of(loop)
+        raise NotConnectedError(_HELP)
+
     async def client(self) -> Client:
         """Return the client to use here, with a session. Raises NotConnectedError if there is none,
         and CoordError if the cluster does not answer."""
-        if clients := self._clients.get(asyncio.get_running_loop()):
-            client = clients[-1]
-        elif provider := _providers.get(asyncio.get_running_loop()):
-            client = provider()
-        elif os.environ.get(VARIABLE, "").strip():
-            client = await _client_of_the_loop()
-        else:
-            raise NotConnectedError(_HELP)
+        client = self.current()
         if not client.session_id:
             await _open_session(client)
         return client
@@ -90,21 +95,25 @@ async def _open_session(client: Client) -> None:
         raise type(error)(message, error.reason, error.metadata, error.retryable) from None
 
 
-_kept: dict[AbstractEventLoop, tuple[Client, AsyncGenerator[Client]]] = {}
+_Place = tuple[AbstractEventLoop, StandIn | None]
+_kept: dict[_Place, tuple[Client, AsyncGenerator[None]]] = {}
 
 
-async def _client_of_the_loop() -> Client:
-    loop = asyncio.get_running_loop()
-    if loop not in _kept:
-        keeping = _keep(loop)
-        _kept[loop] = await anext(keeping), keeping
-    return _kept[loop][0]
+def _client_of(loop: AbstractEventLoop) -> Client:
+    place = (loop, stand_in())
+    if place not in _kept:
+        client = Client()
+        keeping = _keep(place, client)
+        _kept[place] = client, keeping
+        with suppress(StopIteration):
+            keeping.asend(None).send(None)  # runs to its yield, which registers it with the loop
+    return _kept[place][0]
 
 
-async def _keep(loop: AbstractEventLoop) -> AsyncGenerator[Client]:
+async def _keep(place: _Place, client: Client) -> AsyncGenerator[None]:
     """Keep a client open. When an event loop ends, it closes the generators that are still open."""
     try:
-        async with Client() as client:
-            yield client
+        async with client:
+            yield
     finally:
-        del _kept[loop]
+        del _kept[place]

@@ -172,6 +172,6 @@ class CoroutineTask(TaskFunction[P, R]):
 
     async def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R:
         """Run the function here, and return what it returns."""
-        context = local.coroutine_context(self.name)
+        context = local.coroutine_context(self.name, self._connections.current)
         result: R = await self.function(*self._signature.with_context(context, args), **kwargs)
         return result

@@ -6,14 +6,16 @@ They work as in a worker, but remember nothing beyond the call, and nobody gives
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar, cast
 
 from agentnode.context import AsyncTaskContext, ContextServices, TaskContext
+from agentnode.errors import NotConnectedError
 from agentnode.flow_input import Page
 from agentnode.held import HeldTask
 from agentnode.ports import ClaimedTask, JournalEntry, JournalState, KvApi, NewToken
 from coord import clock
+from coord.client import Client
 from coord.client.tasks.emitted import encode
 from coord.pb.workflow_pb2 import WorkflowPart
 
@@ -21,14 +23,21 @@ _T = TypeVar("_T")
 _EVER_MS: Final = 366 * 86_400_000
 
 
-def coroutine_context(task_name: str) -> AsyncTaskContext:
-    """Return a context for a coroutine on the running event loop."""
-    return AsyncTaskContext(_held(task_name), _services(asyncio.get_running_loop()))
+def coroutine_context(task_name: str, client: Callable[[], Client]) -> AsyncTaskContext:
+    """Return a context for a coroutine on the running event loop. `client` returns `ctx.client`."""
+    return AsyncTaskContext(_held(task_name), _services(asyncio.get_running_loop(), client))
 
 
 def plain_context(task_name: str) -> TaskContext:
     """Return a context for a plain function in any thread."""
-    return _PlainContext(_held(task_name), _services(None))
+    return _PlainContext(_held(task_name), _services(None, _no_client))
+
+
+def _no_client() -> Client:
+    raise NotConnectedError(
+        "ctx.client needs a worker, but this function was called directly: submit it as a task"
+        " (coord.testing.LocalCluster runs tasks in tests)"
+    )
 
 
 class _PlainContext(TaskContext):
@@ -143,7 +152,7 @@ def _held(task_name: str) -> HeldTask:
     return HeldTask(claim, lease_start=clock.now_s())
 
 
-def _services(loop: Any) -> ContextServices:
+def _services(loop: Any, client: Callable[[], Client]) -> ContextServices:
     worker, unused = _Worker(), cast("KvApi", None)  # it is for tasks that others had before
     return ContextServices(
         auth=worker,
@@ -156,4 +165,5 @@ def _services(loop: Any) -> ContextServices:
         flows=worker,
         loop=loop,
         draining=lambda: False,
+        client=client,
     )

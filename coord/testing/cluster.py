@@ -6,11 +6,12 @@ import asyncio
 import contextvars
 import itertools
 import random
+import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
 from types import TracebackType
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from agentnode.config import DEFAULT_LEASE_TTL_MS, WorkerConfig
 from agentnode.durations import Duration, Share, to_ms, to_permille
@@ -19,6 +20,7 @@ from agentnode.sdk.agent import Agent
 from agentnode.sdk.connections import provided
 from coord.channels import served_in_process
 from coord.client import Client, Credentials
+from coord.client.transport.stand_in import StandIn, standing_in
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.replication.local import LocalReplicator
 from coord.replication.port import Role
@@ -27,6 +29,7 @@ from coord.runtime.cluster_clock import ClusterClock
 from coord.security.tokens import TokenKind, new_token
 from coord.testing import lives
 from coord.testing.crashes import Crashes
+from coord.testing.threads import ThreadChannel, ThreadLoop
 from coord.testing.transport import InMemoryChannel
 from coord.testing.virtual_time import VirtualTime
 from coord.testing.workers import SESSION_TTL_MS, Fleet, Process, Workers
@@ -52,7 +55,10 @@ class LocalCluster:
     them all. `start` is the time of the calendar at which the cluster begins.
 
     With `roles`, the cluster has rules as a secured one: its workers are a user with only these
-    roles, such as `["worker", "submitter"]`, and `client` is that of an administrator."""
+    roles, such as `["worker", "submitter"]`, and `client` is that of an administrator.
+
+    While the cluster runs, every client without explicit endpoints connects to it, in any thread,
+    whatever COORD_ENDPOINTS or a credentials file says."""
 
     def __init__(
         self,
@@ -186,7 +192,7 @@ class LocalCluster:
             self._context = contextvars.copy_context()
             admin = new_token(TokenKind.ACCESS) if self._roles else None
             await self._serve(admin.secret_hash if admin else b"")
-            enter(served_in_process(_ADDRESS, lambda: self._connect("client")))
+            enter(served_in_process(_ADDRESS, lambda: self._channel_to(loop)))
             self._client = await self._stack.enter_async_context(
                 Client(
                     _ADDRESS,
@@ -198,6 +204,9 @@ class LocalCluster:
             if self._roles:
                 await self._client.auth.put_user(_WORKER, self._roles)
                 self._worker_token = (await self._client.auth.create_token(_WORKER)).text
+            self._admin_token = admin.text if admin else ""
+            for_threads = cast(asyncio.AbstractEventLoop, ThreadLoop(loop, self._time))
+            enter(standing_in(StandIn(_ADDRESS, self._token, for_threads, threading.get_ident())))
             enter(provided(lambda: self.client))
             await self._client.open_session()
         except BaseException:
@@ -250,6 +259,15 @@ class LocalCluster:
         life = lives.current.get()
         found = ((fleet, process) for fleet in self._fleets for process in fleet.processes)
         return next((one for one in found if one[1].life is life), (None, None))
+
+    def _token(self) -> str:
+        """Return the token of a new client: in a handler, it has the rights of a worker."""
+        return self._admin_token if lives.current.get() is None else self._worker_token
+
+    def _channel_to(self, loop: asyncio.AbstractEventLoop) -> Any:
+        if asyncio.get_running_loop() is loop:
+            return self._connect("client")
+        return ThreadChannel(loop, lambda: self._connect("client"))
 
     def _connect(self, name: str) -> Any:
         peer = f"{name}:{next(self._peers)}"

@@ -147,7 +147,7 @@ class VirtualTime:
         return []
 
     def _patience_s(self) -> float:
-        if self._threads:
+        if self._threads > 0:  # less if a thread that nobody has announced is waiting
             return _THREAD_PATIENCE_S
         return _SOCKET_PATIENCE_S if len(self._selector.get_map()) > _OWN_SOCKETS else 0
 

@@ -25,6 +25,7 @@ from coord.channels import served_in_process
 from coord.client import Client, CoordError, Credentials
 from coord.testing import lives
 from coord.testing.crashes import Crashes, Exposed, ExposedTasks
+from coord.testing.threads import ThreadLoop
 from coord.testing.transport import InMemoryChannel
 from coord.testing.virtual_time import VirtualTime
 
@@ -38,37 +39,23 @@ _numbers = itertools.count(1)
 Connect = Callable[[str], InMemoryChannel]
 
 
-class _ThreadLoop:
-    """The event loop, as the threads of handlers use it: while they wait for it, time goes on."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop, time: VirtualTime) -> None:
-        self._loop, self._time = loop, time
-        self._context = contextvars.copy_context()
-
-    def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> object:
-        return self._loop.call_soon_threadsafe(callback, *args, context=self._context)
-
-    def create_task(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        task = self._loop.create_task(work)
-        self._time.thread_rests()
-        task.add_done_callback(lambda _: self._time.thread_works())
-        return task
-
-
 class _Runner(RegistryRunner):
     """A runner whose handlers end with the life of their worker."""
 
-    def __init__(self, registry: Registry, life: lives.Life, time: VirtualTime) -> None:
+    def __init__(
+        self, registry: Registry, life: lives.Life, time: VirtualTime, client: Client
+    ) -> None:
         super().__init__(registry)
-        self._life, self._time = life, time
+        self._life, self._time, self._client = life, time, client
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         """See `Runner.run`."""
         lives.current.set(self._life)
+        services = replace(services, client=lambda: self._client)
         handler = self.handler_of(held)
         if handler is None or handler.is_async:
             return await in_task(super().run(held, services))  # a task that has this life
-        loop = cast(asyncio.AbstractEventLoop, _ThreadLoop(services.loop, self._time))
+        loop = cast(asyncio.AbstractEventLoop, ThreadLoop(services.loop, self._time))
         self._time.thread_works()
         try:
             return await super().run(held, replace(services, loop=loop))
@@ -118,7 +105,7 @@ class Process:
                 slots=config.slots,
             ) as self.client:
                 await self.client.open_session()
-                runner = _Runner(self._fleet.registry, self.life, self._fleet.time)
+                runner = _Runner(self._fleet.registry, self.life, self._fleet.time, self.client)
                 self._worker = Worker(self._exposed(self.client), runner, config)
                 await self._worker.run()
 

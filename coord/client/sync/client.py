@@ -85,6 +85,8 @@ class Client(BlockingClient):
                 end_session=end_session,
             )
         )
+
+    def _add_parts(self) -> None:
         self.tasks = Tasks(self._loop, self._inner.tasks)
         self.queues = Queues(self._loop, self._inner.queues)
         self.workflows = Workflows(self._loop, self._inner.workflows)

@@ -8,24 +8,35 @@ import contextlib
 import threading
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from contextlib import AbstractAsyncContextManager
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 from coord.client.transport.errors import ClientClosedError, CoordError
 from coord.client.transport.forks import check_same_process, forks
 
 T = TypeVar("T")
 
+_IN_CALLBACK: Final = "a callback of the client must not make blocking calls"
+_WOULD_DEADLOCK: Final = (
+    "a blocking call here would block the event loop that has to answer it: use the async client,"
+    " or make the call in a thread (asyncio.to_thread)"
+)
+
 
 class BlockingLoop:
-    """Runs coroutines for threads that wait for them."""
+    """Runs coroutines for threads that wait for them. It starts an event loop of its own, unless it
+    is given one that is running, with the id of that loop's thread."""
 
-    def __init__(self) -> None:
-        self._loop = asyncio.new_event_loop()
+    def __init__(self, running: tuple[asyncio.AbstractEventLoop, int] | None = None) -> None:
         self._made_after_forks = forks()
         self._lock = threading.Lock()  # what is handed in after `close` began is never begun
         self._closed = False
-        self._thread = threading.Thread(target=self._serve, name="coord-client", daemon=True)
-        self._thread.start()
+        self._thread: threading.Thread | None = None
+        if running is None:
+            loop = self._loop = asyncio.new_event_loop()
+            self._thread = threading.Thread(target=self._serve, name="coord-client", daemon=True)
+            self._thread.start()
+            running = loop, self._thread.ident or 0
+        self._loop, self._thread_id = running
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run it there and wait for its end. Interrupting the wait cancels it."""
@@ -34,9 +45,9 @@ class BlockingLoop:
         except ClientClosedError:
             work.close()
             raise
-        if threading.current_thread() is self._thread:
+        if threading.get_ident() == self._thread_id:
             work.close()
-            raise RuntimeError("a callback of the client must not make blocking calls")
+            raise RuntimeError(_WOULD_DEADLOCK if self._thread is None else _IN_CALLBACK)
         with self._lock:
             if self._closed:
                 work.close()
@@ -97,11 +108,14 @@ class BlockingLoop:
             return
         try:
             if last is not None:
-                asyncio.run_coroutine_threadsafe(last, self._loop).result()
+                closing = asyncio.run_coroutine_threadsafe(last, self._loop)
+                if threading.get_ident() != self._thread_id:
+                    closing.result()
         finally:
-            self._loop.call_soon_threadsafe(self._loop.stop)
-            self._thread.join()
-            self._loop.close()
+            if self._thread is not None:
+                self._loop.call_soon_threadsafe(self._loop.stop)
+                self._thread.join()
+                self._loop.close()
 
     def _serve(self) -> None:
         asyncio.set_event_loop(self._loop)

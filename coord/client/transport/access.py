@@ -16,6 +16,7 @@ from coord.channels import INSECURE, Pem, Security
 from coord.client.transport.endpoints import are_given, endpoints_of
 from coord.client.transport.errors import CoordError, no_trust
 from coord.client.transport.roots import Speaks, ask_roots, greet, roots_of
+from coord.client.transport.stand_in import StandIn, stand_in
 from coord.client.transport.wording import HUNG_UP
 from coord.security.credentials import (
     Credentials,
@@ -171,7 +172,19 @@ def reach(
 ) -> tuple[tuple[str, ...], Access]:
     """Return the nodes that a client talks to, and its access to them. If no endpoints are given,
     the credentials may name them. Raises ValueError."""
+    if endpoints is None and (cluster := stand_in()) is not None:
+        credentials = _credentials_for(cluster, given, token)
+        return reach(cluster.address, credentials, token="", namespace=namespace)
     asked = endpoints_of(endpoints) if are_given(endpoints) else ()
     origin = origin_of(given, token=token, namespace=namespace, endpoints=asked)
     access = Access(CredentialsSource(origin))
     return asked or endpoints_of(access.credentials.endpoints or None), access
+
+
+def _credentials_for(cluster: StandIn, given: Given | None, token: str) -> Credentials:
+    """Return the credentials for a stand-in. Files, certificates and tokens with a fingerprint
+    belong to a real cluster, so the default token replaces them."""
+    own = given if isinstance(given, Credentials) else Credentials()
+    token, default = token or own.token, cluster.token()
+    is_usable = default and token and not fingerprint_in(token)
+    return Credentials(token if is_usable else default, namespace=own.namespace)

@@ -96,6 +96,8 @@ class ModuleWriter:
         return _indented(
             *self._signature(method, "__init__"),
             f"    super().__init__({call})",
+            "",
+            "def _add_parts(self) -> None:",
             *(f"    self.{n} = {kind}(self._loop, self._inner.{n})" for n, kind in classes.items()),
         )
 

@@ -137,7 +137,7 @@ ESCAPES: dict[str, tuple[Callable[[], object], str]] = {
     "recursion": (recursion, "RecursionError: maximum recursion depth"),
     "huge error text": (raises(ValueError("x" * 100_000_000)), "ValueError: xxx"),
     "surrogates": (raises(ValueError("\ud800 is no text")), "ValueError: ? is no text"),
-    "group": (raises(BaseExceptionGroup("many", [MuteAtTheCoreError()])), "BaseExceptionGroup:"),
+    "group": (raises(BaseExceptionGroup("many", [MuteAtTheCoreError()])), "MuteAtTheCoreError:"),
     "traceback without source": (no_source, "FalseFileError: ghost"),
     "result without repr": (
         MuteResult,

@@ -8,6 +8,7 @@ from typing import Self
 
 from coord.client import client as _async
 from coord.client.sync.loop import BlockingLoop
+from coord.client.transport.stand_in import stand_in
 
 __all__ = ["BlockingClient"]
 
@@ -15,9 +16,14 @@ __all__ = ["BlockingClient"]
 class BlockingClient:
     """Base of the blocking client: an async client on an event loop in a thread of its own."""
 
-    def __init__(self, inner: _async.Client) -> None:
+    def __init__(self, inner: _async.Client, loop: BlockingLoop | None = None) -> None:
         self._inner = inner
-        self._loop = BlockingLoop()
+        self._loop = loop or _loop_for(inner)
+        self._add_parts()
+
+    def _add_parts(self) -> None:
+        """Wrap each part of the async client. The generated subclass does this."""
+        raise NotImplementedError
 
     def on_session_lost(self, callback: Callable[[int], object]) -> Callable[[], None]:
         """Call `callback` with the id of a session that the cluster says is over: its locks are
@@ -42,3 +48,10 @@ class BlockingClient:
         trace: TracebackType | None,
     ) -> None:
         self.close()
+
+
+def _loop_for(client: _async.Client) -> BlockingLoop:
+    cluster = stand_in()
+    if cluster is not None and cluster.address in client.endpoints:
+        return BlockingLoop((cluster.loop, cluster.thread))
+    return BlockingLoop()

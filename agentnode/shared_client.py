@@ -1,0 +1,33 @@
+"""The worker's client as handlers get it: `ctx.client`.
+
+It shares the worker's connections, session and credentials. Closing it does nothing, so a handler
+cannot disconnect its worker."""
+
+from __future__ import annotations
+
+import asyncio
+
+from coord.client import Client
+from coord.client.sync import Client as BlockingClient
+from coord.client.sync.by_hand.client import BlockingClient as BlockingBase
+from coord.client.sync.loop import BlockingLoop
+
+
+class SharedClient(Client):
+    """A view of a client that its owner closes."""
+
+    def __init__(self, owned: Client) -> None:
+        vars(self).update(vars(owned))
+
+    async def close(self) -> None:
+        """Do nothing: the worker closes its client."""
+
+
+class SharedBlockingClient(BlockingClient):
+    """The same for plain functions. Calls run on the worker's event loop, in the given thread."""
+
+    def __init__(self, owned: Client, loop: asyncio.AbstractEventLoop, thread: int) -> None:
+        BlockingBase.__init__(self, owned, BlockingLoop((loop, thread)))
+
+    def close(self) -> None:
+        """Do nothing: the worker closes its client."""
