@@ -244,6 +244,8 @@ class Choice(Shape):
         self.members = members
 
     def check(self, sent: Any, got: Any, mode: Mode) -> None:
+        if isinstance(sent, Enum) != isinstance(got, Enum) and _equal(sent, got):
+            return  # a StrEnum or an IntEnum is interchangeable with its value
         own = [one for one in self.members if one.holds(sent)]
         arrived = [one for one in own or self.members if one.holds(got)]
         if own and not arrived:
