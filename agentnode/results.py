@@ -21,6 +21,7 @@ from pydantic_core import CoreSchema, core_schema
 from agentnode.flow_input import Given
 from agentnode.values import ValueType
 from coord.client import LockGrant
+from coord.client.serializer.schemas import VIEW
 
 if TYPE_CHECKING:
     from coord.client.sync.by_hand.locks import LockGrant as BlockingGrant
@@ -145,11 +146,11 @@ class Results(Generic[T]):
         """Read a list as results, so that they can be sent and given by hand."""
         (kind,) = typing.get_args(source) or (Any,)
         values = core_schema.list_schema(core_schema.nullable_schema(handler(kind)))
-        return core_schema.union_schema(
-            [
-                core_schema.is_instance_schema(cls),
-                core_schema.no_info_after_validator_function(cls, values),
-            ],
+        of_list = core_schema.no_info_after_validator_function(cls, values)
+        return core_schema.json_or_python_schema(
+            of_list,
+            core_schema.union_schema([core_schema.is_instance_schema(cls), of_list]),
+            metadata={VIEW: _as_list},
             serialization=core_schema.plain_serializer_function_ser_schema(_as_list),
         )
 
@@ -161,7 +162,9 @@ def value_type(returns: Any) -> ValueType:
     return ValueType(returns)
 
 
-def _as_list(results: Results[Any]) -> list[Any]:
+def _as_list(results: object) -> object:
+    if not isinstance(results, Results):
+        return results
     if results._here is None:
         raise ValueError("results that have to be fetched cannot be sent: send what you need")
     return [*results._here]

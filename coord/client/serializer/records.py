@@ -46,19 +46,25 @@ class Record(Shape):
         return [one for one in found if one[2] is not MISSING]
 
     def _check(self, sent: Any, got: Any, mode: Mode) -> None:
-        if isinstance(sent, Mapping) and self.cls is not dict:
+        if self.cls is dict:
+            if isinstance(got, Mapping):
+                self._check_typed_dict(sent, got, mode)
+        elif type(sent) is self.cls or is_record(sent):
+            self._check_instance(sent, got, mode)
+        elif isinstance(sent, Mapping):
             self._check_mapping(sent, got, mode._replace(validated=False, converted=True))
-        elif is_record(sent) and self.cls is not dict:
-            _check_class(sent, got)
-            if self._validates:
-                mode = mode._replace(validated=True, converted=False)
-            self._check_fields(sent, got, mode)
-            extra = [getattr(one, "__pydantic_extra__", None) or {} for one in (sent, got)]
-            ANYTHING.check(extra[0], extra[1], mode)
-        elif isinstance(sent, Mapping) and isinstance(got, Mapping):
-            self._check_typed_dict(sent, got, mode)
         else:
             super()._check(sent, got, mode)
+
+    def _check_instance(self, sent: Any, got: Any, mode: Mode) -> None:
+        if type(sent) is not type(got):
+            _check_class(sent, got)
+        if self._validates and not mode.validated:
+            mode = Mode(validated=True, rewritten=mode.rewritten)
+        self._check_fields(sent, got, mode)
+        if self._extra == "allow":
+            extra = [getattr(one, "__pydantic_extra__", None) or {} for one in (sent, got)]
+            ANYTHING.check(extra[0], extra[1], mode)
 
     def _check_fields(self, sent: Any, got: Any, mode: Mode) -> None:
         for name, shape, _, _, excluded, init in self._fields:
@@ -88,9 +94,9 @@ class Record(Shape):
                     raise FieldError("would be ignored: use its alias as the key")
                 within(field.name, field.shape.check, sent[field.name], other, mode)
 
-    def _check_typed_dict(self, sent: Mapping[Any, Any], got: Any, mode: Mode) -> None:
+    def _check_typed_dict(self, sent: Any, got: Any, mode: Mode) -> None:
         aliases = {field.path[0] for field in self._fields if field.name not in sent}
-        for key in sent:
+        for key in sent if isinstance(sent, Mapping) else ():
             if key not in got and key not in aliases and not mode.converted:
                 error = FieldError("would be dropped: declare it in the TypedDict, or remove it")
                 error.path.append(key)
@@ -172,11 +178,13 @@ def origin(cls: type) -> type:
 
 
 def _field(record: Any, name: str) -> Any:
-    if isinstance(record, Mapping):
-        return record.get(name, MISSING)
     # Reading a deprecated field of a model as an attribute would warn.
     value = getattr(record, "__dict__", {}).get(name, MISSING)
-    return getattr(record, name, MISSING) if value is MISSING else value
+    if value is not MISSING:
+        return value
+    return (
+        record.get(name, MISSING) if isinstance(record, Mapping) else getattr(record, name, MISSING)
+    )
 
 
 def _put(into: Any, path: Sequence[str | int], value: Any) -> None:

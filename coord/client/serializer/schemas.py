@@ -21,11 +21,15 @@ from coord.client.serializer.shapes import (
     Items,
     Nullable,
     Shape,
+    View,
     Wrapper,
 )
 
 Schema: TypeAlias = Mapping[str, Any]
 _Validate: TypeAlias = Callable[[Any], Any]
+
+VIEW: Final = "coord_view"
+"""A key in the metadata of a schema: the function by which a class without `==` is compared."""
 
 _ANY: Final = {"type": "any"}
 _PLAIN: Final = frozenset({"none", "bool", "int", "float", "str"})
@@ -57,7 +61,7 @@ class Shapes:
 
     def _shape(self, schema: Schema) -> Shape:
         validate, converts = self._validator(schema), False
-        reversible = "serialization" in schema
+        reversible, view = "serialization" in schema, schema.get("metadata", {}).get(VIEW)
         while True:
             converts = converts or _converts(schema)
             if schema["type"] == "chain":
@@ -68,6 +72,8 @@ class Shapes:
                 break
             reversible = reversible or "serialization" in schema
         shape = self._unwrapped(schema, validate)
+        if view is not None:
+            return View(shape, view)
         return Wrapper(shape, converts=True) if converts and not reversible else shape
 
     def _unwrapped(self, schema: Schema, validate: _Validate) -> Shape:

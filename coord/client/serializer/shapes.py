@@ -215,6 +215,26 @@ class Wrapper(Shape):
         return [(MISSING, self.inner, value)]
 
 
+class View(Wrapper):
+    """A class that is compared and written as the data that `view` returns for it."""
+
+    def __init__(self, inner: Shape, view: Callable[[Any], Any]) -> None:
+        super().__init__(inner)
+        self._view = view
+
+    def holds(self, value: object) -> bool:
+        return self._view(value) is not value
+
+    def check(self, sent: Any, got: Any, mode: Mode) -> None:
+        self.inner.check(self._view(sent), self._view(got), mode)
+
+    def exact(self, value: Any) -> Any:
+        return self.inner.exact(self._view(value))
+
+    def parts(self, value: Any) -> Iterable[tuple[object, Shape, Any]]:
+        return super().parts(self._view(value))
+
+
 class Nullable(Wrapper):
     """A shape that also allows None."""
 

@@ -33,6 +33,7 @@ from pydantic import (
 from pydantic_core import to_json
 from typing_extensions import TypedDict
 
+from agentnode import Results
 from coord.client.serializer.typed import ValueType, write_by_class
 from coord.client.tasks.emitted import encode
 from coord.client.values import data_of
@@ -270,6 +271,13 @@ def test_a_dict_for_a_model_may_use_field_names_and_secrets():
         assert kind.read(kind.write(value)) == expected
 
 
+@pytest.mark.parametrize("given", [list, Results])
+def test_results_of_a_map_given_by_hand(given):
+    kind = ValueType(Results[Login])
+    results = kind.read(kind.write(given([LOGIN, None])))
+    assert ([*results], len(results)) == ([LOGIN], 2)
+
+
 def test_other_readers_still_find_the_serialization_alias():
     assert json.loads(ValueType(Camel).write(Camel(dry_run=True)))["dryRun"] is True
 
@@ -286,7 +294,7 @@ def test_a_circular_value_is_refused():
     tree = Tree()
     tree.children.append(tree)
     for write in (ValueType(Tree).write, ValueType(Any).write, write_by_class):
-        with pytest.raises(ValueError, match="[cC]ircular"):
+        with pytest.raises(ValueError, match=r"[cC]ircular"):
             write(tree)
 
 
