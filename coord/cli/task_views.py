@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.client import Blocker, ConcurrencyStrategy
-from coord.client.types import Task, TaskExplanation, TaskState
+from coord.client.types import Relatives, Task, TaskExplanation, TaskState
 from coord.terminal.text import duration, gist
 
 STATES = ("scheduled", "ready", "claimed", "suspended", "completed", "dead", "cancelled")
@@ -38,6 +39,7 @@ def task_json(task: Task) -> dict[str, Any]:
         "lease_remaining_ms": task.lease_remaining_ms,
         "ready_in_ms": task.ready_in_ms,
         "waits_for": list(task.waits_for),
+        **relatives_json(task.relatives),
         "progress_permille": task.progress_permille,
         "idempotency_key": task.idempotency_key,
         "labels": dict(task.labels),
@@ -76,6 +78,7 @@ def task_facts(task: Task) -> dict[str, object]:
         "lost leases": task.lost_leases or "",
         "overloads": task.overloads or "",
         "waits for": ", ".join(task.waits_for),
+        **relatives_facts(task.relatives),
         "ready in": duration(task.ready_in_ms) if task.ready_in_ms else "",
         "worker": task.worker if claimed else "",
         "fencing token": task.fencing_token if claimed else "",
@@ -98,6 +101,28 @@ def task_facts(task: Task) -> dict[str, object]:
         "submitted": moment(task.submitted_unix_ms),
         "finished": moment(task.finished_unix_ms),
     }
+
+
+def relatives_json(found: Relatives) -> dict[str, Any]:
+    """Return the parent and the children of a task; nothing if it has neither."""
+    if found == Relatives():
+        return {}
+    return {
+        "parent_task_id": found.parent_task_id,
+        "child_count": found.child_count,
+        "children": [asdict(child) for child in found.children],
+    }
+
+
+def relatives_facts(found: Relatives) -> dict[str, object]:
+    """Return the parent and the children of a task for people, a line for each child."""
+    lines = [
+        f"{'workflow ' if child.is_workflow else ''}{child.id} {child.state}"
+        for child in found.children
+    ]
+    if more := found.child_count - len(lines):
+        lines.append(f"{more} not shown")
+    return {"parent": found.parent_task_id, "children": Lines("\n".join(lines))}
 
 
 def _strategy(task: Task) -> str:
@@ -165,6 +190,7 @@ def explanation_json(task_id: str, found: TaskExplanation, task: Task | None) ->
         "ready_in_ms": found.ready_in_ms,
         "workers": found.workers,
         "blocked_by": [blocker_json(one) for one in found.blocked_by],
+        **relatives_json(found.relatives),
         **ended,
     }
 
@@ -192,6 +218,7 @@ def explanation_facts(found: TaskExplanation, task: Task | None) -> dict[str, ob
         "ready in": duration(found.ready_in_ms) if found.ready_in_ms else "",
         "workers": found.workers,
         "held by": Lines("\n".join(blocker_lines(found.blocked_by))),
+        **relatives_facts(found.relatives),
     }
     if task is not None:
         facts |= {

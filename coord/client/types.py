@@ -225,6 +225,41 @@ class TaskHandle:
 
 
 @dataclass(frozen=True, slots=True)
+class Parent:
+    """The held task on whose behalf children are submitted. They are kept until it completes or is
+    purged. If they are `called`, it gets the signal `$task:ID` or `$workflow:ID` whenever one ends,
+    and they are cancelled with it. `hedged` children cannot begin effects."""
+
+    task_id: str
+    fencing_token: int
+    called: bool = False
+    hedged: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Child:
+    """A task or workflow that a handler has submitted. `state` is in lower case."""
+
+    id: str
+    is_workflow: bool
+    state: str
+    finished: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Relatives:
+    """The parent and the children of a task. `children` lists up to 20 of them, the unfinished ones
+    first. Only those that the caller may read are named."""
+
+    parent_task_id: str = ""
+    child_count: int = 0
+    children: tuple[Child, ...] = ()
+
+
+NO_RELATIVES = Relatives()
+
+
+@dataclass(frozen=True, slots=True)
 class Gang:
     """The gang that a task belongs to: tasks that have begun at the same moment. `task_id` is the
     first of them, and `index` (from 0) the place of this one."""
@@ -344,6 +379,8 @@ class Task:
     gang: Gang | None = None
     waits_for: tuple[str, ...] = ()
     """The signals that a suspended task waits for."""
+    relatives: Relatives = NO_RELATIVES
+    """Its parent and its children. Only `Tasks.get` fills this in."""
 
     @property
     def finished(self) -> bool:
@@ -389,6 +426,7 @@ class TaskExplanation:
     ready_in_ms: int
     workers: int
     blocked_by: tuple[Blocker, ...] = ()  # empty if it is only its turn that has not come
+    relatives: Relatives = NO_RELATIVES
 
 
 class RetentionPolicy(IntEnum):

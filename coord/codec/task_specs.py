@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from coord.codec.scheduling import needs_in
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.commands import Parent, TaskSpec
 from coord.pb import task_pb2
+from coord.pb.workflow_pb2 import StartWorkflowRequest
 
 _NAMES: Final = {field: field.name for field in task_pb2.TaskSpec.DESCRIPTOR.fields}
 
@@ -24,3 +25,10 @@ def spec_in(m: task_pb2.TaskSpec) -> TaskSpec:
         else:
             setattr(spec, name, value)
     return spec
+
+
+def parent_in(m: task_pb2.SubmitRequest | StartWorkflowRequest) -> Parent | None:
+    """Return the parent that a request names, if any."""
+    if not m.HasField("parent"):
+        return None
+    return Parent(m.parent.task_id, m.parent.fencing_token, m.parent.called, m.parent.hedged)

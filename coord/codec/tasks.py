@@ -13,7 +13,7 @@ from coord.codec.journal_entries import MAX_HANDOVERS_BYTES, handover_message
 from coord.codec.lookup import Lookup, ReplyBuilder, header_only
 from coord.codec.principal import principal_in, principal_text
 from coord.codec.row import MAX_PARTS, Counted, Kind, KindRow
-from coord.codec.task_specs import spec_in
+from coord.codec.task_specs import parent_in, spec_in
 from coord.codec.workflow_nodes import commit_in
 from coord.codec.workflow_parts import part_of
 from coord.core.base.limits import LIMITS
@@ -84,7 +84,9 @@ K = TaskKind
 
 
 def _submit(m: task_pb2.SubmitRequest) -> SubmitTasks:
-    return SubmitTasks([spec_in(task) for task in m.tasks], m.refuse_infeasible, m.gang)
+    return SubmitTasks(
+        [spec_in(task) for task in m.tasks], m.refuse_infeasible, m.gang, parent_in(m)
+    )
 
 
 def _claim(m: task_pb2.ClaimRequest) -> ClaimTasks:

@@ -8,6 +8,7 @@ from google.protobuf.message import Message
 
 from coord.codec.lookup import Lookup, header_only
 from coord.codec.row import MAX_PARTS, Kind, KindRow
+from coord.codec.task_specs import parent_in
 from coord.codec.workflow_nodes import canonical, definition_in, facts_in, items_in
 from coord.core.base.limits import LIMITS
 from coord.core.workflows.commands import (
@@ -53,7 +54,8 @@ def _delete(m: pb.DeleteDefinitionRequest) -> DeleteDefinition:
 
 
 def _start(m: pb.StartWorkflowRequest) -> StartWorkflow:
-    return StartWorkflow(m.id, m.definition, m.input, facts_in(m.attributes), m.retention_ms)
+    facts = facts_in(m.attributes)
+    return StartWorkflow(m.id, m.definition, m.input, facts, m.retention_ms, parent_in(m))
 
 
 def _signal(m: pb.SignalWorkflowRequest) -> SignalWorkflow:

@@ -7,6 +7,7 @@ from typing import Final
 
 from coord.core.auth.domain import AUTH
 from coord.core.base.refusal import Rejected
+from coord.core.children.domain import CHILDREN
 from coord.core.cluster.domain import CLUSTER
 from coord.core.domain import Domain, Registry
 from coord.core.journal.domain import JOURNAL
@@ -29,6 +30,7 @@ DOMAINS: Final[tuple[Domain, ...]] = (
     KV,
     AUTH,
     WORKFLOWS,
+    CHILDREN,
 )
 
 REGISTRY: Final = Registry(DOMAINS)

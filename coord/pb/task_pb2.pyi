@@ -9,6 +9,9 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from coord.pb.task_spec_pb2 import Parent as Parent
+from coord.pb.task_spec_pb2 import Child as Child
+from coord.pb.task_spec_pb2 import Relatives as Relatives
 from coord.pb.task_spec_pb2 import TaskSpec as TaskSpec
 from coord.pb.task_spec_pb2 import OnExhausted as OnExhausted
 from coord.pb.task_spec_pb2 import PayloadForm as PayloadForm
@@ -99,16 +102,18 @@ ERROR_CLASS_TRANSIENT: ErrorClass
 ERROR_CLASS_OVERLOAD: ErrorClass
 
 class SubmitRequest(_message.Message):
-    __slots__ = ("header", "tasks", "refuse_infeasible", "gang")
+    __slots__ = ("header", "tasks", "refuse_infeasible", "gang", "parent")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     REFUSE_INFEASIBLE_FIELD_NUMBER: _ClassVar[int]
     GANG_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     tasks: _containers.RepeatedCompositeFieldContainer[_task_spec_pb2.TaskSpec]
     refuse_infeasible: bool
     gang: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: _Optional[bool] = ..., gang: _Optional[bool] = ...) -> None: ...
+    parent: _task_spec_pb2.Parent
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: _Optional[bool] = ..., gang: _Optional[bool] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ...) -> None: ...
 
 class SubmittedTask(_message.Message):
     __slots__ = ("task_id", "revision", "existed")
@@ -397,7 +402,7 @@ class ReleaseResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ...) -> None: ...
 
 class TaskInfo(_message.Message):
-    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow")
+    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -421,6 +426,7 @@ class TaskInfo(_message.Message):
     GANG_FIELD_NUMBER: _ClassVar[int]
     WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    RELATIVES_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     spec: _task_spec_pb2.TaskSpec
     state: TaskState
@@ -444,7 +450,8 @@ class TaskInfo(_message.Message):
     gang: Gang
     waits_for: _containers.RepeatedScalarFieldContainer[str]
     workflow: _workflow_pb2.WorkflowPart
-    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: _Optional[bool] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ...) -> None: ...
+    relatives: _task_spec_pb2.Relatives
+    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: _Optional[bool] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ...) -> None: ...
 
 class GetTaskRequest(_message.Message):
     __slots__ = ("task_id", "omit_payload")
@@ -569,7 +576,7 @@ class ExplainTaskRequest(_message.Message):
     def __init__(self, task_id: _Optional[str] = ...) -> None: ...
 
 class ExplainTaskResponse(_message.Message):
-    __slots__ = ("header", "state", "summary", "reasons", "ahead", "ready_in_ms", "workers", "blocked_by")
+    __slots__ = ("header", "state", "summary", "reasons", "ahead", "ready_in_ms", "workers", "blocked_by", "relatives")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
@@ -578,6 +585,7 @@ class ExplainTaskResponse(_message.Message):
     READY_IN_MS_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_BY_FIELD_NUMBER: _ClassVar[int]
+    RELATIVES_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     state: TaskState
     summary: str
@@ -586,7 +594,8 @@ class ExplainTaskResponse(_message.Message):
     ready_in_ms: int
     workers: int
     blocked_by: _containers.RepeatedCompositeFieldContainer[_scheduling_pb2.Blocker]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., summary: _Optional[str] = ..., reasons: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ready_in_ms: _Optional[int] = ..., workers: _Optional[int] = ..., blocked_by: _Optional[_Iterable[_Union[_scheduling_pb2.Blocker, _Mapping]]] = ...) -> None: ...
+    relatives: _task_spec_pb2.Relatives
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., summary: _Optional[str] = ..., reasons: _Optional[_Iterable[str]] = ..., ahead: _Optional[int] = ..., ready_in_ms: _Optional[int] = ..., workers: _Optional[int] = ..., blocked_by: _Optional[_Iterable[_Union[_scheduling_pb2.Blocker, _Mapping]]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ...) -> None: ...
 
 class QueueInfo(_message.Message):
     __slots__ = ("queue", "paused", "ready", "scheduled", "claimed", "submitted_total", "completed_total", "dead_total", "cancelled_total", "lost_leases_total", "retried_total", "dead", "oldest_ready_ms", "kept", "size_bytes", "tombstones", "forgotten_early_total", "quota_tasks", "quota_bytes", "policy", "full_by", "deleting", "retries_per_minute", "paused_by_task_id", "order", "ageing_ms", "speeds", "fairness_charge", "reordering", "placement", "placement_seed", "blocked", "suspended")

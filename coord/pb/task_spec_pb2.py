@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from coord.pb import scheduling_pb2 as coord_dot_v1_dot_scheduling__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x63oord/v1/task_spec.proto\x12\x08\x63oord.v1\x1a\x19\x63oord/v1/scheduling.proto\"\xd3\x05\n\x08TaskSpec\x12\r\n\x05queue\x18\x01 \x01(\t\x12\x0f\n\x07payload\x18\x02 \x01(\x0c\x12\x10\n\x08priority\x18\x03 \x01(\x11\x12\x17\n\x0fidempotency_key\x18\x04 \x01(\t\x12\x0c\n\x04type\x18\x05 \x01(\t\x12\x10\n\x08\x64\x65lay_ms\x18\x06 \x01(\x04\x12\x1a\n\x12not_before_unix_ms\x18\x07 \x01(\x04\x12\x14\n\x0cmax_attempts\x18\x08 \x01(\r\x12\x1a\n\x12\x62\x61\x63koff_initial_ms\x18\t \x01(\x04\x12\x16\n\x0e\x62\x61\x63koff_max_ms\x18\n \x01(\x04\x12#\n\x1b\x62\x61\x63koff_multiplier_permille\x18\x0b \x01(\r\x12\x1a\n\x12\x61ttempt_timeout_ms\x18\x0c \x01(\x04\x12\x1b\n\x13progress_timeout_ms\x18\r \x01(\x04\x12\x18\n\x10total_timeout_ms\x18\x0e \x01(\x04\x12\x14\n\x0cretention_ms\x18\x0f \x01(\x04\x12.\n\x06labels\x18\x10 \x03(\x0b\x32\x1e.coord.v1.TaskSpec.LabelsEntry\x12\x17\n\x0fmax_lost_leases\x18\x11 \x01(\r\x12\x1e\n\x05needs\x18\x12 \x01(\x0b\x32\x0f.coord.v1.Needs\x12$\n\x1cschedule_to_start_timeout_ms\x18\x32 \x01(\x04\x12\x1d\n\x15retry_jitter_permille\x18\x33 \x01(\r\x12+\n\x0con_exhausted\x18\x34 \x01(\x0e\x32\x15.coord.v1.OnExhausted\x12\x13\n\x0b\x64\x65\x61\x64line_ms\x18\x1e \x01(\x04\x12\x0e\n\x06weight\x18\x1f \x01(\x04\x12\x0c\n\x04size\x18  \x01(\x04\x12+\n\x0cpayload_form\x18( \x01(\x0e\x32\x15.coord.v1.PayloadForm\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01*R\n\x0bOnExhausted\x12\x15\n\x11ON_EXHAUSTED_DEAD\x10\x00\x12\x16\n\x12ON_EXHAUSTED_PAUSE\x10\x01\x12\x14\n\x10ON_EXHAUSTED_ASK\x10\x02*s\n\x0bPayloadForm\x12\x1c\n\x18PAYLOAD_FORM_UNSPECIFIED\x10\x00\x12\x17\n\x13PAYLOAD_FORM_SINGLE\x10\x01\x12\x16\n\x12PAYLOAD_FORM_NAMED\x10\x02\x12\x15\n\x11PAYLOAD_FORM_NONE\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x63oord/v1/task_spec.proto\x12\x08\x63oord.v1\x1a\x19\x63oord/v1/scheduling.proto\"P\n\x06Parent\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x0e\n\x06\x63\x61lled\x18\x03 \x01(\x08\x12\x0e\n\x06hedged\x18\x04 \x01(\x08\"I\n\x05\x43hild\x12\n\n\x02id\x18\x01 \x01(\t\x12\x13\n\x0bis_workflow\x18\x02 \x01(\x08\x12\r\n\x05state\x18\x03 \x01(\t\x12\x10\n\x08\x66inished\x18\x04 \x01(\x08\"[\n\tRelatives\x12\x16\n\x0eparent_task_id\x18\x01 \x01(\t\x12\x13\n\x0b\x63hild_count\x18\x02 \x01(\x04\x12!\n\x08\x63hildren\x18\x03 \x03(\x0b\x32\x0f.coord.v1.Child\"\xd3\x05\n\x08TaskSpec\x12\r\n\x05queue\x18\x01 \x01(\t\x12\x0f\n\x07payload\x18\x02 \x01(\x0c\x12\x10\n\x08priority\x18\x03 \x01(\x11\x12\x17\n\x0fidempotency_key\x18\x04 \x01(\t\x12\x0c\n\x04type\x18\x05 \x01(\t\x12\x10\n\x08\x64\x65lay_ms\x18\x06 \x01(\x04\x12\x1a\n\x12not_before_unix_ms\x18\x07 \x01(\x04\x12\x14\n\x0cmax_attempts\x18\x08 \x01(\r\x12\x1a\n\x12\x62\x61\x63koff_initial_ms\x18\t \x01(\x04\x12\x16\n\x0e\x62\x61\x63koff_max_ms\x18\n \x01(\x04\x12#\n\x1b\x62\x61\x63koff_multiplier_permille\x18\x0b \x01(\r\x12\x1a\n\x12\x61ttempt_timeout_ms\x18\x0c \x01(\x04\x12\x1b\n\x13progress_timeout_ms\x18\r \x01(\x04\x12\x18\n\x10total_timeout_ms\x18\x0e \x01(\x04\x12\x14\n\x0cretention_ms\x18\x0f \x01(\x04\x12.\n\x06labels\x18\x10 \x03(\x0b\x32\x1e.coord.v1.TaskSpec.LabelsEntry\x12\x17\n\x0fmax_lost_leases\x18\x11 \x01(\r\x12\x1e\n\x05needs\x18\x12 \x01(\x0b\x32\x0f.coord.v1.Needs\x12$\n\x1cschedule_to_start_timeout_ms\x18\x32 \x01(\x04\x12\x1d\n\x15retry_jitter_permille\x18\x33 \x01(\r\x12+\n\x0con_exhausted\x18\x34 \x01(\x0e\x32\x15.coord.v1.OnExhausted\x12\x13\n\x0b\x64\x65\x61\x64line_ms\x18\x1e \x01(\x04\x12\x0e\n\x06weight\x18\x1f \x01(\x04\x12\x0c\n\x04size\x18  \x01(\x04\x12+\n\x0cpayload_form\x18( \x01(\x0e\x32\x15.coord.v1.PayloadForm\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01*R\n\x0bOnExhausted\x12\x15\n\x11ON_EXHAUSTED_DEAD\x10\x00\x12\x16\n\x12ON_EXHAUSTED_PAUSE\x10\x01\x12\x14\n\x10ON_EXHAUSTED_ASK\x10\x02*s\n\x0bPayloadForm\x12\x1c\n\x18PAYLOAD_FORM_UNSPECIFIED\x10\x00\x12\x17\n\x13PAYLOAD_FORM_SINGLE\x10\x01\x12\x16\n\x12PAYLOAD_FORM_NAMED\x10\x02\x12\x15\n\x11PAYLOAD_FORM_NONE\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,12 +34,18 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_TASKSPEC_LABELSENTRY']._loaded_options = None
   _globals['_TASKSPEC_LABELSENTRY']._serialized_options = b'8\001'
-  _globals['_ONEXHAUSTED']._serialized_start=791
-  _globals['_ONEXHAUSTED']._serialized_end=873
-  _globals['_PAYLOADFORM']._serialized_start=875
-  _globals['_PAYLOADFORM']._serialized_end=990
-  _globals['_TASKSPEC']._serialized_start=66
-  _globals['_TASKSPEC']._serialized_end=789
-  _globals['_TASKSPEC_LABELSENTRY']._serialized_start=744
-  _globals['_TASKSPEC_LABELSENTRY']._serialized_end=789
+  _globals['_ONEXHAUSTED']._serialized_start=1041
+  _globals['_ONEXHAUSTED']._serialized_end=1123
+  _globals['_PAYLOADFORM']._serialized_start=1125
+  _globals['_PAYLOADFORM']._serialized_end=1240
+  _globals['_PARENT']._serialized_start=65
+  _globals['_PARENT']._serialized_end=145
+  _globals['_CHILD']._serialized_start=147
+  _globals['_CHILD']._serialized_end=220
+  _globals['_RELATIVES']._serialized_start=222
+  _globals['_RELATIVES']._serialized_end=313
+  _globals['_TASKSPEC']._serialized_start=316
+  _globals['_TASKSPEC']._serialized_end=1039
+  _globals['_TASKSPEC_LABELSENTRY']._serialized_start=994
+  _globals['_TASKSPEC_LABELSENTRY']._serialized_end=1039
 # @@protoc_insertion_point(module_scope)

@@ -3,7 +3,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Mapping as _Mapping
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
 from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
@@ -27,6 +27,40 @@ PAYLOAD_FORM_UNSPECIFIED: PayloadForm
 PAYLOAD_FORM_SINGLE: PayloadForm
 PAYLOAD_FORM_NAMED: PayloadForm
 PAYLOAD_FORM_NONE: PayloadForm
+
+class Parent(_message.Message):
+    __slots__ = ("task_id", "fencing_token", "called", "hedged")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    CALLED_FIELD_NUMBER: _ClassVar[int]
+    HEDGED_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    fencing_token: int
+    called: bool
+    hedged: bool
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: _Optional[bool] = ..., hedged: _Optional[bool] = ...) -> None: ...
+
+class Child(_message.Message):
+    __slots__ = ("id", "is_workflow", "state", "finished")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    IS_WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    is_workflow: bool
+    state: str
+    finished: bool
+    def __init__(self, id: _Optional[str] = ..., is_workflow: _Optional[bool] = ..., state: _Optional[str] = ..., finished: _Optional[bool] = ...) -> None: ...
+
+class Relatives(_message.Message):
+    __slots__ = ("parent_task_id", "child_count", "children")
+    PARENT_TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    CHILD_COUNT_FIELD_NUMBER: _ClassVar[int]
+    CHILDREN_FIELD_NUMBER: _ClassVar[int]
+    parent_task_id: str
+    child_count: int
+    children: _containers.RepeatedCompositeFieldContainer[Child]
+    def __init__(self, parent_task_id: _Optional[str] = ..., child_count: _Optional[int] = ..., children: _Optional[_Iterable[_Union[Child, _Mapping]]] = ...) -> None: ...
 
 class TaskSpec(_message.Message):
     __slots__ = ("queue", "payload", "priority", "idempotency_key", "type", "delay_ms", "not_before_unix_ms", "max_attempts", "backoff_initial_ms", "backoff_max_ms", "backoff_multiplier_permille", "attempt_timeout_ms", "progress_timeout_ms", "total_timeout_ms", "retention_ms", "labels", "max_lost_leases", "needs", "schedule_to_start_timeout_ms", "retry_jitter_permille", "on_exhausted", "deadline_ms", "weight", "size", "payload_form")

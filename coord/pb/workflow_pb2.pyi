@@ -592,7 +592,7 @@ class DeleteDefinitionResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class StartWorkflowRequest(_message.Message):
-    __slots__ = ("header", "id", "definition", "input", "attributes", "retention_ms")
+    __slots__ = ("header", "id", "definition", "input", "attributes", "retention_ms", "parent")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -606,13 +606,15 @@ class StartWorkflowRequest(_message.Message):
     INPUT_FIELD_NUMBER: _ClassVar[int]
     ATTRIBUTES_FIELD_NUMBER: _ClassVar[int]
     RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     definition: str
     input: bytes
     attributes: _containers.MessageMap[str, FactValue]
     retention_ms: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., definition: _Optional[str] = ..., input: _Optional[bytes] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., retention_ms: _Optional[int] = ...) -> None: ...
+    parent: _task_spec_pb2.Parent
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., definition: _Optional[str] = ..., input: _Optional[bytes] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., retention_ms: _Optional[int] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ...) -> None: ...
 
 class StartWorkflowResponse(_message.Message):
     __slots__ = ("header", "id", "existed")

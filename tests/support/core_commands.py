@@ -54,7 +54,7 @@ from coord.core.tasks.commands import (
     TaskSpec,
 )
 from coord.core.waits.commands import SignalTask, WaitTask
-from tests.support.core_workflows import commit_of
+from tests.support.core_workflows import commit_of, parent_of
 
 SPEC_FIELDS = {field.name: field.type for field in fields(TaskSpec)}
 
@@ -111,7 +111,7 @@ def open_session(a: Args) -> OpenSession:
 
 
 def _submit(a: Args) -> SubmitTasks:
-    count = int(a.pop("count", "1"))
+    count, parent = int(a.pop("count", "1")), parent_of(a)
     values: dict[str, Any] = {"payload": a.pop("payload", "p").encode()}
     values["payload"] *= int(a.pop("times", "1"))
     values["needs"] = _needs(a)
@@ -120,7 +120,7 @@ def _submit(a: Args) -> SubmitTasks:
     for key, value in a.items():
         is_text = SPEC_FIELDS[key] in ("str", str)  # the compiled core keeps the type itself
         values[key] = value if is_text else int(value)
-    return SubmitTasks([TaskSpec(**values) for _ in range(count)])
+    return SubmitTasks([TaskSpec(**values) for _ in range(count)], parent=parent)
 
 
 def _needs(a: Args) -> Needs | None:

@@ -12,6 +12,7 @@
     key=user:2 tenant=a               a concurrency key with its limit, and a fairness key
     strategy=replace                  that of the concurrency key
     affinity=user:500                 an affinity key, and how long its worker is waited for
+    parent=t3:4:called                the parent of a `submit` or `start`, its token, and flags
 
 Lists are joined with commas, and items of a batch are built from parallel lists. After every
 command the invariants are checked, and a machine restored from a snapshot must have the same
@@ -307,7 +308,11 @@ def _explain(s: CoreScenario, a: Args) -> list[str]:
         return _reply_lines(found)
     blockers = found.blocked_by if "held" in a else ()
     held = [f"{one.kind} {one.name!r} until {one.unblocks_when}" for one in blockers]
-    return [*_show_page(found._replace(blocked_by=())), *held]
+    parent, count, children = found.relatives
+    family = [f"parent {parent}"] if parent else []
+    if count:
+        family.append(f"{count} children: " + ", ".join(f"{c.id} {c.state}" for c in children))
+    return [*_show_page(found._replace(blocked_by=(), relatives=None)), *held, *family]
 
 
 def _show_use(s: CoreScenario, a: Args) -> list[str]:

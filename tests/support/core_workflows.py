@@ -23,7 +23,7 @@ from typing import Any
 
 from coord.core.base.refusal import Rejected
 from coord.core.state import State
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.commands import Parent, TaskSpec
 from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.records import Task
 from coord.core.workflows.commands import (
@@ -170,6 +170,14 @@ def _items(a: Args) -> tuple[CommittedItem, ...]:
     return tuple(items * int(a.get("times", "1")))
 
 
+def parent_of(a: Args) -> Parent | None:
+    """Take the parent out of the arguments."""
+    if "parent" not in a:
+        return None
+    task_id, token, *flags = a.pop("parent").split(":")
+    return Parent(task_id, int(token), "called" in flags, "hedged" in flags)
+
+
 def commit_of(a: Args) -> Commit | None:
     """The commit in the words of `complete`, if there is one."""
     if not {"commit", "items", "children", "signals", "releases"} & a.keys():
@@ -213,6 +221,7 @@ WORKFLOWS: dict[str, Any] = {
         a.get("input", "").encode(),
         _facts(a.get("attributes", "")),
         int(a.get("retention", "0")),
+        parent_of(a),
     ),
     "send": lambda a: SignalWorkflow(
         a["id"], a["signal"], a.get("value", "").encode(), a.get("sid", f"{a['signal']}-1")

@@ -19,6 +19,7 @@ from coord.client.types import (
     ErrorClass,
     HeartbeatItem,
     ItemResult,
+    Parent,
     SubmittedTask,
     Task,
     TaskExplanation,
@@ -183,14 +184,16 @@ class Tasks:
         tasks: Sequence[TaskSpec],
         *,
         refuse_infeasible: bool = False,
+        parent: Parent | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
         """Submit tasks, in order. Up to 1000 tasks of 4 MiB together are accepted as a whole or not
         at all. More are sent in several such groups; after an error, the groups before it stay
-        accepted. `refuse_infeasible` is as for `submit`."""
+        accepted. `refuse_infeasible` is as for `submit`. With a `parent`, which the caller must
+        hold, the tasks become its children."""
         return self._loop.run(
             self._inner.submit_many(
-                tasks, refuse_infeasible=refuse_infeasible, timeout_ms=timeout_ms
+                tasks, refuse_infeasible=refuse_infeasible, parent=parent, timeout_ms=timeout_ms
             )
         )
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
-from coord.client.types import ClaimedTask, TaskHandle
+from coord.client.types import ClaimedTask, Parent, TaskHandle
 from coord.client.workflow_types import (
     Between,
     DefinitionInfo,
@@ -80,6 +80,7 @@ class Workflows:
         workflow_id: str = "",
         attributes: Mapping[str, FactValue] | None = None,
         retention_ms: int = 0,
+        parent: Parent | None = None,
         timeout_ms: int | None = None,
     ) -> StartedWorkflow:
         """Start a workflow. `definition` is the digest of a stored one, or a name, which means the
@@ -91,7 +92,8 @@ class Workflows:
         Without a `workflow_id`, the cluster makes one. The same start again, under the same id,
         returns the workflow that exists; with another definition, input or attributes it raises
         FailedPreconditionError (IDEMPOTENCY_CONFLICT), whose metadata `field` says what differs.
-        The workflow and its results are kept for `retention_ms` after its end (0: a day)."""
+        The workflow and its results are kept for `retention_ms` after its end (0: a day). With a
+        `parent`, which the caller must hold, the workflow becomes its child."""
         return self._loop.run(
             self._inner.start(
                 definition,
@@ -99,6 +101,7 @@ class Workflows:
                 workflow_id=workflow_id,
                 attributes=attributes,
                 retention_ms=retention_ms,
+                parent=parent,
                 timeout_ms=timeout_ms,
             )
         )

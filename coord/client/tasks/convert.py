@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import fields
+from dataclasses import asdict, fields
 from operator import attrgetter
 from typing import Any, Protocol, TypeVar
 
@@ -15,10 +15,14 @@ from coord.client.scheduling_types import Blocker
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
 from coord.client.types import (
+    NO_RELATIVES,
+    Child,
     EndingTask,
     Gang,
     ItemResult,
     LostTask,
+    Parent,
+    Relatives,
     Task,
     TaskOptions,
     TaskSpec,
@@ -139,7 +143,20 @@ def task_from(info: pb.TaskInfo) -> Task:
         overloads=info.overloads,
         gang=gang_of(info),
         waits_for=tuple(info.waits_for),
+        relatives=relatives_in(info),
     )
+
+
+def relatives_in(message: pb.TaskInfo | pb.ExplainTaskResponse) -> Relatives:
+    if not message.HasField("relatives"):
+        return NO_RELATIVES
+    found = message.relatives
+    children = [Child(one.id, one.is_workflow, one.state, one.finished) for one in found.children]
+    return Relatives(found.parent_task_id, found.child_count, tuple(children))
+
+
+def parent_message(parent: Parent | None) -> pb.Parent | None:
+    return None if parent is None else pb.Parent(**asdict(parent))
 
 
 def result_of(task: Task) -> bytes:

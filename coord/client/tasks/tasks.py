@@ -8,7 +8,7 @@ import uuid
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from typing import Unpack
-from weakref import WeakSet
+from weakref import WeakSet, WeakValueDictionary
 
 from coord.client.context import ClientContext
 from coord.client.output_types import OutputChunk, OutputEvent
@@ -17,6 +17,8 @@ from coord.client.tasks.claims import ClaimLine, ClaimTerms
 from coord.client.tasks.convert import (
     blockers,
     groups,
+    parent_message,
+    relatives_in,
     result_of,
     size_of,
     spec_message,
@@ -45,6 +47,7 @@ from coord.client.types import (
     ClaimedTask,
     EndingTask,
     LostTask,
+    Parent,
     SubmittedTask,
     Task,
     TaskExplanation,
@@ -57,6 +60,8 @@ from coord.client.values import data_of
 from coord.pb import common_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 
+_Submits = Batcher[pb.TaskSpec, SubmittedTask]
+
 
 class Tasks(HeldTasks):
     """Submit, claim, commit and look at tasks. Every method takes `timeout_ms` (default: the
@@ -66,6 +71,10 @@ class Tasks(HeldTasks):
         super().__init__(core, core.writer.write)
         self._submits = self._batcher(refuse_infeasible=False)
         self._strict_submits = self._batcher(refuse_infeasible=True)
+        # A request names one parent. Its batcher lives as long as a call uses it.
+        self._child_submits: WeakValueDictionary[tuple[Parent, bool], _Submits] = (
+            WeakValueDictionary()
+        )
         self._claims: dict[ClaimTerms, ClaimLine] = {}
         self._works: WeakSet[Work] = WeakSet()
         self._following = Following(core)
@@ -93,14 +102,21 @@ class Tasks(HeldTasks):
         tasks: Sequence[TaskSpec],
         *,
         refuse_infeasible: bool = False,
+        parent: Parent | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
         """Submit tasks, in order. Up to 1000 tasks of 4 MiB together are accepted as a whole or not
         at all. More are sent in several such groups; after an error, the groups before it stay
-        accepted. `refuse_infeasible` is as for `submit`."""
+        accepted. `refuse_infeasible` is as for `submit`. With a `parent`, which the caller must
+        hold, the tasks become its children."""
         deadline = self._core.deadline(timeout_ms)
         specs = [spec_message(task) for task in tasks]
         submits = self._strict_submits if refuse_infeasible else self._submits
+        if parent is not None:
+            submits = self._child_submits.setdefault(
+                (parent, refuse_infeasible),
+                self._batcher(refuse_infeasible=refuse_infeasible, parent=parent),
+            )
         done: builtins.list[SubmittedTask] = []
         for group, size_bytes in groups(specs):
             done += await submits.ask(group, size_bytes, deadline)
@@ -369,6 +385,7 @@ class Tasks(HeldTasks):
             ready_in_ms=reply.ready_in_ms,
             workers=reply.workers,
             blocked_by=blockers(reply.blocked_by),
+            relatives=relatives_in(reply),
         )
 
     async def _close(self) -> None:
@@ -376,13 +393,17 @@ class Tasks(HeldTasks):
         await asyncio.gather(*(line.close() for line in self._claims.values()))
         await asyncio.gather(*(work._close() for work in list(self._works)))
         await asyncio.gather(self._submits.close(), self._strict_submits.close())
+        await asyncio.gather(*(one.close() for one in self._child_submits.values()))
         await super()._close()
 
-    def _batcher(self, *, refuse_infeasible: bool) -> Batcher[pb.TaskSpec, SubmittedTask]:
+    def _batcher(self, *, refuse_infeasible: bool, parent: Parent | None = None) -> _Submits:
         async def send(specs: Sequence[pb.TaskSpec], deadline: Deadline) -> Sequence[SubmittedTask]:
             def build(header: common_pb2.RequestHeader) -> pb.SubmitRequest:
                 return pb.SubmitRequest(
-                    header=header, tasks=specs, refuse_infeasible=refuse_infeasible
+                    header=header,
+                    tasks=specs,
+                    refuse_infeasible=refuse_infeasible,
+                    parent=parent_message(parent),
                 )
 
             return _submitted(await self._core.writer.write(SUBMIT, build, deadline))

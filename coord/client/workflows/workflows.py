@@ -10,10 +10,11 @@ from typing import Any, Final
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.tasks.convert import parent_message
 from coord.client.transport.errors import FailedPreconditionError, NotFoundError
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.transport.stale import Stale
-from coord.client.types import ClaimedTask, TaskHandle
+from coord.client.types import ClaimedTask, Parent, TaskHandle
 from coord.client.values import data_of
 from coord.client.workflow_types import (
     Between,
@@ -135,6 +136,7 @@ class Workflows:
         workflow_id: str = "",
         attributes: Mapping[str, FactValue] | None = None,
         retention_ms: int = 0,
+        parent: Parent | None = None,
         timeout_ms: int | None = None,
     ) -> StartedWorkflow:
         """Start a workflow. `definition` is the digest of a stored one, or a name, which means the
@@ -146,7 +148,8 @@ class Workflows:
         Without a `workflow_id`, the cluster makes one. The same start again, under the same id,
         returns the workflow that exists; with another definition, input or attributes it raises
         FailedPreconditionError (IDEMPOTENCY_CONFLICT), whose metadata `field` says what differs.
-        The workflow and its results are kept for `retention_ms` after its end (0: a day)."""
+        The workflow and its results are kept for `retention_ms` after its end (0: a day). With a
+        `parent`, which the caller must hold, the workflow becomes its child."""
         data, facts = data_of(input), fact_messages(attributes)
         found = definition_of(definition)
         name = found.digest if isinstance(found, Bundle) else found
@@ -159,6 +162,7 @@ class Workflows:
                 input=data,
                 attributes=facts,
                 retention_ms=retention_ms,
+                parent=parent_message(parent),
             )
 
         try:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.core.base.bounds import invalid
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.journal.commands import (
@@ -27,6 +28,7 @@ from coord.core.tasks.attempts import held_under, note_progress
 from coord.core.tasks.commands import ItemOutcome
 from coord.core.tasks.expiry import settle_task
 from coord.core.tasks.journals import grow_journal
+from coord.core.tasks.parents import is_hedged
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.refusals import task_not_found
 from coord.core.tasks.transitions import arm
@@ -36,6 +38,10 @@ _BEGUN: Final = int(EntryState.BEGUN)
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
 _ENDS: Final = frozenset({int(EntryState.DONE), _NOT_DONE})
 _ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
+_HEDGED_EFFECT: Final = (
+    "a hedged task cannot use ctx.once, because its second copy would repeat the effect: remove"
+    " hedge_after_ms, or move the effect to the parent"
+)
 
 
 def write_journal(ctx: Context, tables: JournalTables, command: WriteJournal) -> JournalWritten:
@@ -52,6 +58,8 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
     task, lease = held
     journal = tables.journals.get(task.serial) or Journal()
     is_step = item.state == _STEP
+    if item.state == _BEGUN and is_hedged(tables.tasks, task):
+        return Written(0, False, invalid("hedged", _HEDGED_EFFECT))
     number = (journal.steps if is_step else journal.effects).get(item.key)
     if number is None:
         refused = check_room(ctx, tables, task, entry_size(item.key, item.outcome))

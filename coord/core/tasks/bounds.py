@@ -86,6 +86,8 @@ def _submit(command: SubmitTasks, level: int) -> Rejected | None:
         refused = _labels_and_keys(command)
     if refused is None and command.gang:
         refused = _gang(command.tasks)
+    if refused is None and command.parent is not None:
+        refused = _held_task(command.parent.task_id, command.parent.fencing_token)
     return refused
 
 

@@ -27,6 +27,7 @@ class Cause(IntEnum):
     KEY_IN_USE = 9  # its concurrency key, by the task with this serial
     MADE_WAY = 10  # for the newer task of its concurrency key with this serial
     WORKFLOW_STOPPED = 11
+    PARENT_CANCELLED = 12  # the task with this serial
 
 
 _TOTAL_TIMEOUT: Final = "total time-out"
@@ -41,6 +42,7 @@ _SENTENCES: Final = {
     Cause.NOT_STARTED: "no worker took it within {} ms",
     Cause.KEY_IN_USE: "its concurrency key was in use by task t{}",
     Cause.WORKFLOW_STOPPED: "its workflow does not need it any more",
+    Cause.PARENT_CANCELLED: "its parent t{} was cancelled",
     Cause.MADE_WAY: "it made way for task t{}, which has the same concurrency key",
 }
 _OF_SESSION_END: Final = {

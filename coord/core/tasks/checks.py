@@ -76,9 +76,9 @@ def _check_task(state: State, task: Task) -> None:
         _check_scheduled(state, task)
     elif task.state is TaskState.SUSPENDED:
         _check_suspended(state, task)
-    elif is_compact(state.task_tables, task) or (task.finished and task.flow is not None):
+    elif is_compact(state.task_tables, task) or (task.finished and _has_owner(task)):
         armed = state.ctx.timers.deadline_of(TASK_TIMER, task.serial)
-        invariant(armed is None, "a line, or a workflow, forgets a task", where)
+        invariant(armed is None, "a line, a workflow or a parent forgets a task", where)
         compact = task.state is not TaskState.COMPLETED or not task.payload
         invariant(compact, "completed task is compact", where)
     elif task.finished:
@@ -87,6 +87,10 @@ def _check_task(state: State, task: Task) -> None:
         invariant(armed == due, "retention timer", (where, armed))
         kept = state.ctx.behind or due > state.now_ms
         invariant(kept, "retention is not over", where)
+
+
+def _has_owner(task: Task) -> bool:
+    return task.kept or task.flow is not None
 
 
 def _check_scheduled(state: State, task: Task) -> None:

@@ -46,11 +46,21 @@ class TaskSpec:
     digested: bytes | None = field(default=None, init=False, repr=False, compare=False)
 
 
+class Parent(NamedTuple):
+    """The task whose holder submits children: see `coord.core.tasks.family.Link`."""
+
+    task_id: str
+    fencing_token: int
+    called: bool = False
+    hedged: bool = False
+
+
 @dataclass(slots=True)
 class SubmitTasks:
     tasks: list[TaskSpec]
     refuse_infeasible: bool = False  # see `coord.core.scheduling.feasibility`
     gang: bool = False  # all of them begin at once: see `coord.core.scheduling.gangs`
+    parent: Parent | None = None  # from level 8 on
 
 
 @dataclass(slots=True)

@@ -110,6 +110,8 @@ def _submit(crc: int, m: SubmitTasks) -> int:
         crc = _spec(crc, spec)
     if m.refuse_infeasible:
         crc = mix_plain(crc, ("refuse_infeasible",))
+    if m.parent is not None:
+        crc = mix_plain(crc, tuple(m.parent))
     return mix_plain(crc, ("gang",)) if m.gang else crc
 
 

@@ -64,7 +64,9 @@ def settle_named(
 
 def settle_known(ctx: Context, tables: TaskTables, command: SubmitTasks, session_id: int) -> None:
     """The tasks whose idempotency keys are submitted again, and the oldest ones of concurrency keys
-    whose strategy looks at them."""
+    whose strategy looks at them; and the parent."""
+    if command.parent is not None:
+        settle_task(ctx, tables, serial_of(command.parent.task_id))
     for spec in command.tasks:
         queue, needs = tables.queues.get(ctx.name(spec.queue)), spec.needs
         if queue is None:

@@ -7,12 +7,14 @@ from typing import Final, NamedTuple
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
+from coord.core.children.queries import Relatives, held_by_ancestors, relatives_of
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, Blocker, no_workers
 from coord.core.state import State
 from coord.core.tasks.attempts import attempts_allowed, lost_leases_allowed
 from coord.core.tasks.blocked import behind, blockers_of, sees, workers_of
 from coord.core.tasks.causes import error_text, is_start_timeout, is_total_timeout
 from coord.core.tasks.commands import TaskState
+from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.handlers import ahead_of
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.records import Queue, Task, serial_of, task_id_of
@@ -30,7 +32,8 @@ class Explanation(NamedTuple):
     ATTEMPTS_USED, LOST_LEASES, PERMANENT_ERROR, NOT_STARTED or TOTAL_TIMEOUT. A suspended task has
     WAITING (for a signal), SLEEPING or WORKFLOW_PAUSED. A waiting task that a
     worker has given back with a reason has GIVEN_BACK; where handlers that do not end keep slots of
-    its workers, it has STUCK_SLOTS."""
+    its workers, it has STUCK_SLOTS. A child that needs a concurrency key or limit held by its
+    parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED."""
 
     state: TaskState
     summary: str
@@ -39,6 +42,7 @@ class Explanation(NamedTuple):
     ready_in_ms: int
     workers: int
     blocked_by: tuple[Blocker, ...] = ()
+    relatives: Relatives = Relatives()
 
 
 def explain_task(
@@ -64,6 +68,7 @@ def explain_task(
     elif task.state is TaskState.READY:
         ahead = ahead_of(state.task_tables, queue, task)
         blockers = blockers_of(state, queue, task, workers, now_ms, ahead, caller)
+        blockers += held_by_ancestors(state, task, now_ms, caller)
     if task.finished:
         found = _finished(state.level, task)
     elif task.state is TaskState.CLAIMED:
@@ -75,10 +80,24 @@ def explain_task(
         if not workers:
             found.append((NO_WORKERS, no_workers(queue.name[1])))
         found += _stuck_workers(state, workers, caller)
+    relatives = relatives_of(state, task.serial, caller)
+    found += _blocked_children(state, task, relatives, now_ms, caller)
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found)}."
     ready_in_ms, count = info.ready_in_ms, len(workers)
-    return Explanation(task.state, summary, reasons, ahead, ready_in_ms, count, tuple(blockers))
+    held = tuple(blockers)
+    return Explanation(task.state, summary, reasons, ahead, ready_in_ms, count, held, relatives)
+
+
+def _blocked_children(
+    state: State, task: Task, relatives: Relatives, now_ms: int, caller: Grants | None
+) -> list[tuple[str, str]]:
+    """Return what to say about the first child that needs a key or limit held by this task."""
+    for child in () if task.finished else relatives.children:
+        if not child.is_workflow:
+            for one in held_by_ancestors(state, state.tasks[serial_of(child.id)], now_ms, caller):
+                return [("CHILD_BLOCKED", f"its child {child.id} cannot start: {one.why}")]
+    return []
 
 
 def _stuck_workers(
@@ -146,7 +165,10 @@ def _awaited(info: TaskInfo) -> list[Blocker]:
     why = "its handler waits for this signal"
     when = f"somebody sends it: coord task signal {info.task_id}"
     return [
-        Blocker("dependency", name, "WAITING", why, f"{when} {name}") for name in info.waits_for
+        Blocker("dependency", child, "WAITING", "its handler waits for this child", "it ends")
+        if (child := child_in_signal(name))
+        else Blocker("dependency", name, "WAITING", why, f"{when} {name}")
+        for name in info.waits_for
     ]
 
 
@@ -156,11 +178,14 @@ def _parked(info: TaskInfo) -> tuple[str, str]:
 
 
 def _suspended(info: TaskInfo) -> tuple[str, str]:
-    names = " or ".join(ascii(name) for name in info.waits_for)
-    if not names:
+    children = [child for name in info.waits_for if (child := child_in_signal(name))]
+    names = " or ".join(ascii(name) for name in info.waits_for if not child_in_signal(name))
+    awaited = [f"its child {' or '.join(children)}"] if children else []
+    awaited += [f"the signal {names}"] if names else []
+    if not awaited:
         return "SLEEPING", f"its handler goes on in {info.ready_in_ms} ms"
     most = f", for {info.ready_in_ms} ms more at most" if info.ready_in_ms else ""
-    return "WAITING", f"its handler waits for the signal {names}{most}"
+    return "WAITING", f"its handler waits for {' or '.join(awaited)}{most}"
 
 
 def _waiting(

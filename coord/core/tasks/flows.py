@@ -73,6 +73,10 @@ class Flows(Protocol):
         """Return the place of a task, for readers."""
         ...
 
+    def outermost(self, task: Task) -> int:
+        """Return the serial of the task's workflow, or of the outermost workflow around it."""
+        ...
+
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is handed out with, beside its own payload."""
         ...

@@ -23,8 +23,10 @@ from coord.core.tasks.commands import (
     TaskChanged,
     TaskSpec,
 )
+from coord.core.tasks.family import Link
 from coord.core.tasks.keys import gates_for
 from coord.core.tasks.namespaces import enter_namespace
+from coord.core.tasks.parents import check_parent, link_to
 from coord.core.tasks.quota import Digests, check_gang, check_new_queues, check_submit, drop_surplus
 from coord.core.tasks.ranks import rank_of
 from coord.core.tasks.records import (
@@ -76,14 +78,14 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
     """Accepts every task of the batch, or none; each takes a revision, which is also its id."""
     digests: Digests = {}
     if ctx.level:
-        checked = check_submit(ctx, tables, command)
+        checked = check_parent(ctx, tables, command.parent) or check_submit(ctx, tables, command)
         if isinstance(checked, Rejected):
             return checked
         digests = checked
         refused = check_gang(ctx, tables, command) if command.gang else None
         if refused is not None:
             return refused
-    submitted = []
+    submitted, parent = [], command.parent
     gang = len(command.tasks) if command.gang else 0
     needs = in_gang(command.tasks[0].needs, ctx.revision + 1, gang) if gang else None
     replaced = replaced_by_each(len(command.tasks))
@@ -96,7 +98,10 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
             submitted.append((task_id_of(known), known, True))
             continue
         digest = digests.get((spec.queue, spec.idempotency_key), 0) if digests else 0
-        serial = create_task(ctx, tables, queue, spec, needs or spec.needs, digest, replaced)
+        link = None if parent is None else link_to(tables, parent, is_workflow=False)
+        serial = create_task(
+            ctx, tables, queue, spec, needs or spec.needs, digest, replaced, link=link
+        )
         submitted.append((task_id_of(serial), serial, False))
     return Submitted(tuple(submitted))
 
@@ -121,6 +126,7 @@ def create_task(
     digest: int,
     replaced: int,
     flow: FlowPlace | None = None,
+    link: Link | None = None,
 ) -> int:
     """Create a task with the next revision as its serial, which is returned. `replaced`: so many
     waiting tasks at most make way for it, if that is the strategy of its concurrency key."""
@@ -145,6 +151,9 @@ def create_task(
         now_ms + options.total_timeout_ms if options.total_timeout_ms else 0,
     )
     task.spec_digest, task.flow = digest, flow
+    if link is not None:
+        task.kept = True
+        tables.family.add(serial, link)
     if needs is not None:
         task.needs = tables.share_needs(needs)
     if spec.deadline_ms or spec.weight or spec.size:

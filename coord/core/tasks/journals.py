@@ -14,5 +14,5 @@ def grow_journal(tables: TaskTables, task: Task, grown: int) -> None:
     queue = tables.queues[task.queue]
     task.journal_size += grown
     resize(tables, queue, task, task.size + grown)
-    if task.finished and task.flow is None and is_compact(tables, task):
+    if task.finished and task.flow is None and not task.kept and is_compact(tables, task):
         queue.completed_size += grown

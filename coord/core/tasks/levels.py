@@ -17,6 +17,7 @@ from coord.core.tasks.commands import (
     SubmitTasks,
     TaskSpec,
 )
+from coord.core.tasks.family import CHILDREN_LEVEL
 
 SCHEDULING_LEVEL: Final = 3
 PLACEMENT_LEVEL: Final = 4
@@ -97,11 +98,16 @@ def _without_forms_of_added_nodes(command: CompleteTasks) -> None:
             drop_payload_forms(item.commit.children)
 
 
+def _without_parent(command: SubmitTasks) -> None:
+    command.parent = None
+
+
 TRIMS: Final = {
     SubmitTasks: (
         Trim(SCHEDULING_LEVEL, _submit),
         Trim(PLACEMENT_LEVEL, _place_tasks),
         Trim(WORKFLOW_LEVEL, _without_asking),
+        Trim(CHILDREN_LEVEL, _without_parent),
         Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
     ),
     CompleteTasks: (

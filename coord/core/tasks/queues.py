@@ -125,7 +125,7 @@ def _forget_ended(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) 
     serials = list(islice(queue.dead, at_most))
     serials += islice(queue.cancelled, at_most - len(serials))
     retained = sum(len(line.rows) for line in queue.retained.values())
-    if len(serials) < at_most and len(queue.completed) > retained + queue.kept_by_flows:
+    if len(serials) < at_most and len(queue.completed) > retained + _kept_for_others(queue):
         old = filter(tables.finished.__contains__, queue.completed)
         serials += islice(old, at_most - len(serials))
     for serial in serials:
@@ -144,13 +144,17 @@ def _forget_completed(ctx: Context, tables: TaskTables, queue: Queue, at_most: i
             drop_first_stone(tables, queue, line)
             done += 1
         arm_line(ctx, tables, queue, retention_ms)
-    if done < at_most and len(queue.completed) == queue.kept_by_flows:
-        done += _forget_of_flows(ctx, tables, queue, at_most - done)
+    if done < at_most and len(queue.completed) == _kept_for_others(queue):
+        done += _forget_kept(ctx, tables, queue, at_most - done)
     return done
 
 
-def _forget_of_flows(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
-    """Forget completed tasks before their workflows do: these lose their results."""
+def _kept_for_others(queue: Queue) -> int:
+    return queue.kept_by_flows + queue.kept_by_parents
+
+
+def _forget_kept(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
+    """Forget completed tasks that are kept for workflows or parents: these lose their results."""
     serials = list(islice(queue.completed, at_most))
     for serial in serials:
         forget(ctx, tables, serial)

@@ -259,7 +259,7 @@ def _check_room(
         return None
     kept, held = kept_tasks(queue), queue.size
     if queue.policy is _DROP_RESULTS_OLDEST:
-        kept -= len(queue.completed)
+        kept -= len(queue.completed) - queue.kept_by_parents
         held -= queue.completed_size
     if 0 < queue.quota_tasks < kept + tasks:
         return over_quota(queue, "tasks", queue.quota_tasks, kept)

@@ -195,6 +195,7 @@ class Task:
     # SUSPENDED because its workflow is paused, and not because it waits for something.
     parked: bool = False
     # ---- derived
+    kept: bool = False  # for its parent: see `coord.core.tasks.family`
     journal_size: int = 0  # a part of `size`
     size: int = 0  # as it stands in the account of its queue: coord.core.tasks.account
 
@@ -329,6 +330,7 @@ class Queue:
     size: int = 0  # bytes of all its tasks and tombstones: coord.core.tasks.account
     completed_size: int = 0  # of those in `retained`
     kept_by_flows: int = 0  # completed tasks that are kept as long as their workflows
+    kept_by_parents: int = 0  # completed tasks that are kept for their parents
     starts: StartTimes = field(default_factory=StartTimes)
     use: NamespaceUse | None = None  # of its namespace; None: the default one
 

@@ -12,7 +12,8 @@ keys, or because the policy of its queue dropped it early.
     completed, by default         RESULT_MS               KEY_MS
     dead or cancelled, by default KEY_MS                  KEY_MS
 
-The dead and the cancelled keep their payloads, since they can be put back, and a timer each."""
+The dead and the cancelled keep their payloads, since they can be put back, and a timer each.
+Children are kept for their parents first (`coord.core.tasks.family`)."""
 
 from __future__ import annotations
 
@@ -56,14 +57,8 @@ def stone_ends_ms(stone: Tombstone) -> int:
 
 def keep_completed(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Puts a task that has just completed at the end of its line."""
-    task.payload = b""
-    task.checkpoint = b""
-    task.last_attempt = None
-    resize(tables, queue, task, task_size(task, compact=True))
+    _compact(ctx, tables, queue, task)
     queue.completed_size += task.size
-    ctx.timers.disarm(TASK_TIMER, task.serial)
-    if task.options.not_before_wall_ms:
-        ctx.wall_timers.disarm(TASK_TIMER, task.serial)
     line = line_of(queue, task.options.retention_ms)
     line.rows.append(task.serial)
     if len(line.rows) == 1:
@@ -79,6 +74,22 @@ def keep_for_flow(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
         task.last_attempt = None
         queue.kept_by_flows += 1
     resize(tables, queue, task, task_size(task, compact=is_completed))
+    ctx.timers.disarm(TASK_TIMER, task.serial)
+    if task.options.not_before_wall_ms:
+        ctx.wall_timers.disarm(TASK_TIMER, task.serial)
+
+
+def keep_for_parent(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """Keep a child that has just completed outside the lines, until its parent releases it."""
+    _compact(ctx, tables, queue, task)
+    queue.kept_by_parents += 1
+
+
+def _compact(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    task.payload = b""
+    task.checkpoint = b""
+    task.last_attempt = None
+    resize(tables, queue, task, task_size(task, compact=True))
     ctx.timers.disarm(TASK_TIMER, task.serial)
     if task.options.not_before_wall_ms:
         ctx.wall_timers.disarm(TASK_TIMER, task.serial)
@@ -159,6 +170,7 @@ def forget_first(
     queue.completed_size -= task.size
     take_off(tables, queue, task)
     leave_journal(tables, task)
+    tables.family.remove(serial)
     if early:
         queue.forgotten_early_total += 1
     if not task.idempotency_key:

@@ -20,7 +20,9 @@ def check_retained(state: State, queue: Queue) -> None:
     stones = [serial for line in queue.retained.values() for serial in line.stones]
     compact = [s for s in queue.completed if is_compact(state.task_tables, state.tasks[s])]
     of_flows = {serial for serial in compact if state.tasks[serial].flow is not None}
-    in_lines = [serial for serial in compact if serial not in of_flows]
+    of_parents = {serial for serial in compact if state.tasks[serial].kept}
+    in_lines = sorted(set(compact) - of_flows - of_parents)
+    invariant(queue.kept_by_parents == len(of_parents), "tasks kept by parents", queue.name)
     invariant(sorted(rows) == in_lines, "lines hold the compact tasks", (queue.name, rows))
     invariant(queue.kept_by_flows == len(of_flows), "tasks kept by workflows", queue.name)
     own = [stone.serial for stone in state.tombstones.values() if stone.queue == queue.name]

@@ -18,6 +18,7 @@ class Marks(NamedTuple):
     tasks: dict[int, tuple[TaskState, int, int, bytes]]
     queues: dict[int, Name]  # of the tasks
     totals: dict[Name, tuple[int, ...]]
+    kept: frozenset[int]  # for their parents
 
 
 def mark(state: State) -> Marks:
@@ -26,6 +27,7 @@ def mark(state: State) -> Marks:
         {t.serial: (t.state, t.mod_revision, t.token, t.result) for t in state.tasks.values()},
         {t.serial: t.queue for t in state.tasks.values()},
         {q.name: _totals(q) for q in state.queues.values()},
+        frozenset([t.serial for t in state.tasks.values() if t.kept]),
     )
 
 
@@ -42,7 +44,8 @@ def check_step(before: Marks, after: Marks) -> None:
         possible = now_is is was or now_is in REACHABLE[was]
         invariant(possible, "a task takes the ways there are", where)
         if was is TaskState.COMPLETED:
-            same = (now_mod, now_result) == (mod, result)
+            released = serial in before.kept and serial not in after.kept  # takes a revision
+            same = now_result == result and (now_mod == mod or released)
             invariant(same, "a completed task does not change", where)
     lasting = {before.queues[serial] for serial in before.tasks.keys() & after.tasks.keys()}
     for name, totals in before.totals.items():

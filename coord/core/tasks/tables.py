@@ -15,6 +15,7 @@ from coord.core.base.timers import Timers
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.tables import SchedulingTables
 from coord.core.sessions.tables import SessionTables
+from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
 from coord.core.tasks.queue_retries import QueueRetries, decode_retries, encode_retries
 from coord.core.tasks.records import (
@@ -52,6 +53,7 @@ class TaskTables:
         "_shared",
         "compact_after",
         "elsewhere",
+        "family",
         "finished",
         "flows",
         "left_journals",
@@ -100,6 +102,7 @@ class TaskTables:
         self.namespace_quotas: Table[str, NamespaceQuota] = Table(
             "namespace_quotas", encode_namespace_quota, decode_namespace_quota, place=220
         )
+        self.family = Family()  # `coord.core.children` lists its tables
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace
         self.elsewhere = NamespaceUse()  # of all of them together

@@ -27,6 +27,7 @@ from coord.core.sessions.liveness import known_session
 from coord.core.tasks import ranks, retention
 from coord.core.tasks.account import leave_journal, resize, take_off
 from coord.core.tasks.commands import TaskState
+from coord.core.tasks.family import TASK_SIGNAL, Family, JobKind
 from coord.core.tasks.keys import gates_for, held_limits, key_for
 from coord.core.tasks.kinds import TASK, TASK_TIMER
 from coord.core.tasks.namespaces import count_namespaces
@@ -46,6 +47,7 @@ from coord.core.tasks.retention import (
     is_compact,
     keep_completed,
     keep_for_flow,
+    keep_for_parent,
     kept_ms,
     line_of,
 )
@@ -171,6 +173,9 @@ def enter_finished(
     if task.flow is not None:
         keep_for_flow(ctx, tables, queue, task)
         tables.flows.ended(ctx, task)
+    elif task.kept and end is COMPLETED:
+        keep_for_parent(ctx, tables, queue, task)
+        drop_surplus(ctx, tables, queue)
     elif is_compact(tables, task):
         keep_completed(ctx, tables, queue, task)
         drop_surplus(ctx, tables, queue)
@@ -178,9 +183,20 @@ def enter_finished(
         resize(tables, queue, task, task_size(task, compact=False))
         arm(ctx, task)
         tables.finished[task.serial] = None
+    if len(tables.family.links):
+        _tell_family(tables.family, task)
     ctx.emit(_TASK_FINISHED, task_id_of(task.serial))
     while not ctx.level and len(tables.finished) > ctx.limits.max_finished_tasks:
         forget(ctx, tables, next(iter(tables.finished)))
+
+
+def _tell_family(family: Family, task: Task) -> None:
+    """A task has ended. The children of a dead one continue, because it can be retried."""
+    family.child_ended(task.serial, TASK_SIGNAL + task.task_id)
+    if task.state is COMPLETED:
+        family.visit_children(JobKind.RELEASE, task.serial)
+    elif task.state is CANCELLED:
+        family.visit_children(JobKind.CANCEL, task.serial)
 
 
 def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
@@ -194,10 +210,15 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     leave_journal(tables, task)
     if task.idempotency_key:
         queue.known_keys.pop(task.idempotency_key)
-    if task.flow is None:
+    if task.kept and task.state is COMPLETED:
+        queue.kept_by_parents -= 1
+    elif task.flow is None:
         del tables.finished[serial]
     elif task.state is COMPLETED:
         queue.kept_by_flows -= 1
+    tables.family.remove(serial)
+    if task.state is not COMPLETED:
+        tables.family.visit_children(JobKind.RELEASE, serial)
     ctx.timers.disarm(TASK_TIMER, serial)
 
 
@@ -384,6 +405,8 @@ def _enter_ended(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> 
     resize(tables, queue, task, task_size(task, compact=compact))
     if task.flow is not None:
         queue.kept_by_flows += compact
+    elif compact and task.kept:
+        queue.kept_by_parents += 1
     elif compact:
         line_of(queue, task.options.retention_ms).rows.append(task.serial)
         queue.completed_size += task.size
@@ -464,7 +487,7 @@ def _deadline_of(task: Task) -> int:
             return _first_end(lease, deadline)
         return lease.expires_at_ms
     if task.finished:
-        return task.since_ms + kept_ms(task)
+        return 0 if task.kept else task.since_ms + kept_ms(task)
     if task.state in _WAIT_FOR_A_TIME and task.ready_at_ms:
         return min(deadline, task.ready_at_ms) if deadline else task.ready_at_ms
     if task.options.schedule_to_start_timeout_ms and task.state is READY:
@@ -551,12 +574,19 @@ def _load_accounts(tables: TaskTables) -> None:
         tenants_of(tables.scheduling, queue.name, queue.ready).load(account)
 
 
+def _mark_kept(tables: TaskTables) -> None:
+    for serial, link in tables.family.links.items():
+        if not link.is_workflow:
+            tables.tasks[serial].kept = link.kept
+
+
 def rebuild(ctx: Context, tables: TaskTables) -> None:
     """Derive the rest from the rows of tasks, queues and tombstones."""
     # Arrivals are kept oldest first, and so are the ends of tasks. (A key function of Python lets
     # other threads run meanwhile; attrgetter, a little quicker, would stop them for a second.)
     tasks = sorted(tables.tasks.values(), key=lambda task: (task.since_ms, task.mod_revision))
     count_namespaces(tables)
+    _mark_kept(tables)
     for task in tasks:
         queue = tables.queues[task.queue]
         task.queue = queue.name

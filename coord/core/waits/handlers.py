@@ -26,6 +26,7 @@ from coord.core.journal.tables import JournalTables
 from coord.core.tasks.attempts import held_under
 from coord.core.tasks.commands import ItemOutcome
 from coord.core.tasks.expiry import settle_task
+from coord.core.tasks.family import CHILDREN_LEVEL, child_in_signal
 from coord.core.tasks.journals import grow_journal
 from coord.core.tasks.records import Lease, Task, Wait, serial_of
 from coord.core.tasks.refusals import task_finished, task_not_found
@@ -151,6 +152,8 @@ def signal_task(ctx: Context, tables: WaitTables, command: SignalTask) -> Reject
 def _check_unread(ctx: Context, signals: Signals | None) -> Rejected | None:
     limit = ctx.limits.max_unread_signals
     unread = 0 if signals is None else sum(map(len, signals.unread.values()))
+    if signals is not None and unread >= limit and ctx.level >= CHILDREN_LEVEL:
+        unread -= sum([1 for name in signals.unread if child_in_signal(name)])
     return limit_exceeded("unread_signals_of_one_task", limit) if unread >= limit else None
 
 

@@ -5,15 +5,19 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.bounds import (
+    MAX_TOKEN,
     Check,
     check_bytes,
     check_duration,
+    check_range,
     check_utf8_size,
     invalid,
     validate_name,
 )
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.tasks.commands import Parent
+from coord.core.tasks.family import WORKFLOW_SIGNAL
 from coord.core.workflows.checking import (
     check_definition,
     check_facts,
@@ -55,6 +59,17 @@ def _start(command: StartWorkflow, level: int) -> Rejected | None:
         or check_bytes("input", command.input, LIMITS.max_payload_bytes)
         or check_facts("attributes", command.attributes)
         or check_duration("retention_ms", command.retention_ms)
+        or (None if command.parent is None else _parent(command.id, command.parent))
+    )
+
+
+def _parent(workflow_id: str, parent: Parent) -> Rejected | None:
+    """The id of a called workflow is a part of the name of a signal."""
+    most = LIMITS.max_name_bytes - (len(WORKFLOW_SIGNAL) if parent.called else 0)
+    return (
+        validate_name("task_id", parent.task_id)
+        or check_range("fencing_token", parent.fencing_token, 0, MAX_TOKEN)
+        or check_utf8_size("id", workflow_id, most)
     )
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import NamedTuple
 
+from coord.core.tasks.commands import Parent
 from coord.core.tasks.commits import CommittedItem
 from coord.core.workflows.definitions import Definition
 from coord.core.workflows.records import Facts
@@ -35,6 +36,7 @@ class StartWorkflow:
     input: bytes
     attributes: Facts = ()
     retention_ms: int = 0
+    parent: Parent | None = None  # from level 8 on
 
 
 @dataclass(slots=True)

@@ -28,6 +28,8 @@ def _delete(crc: int, m: DeleteDefinition) -> int:
 
 def _start(crc: int, m: StartWorkflow) -> int:
     told = (m.id, m.definition, m.attributes, m.retention_ms)
+    if m.parent is not None:
+        crc = mix_plain(crc, tuple(m.parent))
     return mix_bytes(mix_plain(crc, told), m.input)
 
 

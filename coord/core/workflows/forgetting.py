@@ -34,6 +34,7 @@ def begin_to_forget(ctx: Context, tables: FlowTables, workflow: Workflow) -> Non
     parent, place, _ = workflow.parent
     if parent:
         tables.jobs.append(Job(JobKind.CHILD_ENDED, parent, place, workflow.serial))
+    tables.tasks.family.remove(workflow.serial)
     tables.by_name.pop(workflow.name)
     tables.attributes.remove(workflow, tables.stored(workflow).definition.name)
     tables.jobs.append(Job(JobKind.FORGET, workflow.serial))

@@ -10,6 +10,7 @@ from coord.core.base.request import Done
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.namespaces import check_room
+from coord.core.tasks.parents import check_parent, link_to
 from coord.core.workflows.commands import (
     ControlWorkflow,
     DefinitionPut,
@@ -105,6 +106,9 @@ def start_workflow(
 ) -> Rejected | WorkflowStarted:
     """Start a workflow, unless its id is known. The same start again returns that one: only the
     name of the definition counts, and the first digest stays."""
+    refused = check_parent(ctx, tables.tasks, command.parent)
+    if refused is not None:
+        return refused
     stored = definition_here(ctx, tables, command.definition)
     known = workflow_here(ctx, tables, command.id) if command.id else None
     if isinstance(known, Workflow):
@@ -120,6 +124,10 @@ def start_workflow(
     start.attributes = command.attributes
     start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
     workflow = create_workflow(ctx, tables, stored, start)
+    if command.parent is not None:
+        workflow.kept = True
+        link = link_to(tables.tasks, command.parent, is_workflow=True)
+        tables.tasks.family.add(workflow.serial, link)
     return WorkflowStarted(name[1], False, workflow.serial)
 
 

@@ -116,6 +116,14 @@ class Hooks:
         iteration = 0 if node is None else node.iteration
         return TaskPlace(workflow.name[1], spec.name, index, iteration, undoes)
 
+    def outermost(self, task: Task) -> int:
+        """Return the serial of the task's workflow, or of the outermost workflow around it."""
+        assert task.flow is not None
+        workflow = self._tables.workflows[task.flow.workflow]
+        while (around := self._tables.workflows.get(workflow.parent[0])) is not None:
+            workflow = around
+        return workflow.serial
+
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is handed out with."""
         return input_size(self._tables, task, level)

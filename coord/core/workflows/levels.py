@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.domain import Trim
+from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.levels import PAYLOAD_FORM_LEVEL, drop_payload_forms
-from coord.core.workflows.commands import ControlNode, PutDefinition
+from coord.core.workflows.commands import ControlNode, PutDefinition, StartWorkflow
 
 _OPERATOR_LEVEL: Final = 7
 
@@ -19,7 +20,12 @@ def _without_forms(command: PutDefinition) -> None:
     drop_payload_forms(command.definition.nodes)
 
 
+def _without_parent(command: StartWorkflow) -> None:
+    command.parent = None
+
+
 TRIMS: Final[dict[type, tuple[Trim, ...]]] = {
     ControlNode: (Trim(_OPERATOR_LEVEL, _without_items),),
     PutDefinition: (Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),),
+    StartWorkflow: (Trim(CHILDREN_LEVEL, _without_parent),),
 }

@@ -42,6 +42,8 @@ def rebuild(ctx: Context, tables: FlowTables) -> None:
             tables.attributes.add(workflow, tables.stored(workflow).definition.name)
         if workflow.state not in TERMINAL and workflow.state is not WorkflowState.RUNNING:
             tables.halted.add(serial)
+        link = tables.tasks.family.links.get(serial)
+        workflow.kept = link is not None and link.kept
         arm(ctx, workflow)
     for serial in dict.fromkeys([serial for serial, _ in tables.added.keys_between()]):
         grow_graph(tables, tables.workflows[serial])

@@ -122,6 +122,7 @@ class Workflow:
     limits: tuple[tuple[str, int], ...] = ()  # that its tasks take because of those around it
     order: tuple[int, ...] = ()  # see `Graph`
     # ---- derived
+    kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes
     mailbox: Mailbox | None = None
     made: list[int] = field(default_factory=list)  # serials of all its tasks, in order

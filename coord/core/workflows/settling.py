@@ -4,6 +4,8 @@ see `coord.core.expiry`."""
 from __future__ import annotations
 
 from coord.core.base.context import Context
+from coord.core.tasks.expiry import settle_task
+from coord.core.tasks.records import serial_of
 from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,
@@ -29,7 +31,9 @@ def settle_workflow(
     command: _OfWorkflow | Decide | ControlNode,
     session_id: int,
 ) -> None:
-    """Bring up to date the workflow that a request names."""
+    """Bring up to date the workflow that a request names, and the parent of a new one."""
+    if isinstance(command, StartWorkflow) and command.parent is not None:
+        settle_task(ctx, tables.tasks, serial_of(command.parent.task_id))
     while (found := find_workflow(tables, ctx.namespace, command.id)) is not None:
         if not 0 < due_of(found) <= ctx.now_ms:
             return

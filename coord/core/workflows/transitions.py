@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.tasks.family import WORKFLOW_SIGNAL
 from coord.core.workflows.events import WorkflowEvent
 from coord.core.workflows.graph import NO_NODE, Graph
 from coord.core.workflows.history import note
@@ -159,6 +160,7 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
     note(ctx, tables, workflow, EventKind.ENDED, detail=state.name)
     arm(ctx, workflow)
     ctx.emit(WorkflowEvent.ENDED, workflow.name)
+    tables.tasks.family.child_ended(workflow.serial, WORKFLOW_SIGNAL + workflow.name[1])
     parent, place, _ = workflow.parent
     if parent and not workflow.abandoned:
         tables.jobs.append(Job(JobKind.CHILD_ENDED, parent, place, workflow.serial))
@@ -177,8 +179,9 @@ def arm(ctx: Context, workflow: Workflow) -> None:
 def due_of(workflow: Workflow) -> int:
     """Return when something happens to a workflow by itself; 0: never."""
     if workflow.state in TERMINAL:
-        # Without a retention, it is being forgotten.
-        return workflow.ended_ms + workflow.retention_ms if workflow.retention_ms else 0
+        if workflow.kept or not workflow.retention_ms:  # without a retention, it is being purged
+            return 0
+        return workflow.ended_ms + workflow.retention_ms
     return workflow.deadline_ms if workflow.state in GOES_ON else workflow.revoked_ms
 
 

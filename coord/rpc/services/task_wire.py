@@ -9,6 +9,7 @@ from coord.codec.scheduling import needs_message
 from coord.codec.tasks import show_gang
 from coord.codec.workflow_parts import show_place
 from coord.core.base.limits import LIMITS
+from coord.core.children.queries import Relatives
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.queries import QueueInfo, TaskInfo
 from coord.core.tasks.records import serial_of
@@ -52,6 +53,15 @@ def task_info(info: TaskInfo, *, omit_payload: bool) -> pb.TaskInfo:
     if info.place is not None:
         show_place(info.place, shown.workflow)
     return shown
+
+
+def show_relatives(found: Relatives, shown: pb.TaskInfo | pb.ExplainTaskResponse) -> None:
+    """Add the parent and the children of a task to a message, if it has any."""
+    if found.parent_task_id or found.child_count:
+        shown.relatives.parent_task_id = found.parent_task_id
+        shown.relatives.child_count = found.child_count
+        for child in found.children:
+            shown.relatives.children.add(**child._asdict())
 
 
 def _spec(spec: TaskSpec, *, omit_payload: bool) -> pb.TaskSpec:

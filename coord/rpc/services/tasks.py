@@ -11,6 +11,7 @@ from coord.codec.tasks import TaskKind
 from coord.core.base.access import Spans, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
+from coord.core.children.queries import relatives_of
 from coord.core.tasks import queries
 from coord.core.tasks.commands import HeartbeatTasks, SubmitTasks, TaskState
 from coord.core.tasks.explain import explain_task
@@ -25,7 +26,7 @@ from coord.rpc.services.claims import Claiming
 from coord.rpc.services.context import Backend, accepted, checked
 from coord.rpc.services.scheduling_wire import blockers
 from coord.rpc.services.task_waits import TaskWaits
-from coord.rpc.services.task_wire import MAX_TASK_BYTES, queue_info, task_info
+from coord.rpc.services.task_wire import MAX_TASK_BYTES, queue_info, show_relatives, task_info
 from coord.runtime import errors
 
 _PATH = "/coord.v1.Tasks/"
@@ -129,10 +130,11 @@ class TaskService:
         info = checked(
             queries.get_task(state, request.task_id, self._backend.clock.now_ms(), call.namespace)
         )
+        relatives = relatives_of(state, info.create_revision, self._backend.rules.caller(call))
         await call.room(len(info.spec.payload) + len(info.checkpoint) + len(info.result))
-        return self._backend.show(
-            pb.GetTaskResponse(task=task_info(info, omit_payload=request.omit_payload))
-        )
+        shown = task_info(info, omit_payload=request.omit_payload)
+        show_relatives(relatives, shown)
+        return self._backend.show(pb.GetTaskResponse(task=shown))
 
     async def list_tasks(self, call: Call) -> bytes:
         """Tasks in order of submission, a page at a time."""
@@ -169,8 +171,10 @@ class TaskService:
         state = await self._backend.read(call)
         now_ms, caller = self._backend.clock.now_ms(), self._backend.rules.caller(call)
         found = checked(explain_task(state, request.task_id, now_ms, call.namespace, caller))
-        shown = {**found._asdict(), "blocked_by": blockers(found.blocked_by)}
-        return self._backend.show(pb.ExplainTaskResponse(**shown))
+        shown = {**found._asdict(), "blocked_by": blockers(found.blocked_by), "relatives": None}
+        response = pb.ExplainTaskResponse(**shown)
+        show_relatives(found.relatives, response)
+        return self._backend.show(response)
 
     async def queue_stats(self, call: Call) -> bytes:
         """Return how far the workers of a queue keep up with it."""

@@ -1,0 +1,60 @@
+"""Invariants of parents and children."""
+
+from __future__ import annotations
+
+from coord.core.base.invariants import invariant
+from coord.core.children.tables import ChildTables
+from coord.core.state import State
+from coord.core.tasks.family import CHILDREN_LEVEL, JobKind, Link
+from coord.core.tasks.states import CANCELLED, COMPLETED
+from coord.core.workflows.states import GOES_ON
+
+
+def check(state: State) -> None:
+    """Check the invariants. Raises InvariantViolation."""
+    tables: ChildTables = state.parts["children"]
+    family = tables.family
+    unused = not len(family.links) and not len(family.jobs)
+    invariant(unused or state.level >= CHILDREN_LEVEL, "children came with level 8", state.level)
+    by_parent: dict[int, list[int]] = {}
+    for child, link in family.links.items():
+        by_parent.setdefault(link.parent, []).append(child)
+        _check_link(tables, child, link)
+    indexed = {parent: list(children) for parent, children in family.children.items()}
+    invariant(indexed == by_parent, "index of children", (indexed, by_parent))
+    marked = {task.serial for task in state.tasks.values() if task.kept}
+    marked |= {one.serial for one in tables.flows.workflows.values() if one.kept}
+    kept = {child for child, link in family.links.items() if link.kept}
+    invariant(marked == kept, "kept children are marked", (marked, kept))
+
+
+def _check_link(tables: ChildTables, child: int, link: Link) -> None:
+    where = (link.parent, child)
+    invariant(link.parent < child, "a parent is older than its child", where)
+    if link.is_workflow:
+        workflow = tables.flows.workflows.get(child)
+        invariant(workflow is not None and workflow.retention_ms > 0, "a child exists", where)
+        runs = tables.flows.workflows[child].state in GOES_ON
+    else:
+        task = tables.tasks.tasks.get(child)
+        invariant(task is not None and task.flow is None, "a child exists", where)
+        runs = not tables.tasks.tasks[child].finished
+    parent = tables.tasks.tasks.get(link.parent)
+    if parent is not None and parent.state is not COMPLETED:
+        invariant(link.kept, "a child is kept while its parent can run", where)
+    elif link.kept:
+        due = _is_due(tables, JobKind.RELEASE, link.parent, child)
+        invariant(due, "a child is released when its parent cannot run", where)
+    if parent is not None and parent.state is CANCELLED and link.called and runs:
+        retried = (
+            not link.is_workflow and tables.tasks.tasks[child].mod_revision > parent.mod_revision
+        )
+        due = retried or _is_due(tables, JobKind.CANCEL, link.parent, child)
+        invariant(due, "a called child is cancelled with its parent", where)
+
+
+def _is_due(tables: ChildTables, kind: JobKind, parent: int, child: int) -> bool:
+    return any(
+        job.kind == kind and job.parent == parent and job.first <= child <= job.last
+        for job in tables.family.jobs.values()
+    )

@@ -1,0 +1,127 @@
+"""The links between tasks and the tasks or workflows that their handlers have submitted.
+
+A parent can restart at any time and look for its children again. So a child is *kept*: its
+retention does not purge it until the parent has completed or is purged.
+
+The methods here change only these tables, so they can be called in the middle of a transition. What
+follows from an end is stored as a job, which `coord.core.children` carries out."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from coord.core.base.sharded import ShardedDict
+from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.table import GivenRow, Row, Table
+
+CHILDREN_LEVEL: Final = 8
+TASK_SIGNAL: Final = "$task:"
+WORKFLOW_SIGNAL: Final = "$workflow:"
+"""Followed by the id of a child, these name the signal that tells the parent of its end."""
+
+
+@dataclass(slots=True)
+class Link:
+    """The link of one child, which exists as long as the child does. Tasks and workflows draw their
+    serials from the same revisions, so the serial of the child is its key."""
+
+    parent: int
+    is_workflow: bool
+    called: bool  # the parent gets a signal whenever it ends, and it is cancelled with the parent
+    hedged: bool  # it may be one of two copies, or descends from such a task
+    kept: bool = True
+
+
+class JobKind(IntEnum):
+    """The numbers are stored."""
+
+    SIGNAL = 1  # tell the parent that a child has ended
+    CANCEL = 2  # cancel the called children
+    RELEASE = 3  # stop keeping the children
+
+
+class FamilyJob(NamedTuple):
+    """Work for one parent: to send it `signal`, or to visit its children with serials from `first`
+    to `last`."""
+
+    kind: int  # a `JobKind`
+    parent: int
+    signal: str = ""
+    first: int = 0
+    last: int = 0
+
+
+class Family:
+    """The links, and the jobs that are still to be done."""
+
+    __slots__ = ("children", "jobs", "links")
+
+    def __init__(self) -> None:
+        self.links: Table[int, Link] = Table("children", _encode_link, _decode_link, place=600)
+        self.jobs: Table[int, FamilyJob] = Table(
+            "children_jobs", _encode_job, _decode_job, place=610
+        )
+        # ---- derived
+        self.children: ShardedDict[int, SortedKeys[int]] = ShardedDict()  # by parent
+
+    def add(self, child: int, link: Link) -> None:
+        """Link a new child to its parent."""
+        self.links.insert(child, link)
+        self.index(child, link)
+
+    def index(self, child: int, link: Link) -> None:
+        """List a child under its parent."""
+        siblings = self.children.get(link.parent)
+        if siblings is None:
+            siblings = SortedKeys()
+            self.children.put(link.parent, siblings)
+        siblings.add(child)
+
+    def remove(self, child: int) -> None:
+        """Remove the link of a task or workflow that is purged, if it has one."""
+        if self.links.get(child) is None:
+            return
+        parent = self.links.remove(child).parent
+        siblings = self.children[parent]
+        siblings.remove(child)
+        if not len(siblings):
+            self.children.discard(parent)
+
+    def child_ended(self, child: int, signal: str) -> None:
+        """Have the parent of a task or workflow notified, if it has called it."""
+        link = self.links.get(child)
+        if link is not None and link.called and link.kept:
+            self.push(FamilyJob(int(JobKind.SIGNAL), link.parent, signal))
+
+    def visit_children(self, kind: JobKind, parent: int) -> None:
+        """Have the children that a task has now cancelled or released."""
+        serials = self.children.get(parent)
+        if serials is not None:
+            self.push(FamilyJob(int(kind), parent, "", serials.first(), serials.last()))
+
+    def push(self, job: FamilyJob) -> None:
+        """Add a job after all others."""
+        self.jobs.insert(next(self.jobs.keys_between(reverse=True), 0) + 1, job)
+
+
+def child_in_signal(name: str) -> str:
+    """Return the id of the child whose end a signal reports; "" for any other signal."""
+    return name.partition(":")[2] if name.startswith((TASK_SIGNAL, WORKFLOW_SIGNAL)) else ""
+
+
+def _encode_link(child: int, link: Link) -> Row:
+    return (child, link.parent, link.is_workflow, link.called, link.hedged, link.kept)
+
+
+def _decode_link(row: GivenRow) -> tuple[int, Link]:
+    return row[0], Link(*row[1:])
+
+
+def _encode_job(number: int, job: FamilyJob) -> Row:
+    return (number, *job)
+
+
+def _decode_job(row: GivenRow) -> tuple[int, FamilyJob]:
+    return row[0], FamilyJob(*row[1:])

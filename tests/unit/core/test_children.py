@@ -1,0 +1,71 @@
+"""Parents with very many children, and the checks of `coord.core.children`."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+import pytest
+
+from coord.core.base.invariants import InvariantViolation
+from coord.core.base.limits import LIMITS
+from coord.core.batch import Batch, Request
+from coord.core.checks import check_state
+from coord.core.children import jobs
+from coord.core.children.queries import relatives_of
+from coord.core.tasks.commands import CancelTask, Parent, SubmitTasks, TaskSpec
+from coord.core.tasks.family import Family
+from tests.support.core_scenario import CoreScenario
+
+
+def with_parent():
+    scenario = CoreScenario()
+    for line in ("raise level=8", "open a now=0", "submit queue=q", "claim a queue=q"):
+        scenario.run(line)
+    return scenario
+
+
+def test_each_entry_cancels_a_bounded_part_of_10_000_children():
+    machine = with_parent().machine
+    for _ in range(10):
+        specs = [TaskSpec("c", b"") for _ in range(1_000)]
+        machine.apply(
+            Batch(0, 0, [Request(SubmitTasks(specs, parent=Parent("t2", 3, True)), None)])
+        )
+    found = relatives_of(machine.state, 2)
+    assert (found.child_count, len(found.children)) == (10_000, 20)
+
+    revisions = [machine.revision]
+    machine.apply(Batch(0, 0, [Request(CancelTask("t2"), None)]))
+    while machine.has_chores:
+        revisions.append(machine.revision)
+        machine.apply(Batch(0, 0, []))
+
+    changes = [after - before for before, after in pairwise(revisions)]
+    assert max(changes) <= LIMITS.max_expiries_per_batch
+    assert len(machine.state.queues["", "c"].cancelled) == 10_000
+    assert machine.state.parts["journal"].journals[2].last == 10_000
+
+
+@pytest.mark.parametrize(
+    ("owner", "broken", "command", "violated"),
+    [
+        (jobs, "_release", "complete task=t2 token=3", "a child is released"),
+        (jobs, "_cancel", "cancel task=t2", "a called child is cancelled"),
+        (Family, "remove", "delete-queue queue=c force=yes", "a child exists"),
+        (Family, "index", "submit queue=c parent=t2:3", "index of children"),
+    ],
+)
+def test_the_checks_catch_a_step_that_is_left_out(monkeypatch, owner, broken, command, violated):
+    scenario = with_parent()
+    scenario.run("submit queue=c parent=t2:3:called")
+    monkeypatch.setattr(owner, broken, lambda *_: None)
+    with pytest.raises(InvariantViolation, match=violated):
+        scenario.run(command)
+
+
+def test_the_checks_catch_a_child_that_is_released_early():
+    scenario = with_parent()
+    scenario.run("submit queue=c parent=t2:3")
+    scenario.machine.state.task_tables.family.links[4].kept = False
+    with pytest.raises(InvariantViolation, match="a child is kept"):
+        check_state(scenario.machine.state)
