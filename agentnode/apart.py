@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from typing import Any, Final
 
 from agentnode import wire
@@ -86,6 +87,7 @@ class _Apart:
         self._outcome: Outcome | None = None
         self._asked: set[asyncio.Future[None]] = set()
         self._killing: asyncio.TimerHandle | None = None
+        self._lending = ExitStack()
 
     async def run(self) -> Outcome:
         """Return how the attempt ended. Without an outcome of its own, the process is gone then."""
@@ -99,6 +101,7 @@ class _Apart:
                 self._take(message)
         finally:
             news.cancel()
+            self._lending.close()
             for asked in self._asked:
                 asked.cancel()
             if self._killing is not None:
@@ -124,6 +127,10 @@ class _Apart:
             self._outcome = wire.outcome_from_json(message["outcome"])
             for limit, amount in message["charges"].items():
                 self._held.charge(limit, amount)
+        elif message.get("lend"):
+            self._lending.enter_context(self._services.lend_slot(self._held, process=True))
+        elif "lend" in message:
+            self._lending.close()
         elif "report" in message:
             checkpoint, progress = message["report"]
             self._held.report(checkpoint=wire.bytes_from_json(checkpoint), progress=progress)

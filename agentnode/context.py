@@ -42,6 +42,7 @@ from agentnode.errors import (
 from agentnode.held import CancelReason, HeldTask
 from agentnode.journal import StepJournal
 from agentnode.ledger import Recorded, SideEffectLedger
+from agentnode.lending import LendSlot, keep_slot
 from agentnode.ports import (
     AuthApi,
     FlowsApi,
@@ -93,6 +94,8 @@ class ContextServices:
     draining: Callable[[], bool]
     client: Callable[[], Client]
     loop_thread: int = field(default_factory=threading.get_ident)
+    # `with lend_slot(held):` lets the worker run another task while the handler waits in the block.
+    lend_slot: LendSlot = keep_slot
 
 
 class BaseContext:

@@ -27,6 +27,7 @@ from agentnode.outcome import (
     from_exception,
     give_up_locks,
 )
+from agentnode.parenthood import as_parent
 from agentnode.registry import Handler, Registry
 from agentnode.results import Result
 from coord.client import LockGrant
@@ -92,7 +93,8 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     try:
         context = AsyncTaskContext(held, services)
         given = await _input(handler, held, services)
-        return _done(handler, context, await handler.call(given, context))
+        with as_parent(held, services):
+            return _done(handler, context, await handler.call(given, context))
     except asyncio.CancelledError as error:
         if held.cancelled.is_set():
             return Stopped()
@@ -129,7 +131,8 @@ async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServ
     def attempt() -> Outcome:
         try:
             context = TaskContext(held, services)
-            return _done(handler, context, handler.call(given, context))
+            with as_parent(held, services):
+                return _done(handler, context, handler.call(given, context))
         except BaseException as error:
             return from_exception(error, handler.permanent)
 

@@ -28,6 +28,7 @@ from agentnode.executors import RegistryRunner, in_task
 from agentnode.flow_input import Page
 from agentnode.handler_process import MAX_LINE_BYTES
 from agentnode.held import CancelReason, HeldTask
+from agentnode.lending import Lender
 from agentnode.loading import load_registry
 from agentnode.loop import guarded, new_loop
 from agentnode.outcome import Done, Failed, Outcome, give_up_locks
@@ -217,6 +218,7 @@ async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadErr
         loop=asyncio.get_running_loop(),
         draining=lambda: worker.draining,
         client=_client,
+        lend_slot=Lender(asyncio.get_running_loop(), lambda _, on: worker.say({"lend": on})).lent,
     )
     return await in_task(RegistryRunner(registry).run(held, services))
 

@@ -28,6 +28,7 @@ from agentnode.executors import Runner
 from agentnode.heartbeat import Heartbeats
 from agentnode.held import CancelReason, HeldTask, margin_s
 from agentnode.keeping import KeeperProcess
+from agentnode.lending import Lender
 from agentnode.offer import Offer
 from agentnode.outage import Outage
 from agentnode.outcome import Failed, Outcome, Stopped, describe
@@ -150,6 +151,7 @@ class Worker:
             draining=self._stop.is_set,
             flows=self._client.workflows,
             client=lambda: cast(Client, self._client),
+            lend_slot=Lender(asyncio.get_running_loop(), self._lend_slot).lent,
         )
         offering = asyncio.create_task(self._offer.run())
         try:
@@ -207,6 +209,9 @@ class Worker:
         except TimeoutError:
             why = self._trouble or "nobody is there"
             raise ClusterUnreachableError(f"no node of the cluster answers: {why}") from None
+
+    def _lend_slot(self, held: HeldTask, lent: bool) -> None:
+        self._work.lend_slot(held.claim, lent)
 
     def _lost(self, lost: LostTask) -> None:
         """Cancel the handler of a task whose lease is over, as the stream reports."""

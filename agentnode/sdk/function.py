@@ -8,6 +8,7 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
 from agentnode.durations import Share
+from agentnode.parenthood import in_handler, submit_as_child
 from agentnode.prerequisites import Prerequisites, limits_defined
 from agentnode.results import Result, Results
 from agentnode.sdk import local
@@ -16,7 +17,8 @@ from agentnode.sdk.handles import Handle
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import FunctionOptions, rates_of, resolved, spec_of
 from agentnode.sdk.signature import TaskSignature
-from coord.client import TaskSpec
+from coord.client import Client, SubmittedTask, TaskSpec
+from coord.client.tasks.convert import groups, spec_message
 from coord.workflow.expressions import Items, Placeholder
 
 P = ParamSpec("P")
@@ -148,13 +150,28 @@ class TaskFunction(Generic[P, R]):
     async def _submit_all(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:
         client = await self._connections.client()
         async with limits_defined(client, Prerequisites(rates=rates_of(self._options))):
-            tasks = await client.tasks.submit_many(specs)
+            tasks = await _submit(client, specs)
         return [
             Handle(
                 task.task_id, self._connections, self._signature.result_type, existed=task.existed
             )
             for task in tasks
         ]
+
+
+async def _submit(client: Client, specs: Sequence[TaskSpec]) -> list[SubmittedTask]:
+    """Submit tasks: as children, if a handler does it."""
+    if not in_handler():
+        return await client.tasks.submit_many(specs)
+    tasks: list[SubmittedTask] = []
+    # One request at a time, so that a refused parent does not repeat the accepted ones.
+    for group, _ in groups([spec_message(spec) for spec in specs]):
+        part = specs[len(tasks) : len(tasks) + len(group)]
+        keyed = any(spec.idempotency_key for spec in part)
+        tasks += await submit_as_child(
+            functools.partial(client.tasks.submit_many, part), keyed=keyed
+        )
+    return tasks
 
 
 class PlainTask(TaskFunction[P, R]):

@@ -7,6 +7,7 @@ from contextlib import aclosing, contextmanager
 from typing import Any, Generic, Literal, TypeVar, overload
 
 from agentnode.durations import Duration, to_ms
+from agentnode.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
 from agentnode.values import ValueType
 from coord.client import OutputChunk, OutputEvent, Task, TaskState
@@ -72,8 +73,9 @@ class Handle(Generic[R]):
         keeps, or behind the chunk `after`."""
         client = await self._connections.client()
         async with aclosing(client.tasks.stream(self.task_id, after=after)) as events:
-            async for event in events:
-                yield event
+            with slot_lent():
+                async for event in events:
+                    yield event
 
     async def signal(self, name: str, value: Any = None, *, signal_id: str = "") -> bool:
         """Send the task a signal, which its function waits for with `ctx.wait`. Return whether that
@@ -130,7 +132,9 @@ async def as_completed(
     ends = client.tasks.as_completed([*waiting], wait_ms=to_ms(timeout_ms), omit_payload=True)
     with _bar(progress, len(waiting)) as show:
         async with aclosing(ends) as tasks:
-            async for task in tasks:
+            while waiting:
+                with slot_lent():
+                    task = await anext(tasks)
                 for handle in waiting.pop(task.task_id):
                     handle._end = task
                     yield handle

@@ -8,6 +8,7 @@ from typing import Any, Final, Generic, ParamSpec, TypedDict, TypeVar, cast
 
 from agentnode.draft import Draft, current, drawing
 from agentnode.durations import Duration, Share, to_ms
+from agentnode.parenthood import submit_as_child
 from agentnode.prerequisites import limits_defined
 from agentnode.results import Results
 from agentnode.sdk.budgets import Budget
@@ -97,13 +98,15 @@ class WorkflowFunction(Generic[P, R]):
         bundle = self.definition
         client = await self._connections.client()
         async with limits_defined(client, self._drawn[0].prerequisites):
-            started = await client.workflows.start(
+            start = functools.partial(
+                client.workflows.start,
                 bundle,
                 payload,
                 workflow_id=id,
                 attributes=attributes,
                 retention_ms=to_ms(retention_ms),
             )
+            started = await submit_as_child(start, keyed=bool(id))
         return WorkflowHandle(
             started.workflow_id, self._connections, self.result_type, existed=started.existed
         )

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from typing import Any, Generic, TypeVar
 
 from agentnode.durations import Duration, to_ms
+from agentnode.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.progress import progress_shown
 from agentnode.values import ValueType, to_message
@@ -55,7 +56,8 @@ class WorkflowHandle(Generic[R]):
         text of a progress bar, which is shown on a terminal."""
         workflows = await self._workflows()
         async with progress_shown(progress, workflows.watch(self.workflow_id)):
-            end = await workflows.wait(self.workflow_id, wait_ms=to_ms(timeout_ms))
+            with slot_lent():
+                end = await workflows.wait(self.workflow_id, wait_ms=to_ms(timeout_ms))
         check_completed(end)
         data = end.result
         if end.has_results:
@@ -85,8 +87,9 @@ class WorkflowHandle(Generic[R]):
         it has ended."""
         workflows = await self._workflows()
         async with aclosing(workflows.watch(self.workflow_id)) as changes:
-            async for workflow in changes:
-                yield workflow
+            with slot_lent():
+                async for workflow in changes:
+                    yield workflow
 
     async def stream(self, node: str) -> AsyncGenerator[OutputEvent]:
         """Yield what the task of a node emits (`ctx.emit`) while it runs, and the end of the task
@@ -97,8 +100,9 @@ class WorkflowHandle(Generic[R]):
         while (found := await self._next_task(node, followed)) is not None:
             followed = found.task_ids[-1]
             async with aclosing(client.tasks.stream(followed)) as events:
-                async for event in events:
-                    yield event
+                with slot_lent():
+                    async for event in events:
+                        yield event
             if found.kind != "loop":
                 return
 

@@ -7,6 +7,9 @@
 Every slot is in one of these places. So no node can send more tasks than there are slots, whatever
 was lost on the way. While as many results as there are slots wait for their answers, further
 results free their slots only when they are answered.
+
+A task that waits can lend its slot. If that is stated or filled when the task takes it back, the
+number of free slots is negative until another task leaves.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ class Slots:
         self._stated = 0
         self._in_use: set[Key] = set()
         self._kept: set[Key] = set()
+        self._lent: set[Key] = set()  # in use, and also counted as free
         self._settling = 0  # already free, although the results of their tasks are not answered
 
     @property
@@ -45,7 +49,8 @@ class Slots:
     def state(self) -> int:
         """Count the free slots, and mark them as stated: the node is told about them, and may fill
         them."""
-        stated, self._free = self._free, 0
+        stated = max(0, self._free)
+        self._free -= stated
         self._stated += stated
         return stated
 
@@ -74,9 +79,22 @@ class Slots:
         if key in self._in_use:
             self._kept.add(key)
 
+    def lend(self, key: Key) -> None:
+        """Count the slot of this task as free, although the task is still held."""
+        if key in self._in_use and key not in self._lent:
+            self._lent.add(key)
+            self._free += 1
+
+    def reclaim(self, key: Key) -> None:
+        """Take back the slot of this task, if it is lent."""
+        if key in self._lent:
+            self._lent.remove(key)
+            self._free -= 1
+
     def leave(self, key: Key) -> bool:
         """Free the slot of this task. Returns False if it was free already."""
         self._kept.discard(key)
+        self.reclaim(key)
         if key not in self._in_use:
             return False
         self._in_use.remove(key)
@@ -87,6 +105,8 @@ class Slots:
         """Note that the results of these tasks are being sent. `settled` must follow."""
         leaving = [key for key in keys if key in self._in_use and key not in self._kept]
         early = leaving[: self._total - self._settling]
+        for key in early if self._lent else ():
+            self.reclaim(key)
         self._in_use.difference_update(early)
         self._settling += len(early)
         self._free += len(early)

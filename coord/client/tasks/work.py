@@ -180,6 +180,16 @@ class Work(HeldTasks):
         """Keep the slot of this task in use when its result is sent; `free_slot` frees it."""
         self._slots.keep((task.task_id, task.fencing_token))
 
+    def lend_slot(self, task: ClaimedTask | TaskHandle, lent: bool = True) -> None:
+        """Let another task use the slot of this one while it waits. With `lent` False, take the
+        slot back: if it is in use, the next slot that becomes free is not filled again."""
+        key = (task.task_id, task.fencing_token)
+        if lent:
+            self._slots.lend(key)
+            self._link.speak()
+        else:
+            self._slots.reclaim(key)
+
     def free_slot(self, task: ClaimedTask | TaskHandle) -> None:
         """Free the slot of this task. Nothing more will be said of the task here: it is lost, or
         settled already."""
