@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from coord.cli.output import Column, Lines, bytes_cell, bytes_json
-from coord.client import Blocker, ConcurrencyStrategy
-from coord.client.types import Relatives, Task, TaskExplanation, TaskState
+from coord.client import Blocker, ConcurrencyStrategy, Relatives
+from coord.client.types import Task, TaskExplanation, TaskState
 from coord.terminal.text import duration, gist
 
 STATES = ("scheduled", "ready", "claimed", "suspended", "completed", "dead", "cancelled")

@@ -37,6 +37,7 @@ from coord.client.cluster_types import (
     NodeStatus,
     Quota,
 )
+from coord.client.family_types import Child, Parent, Relatives
 from coord.client.journal_types import Handover, JournalEntry, JournalState
 from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
 from coord.client.locks import LockGrant
@@ -90,7 +91,6 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.stale import Stale
 from coord.client.types import (
-    Child,
     ClaimedTask,
     ConcurrencyStrategy,
     DeleteResult,
@@ -106,13 +106,11 @@ from coord.client.types import (
     LostTask,
     OnExhausted,
     OrderPolicy,
-    Parent,
     PayloadForm,
     PlacementPolicy,
     PutResult,
     QueueInfo,
     RangeResult,
-    Relatives,
     RetentionPolicy,
     SessionInfo,
     SubmittedTask,

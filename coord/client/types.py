@@ -14,6 +14,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, TypedDict, TypeVar
 
 from coord.client.durations import Duration, Share
+from coord.client.family_types import NO_RELATIVES, Relatives
 from coord.client.journal_types import Handover
 from coord.client.scheduling_types import Blocker
 from coord.client.transport.errors import CoordError
@@ -222,41 +223,6 @@ class TaskHandle:
 
     task_id: str
     fencing_token: int
-
-
-@dataclass(frozen=True, slots=True)
-class Parent:
-    """The held task on whose behalf children are submitted. They are kept until it completes or is
-    purged. If they are `called`, it gets the signal `$task:ID` or `$workflow:ID` whenever one ends,
-    and they are cancelled with it. `hedged` children cannot begin effects."""
-
-    task_id: str
-    fencing_token: int
-    called: bool = False
-    hedged: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Child:
-    """A task or workflow that a handler has submitted. `state` is in lower case."""
-
-    id: str
-    is_workflow: bool
-    state: str
-    finished: bool
-
-
-@dataclass(frozen=True, slots=True)
-class Relatives:
-    """The parent and the children of a task. `children` lists up to 20 of them, the unfinished ones
-    first. Only those that the caller may read are named."""
-
-    parent_task_id: str = ""
-    child_count: int = 0
-    children: tuple[Child, ...] = ()
-
-
-NO_RELATIVES = Relatives()
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,19 +10,16 @@ from typing import Any, Protocol, TypeVar
 from google.protobuf.message import Message
 
 from coord.client.durations import option_value
+from coord.client.family_types import NO_RELATIVES, Child, Parent, Relatives
 from coord.client.journal_types import Handover, JournalEntry, JournalState
 from coord.client.scheduling_types import Blocker
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
 from coord.client.types import (
-    NO_RELATIVES,
-    Child,
     EndingTask,
     Gang,
     ItemResult,
     LostTask,
-    Parent,
-    Relatives,
     Task,
     TaskOptions,
     TaskSpec,

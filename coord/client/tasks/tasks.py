@@ -11,6 +11,7 @@ from typing import Unpack
 from weakref import WeakSet, WeakValueDictionary
 
 from coord.client.context import ClientContext
+from coord.client.family_types import Parent
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
@@ -47,7 +48,6 @@ from coord.client.types import (
     ClaimedTask,
     EndingTask,
     LostTask,
-    Parent,
     SubmittedTask,
     Task,
     TaskExplanation,

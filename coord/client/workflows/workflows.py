@@ -10,11 +10,12 @@ from typing import Any, Final
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
 from coord.client.transport.errors import FailedPreconditionError, NotFoundError
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.transport.stale import Stale
-from coord.client.types import ClaimedTask, Parent, TaskHandle
+from coord.client.types import ClaimedTask, TaskHandle
 from coord.client.values import data_of
 from coord.client.workflow_types import (
     Between,

@@ -45,13 +45,13 @@ from coord.core.tasks.limit_uses import return_limit, take_limit
 from coord.core.tasks.matching import match_tasks
 from coord.core.tasks.namespaces import set_namespace_quota
 from coord.core.tasks.queues import delete_queue, set_queue
+from coord.core.tasks.rebuilding import rebuild
 from coord.core.tasks.replies import REPLIES
 from coord.core.tasks.retention import forget_due, retention_timers
 from coord.core.tasks.sentences import EARLIER, SENTENCES
 from coord.core.tasks.sizes import tables_size
 from coord.core.tasks.steps import check_step, mark
 from coord.core.tasks.tables import make_tables
-from coord.core.tasks.transitions import rebuild
 
 TASKS: Final = Domain(
     "tasks",

@@ -171,7 +171,8 @@ class TaskService:
         state = await self._backend.read(call)
         now_ms, caller = self._backend.clock.now_ms(), self._backend.rules.caller(call)
         found = checked(explain_task(state, request.task_id, now_ms, call.namespace, caller))
-        shown = {**found._asdict(), "blocked_by": blockers(found.blocked_by), "relatives": None}
+        shown = {**found._asdict(), "blocked_by": blockers(found.blocked_by)}
+        del shown["relatives"]
         response = pb.ExplainTaskResponse(**shown)
         show_relatives(found.relatives, response)
         return self._backend.show(response)

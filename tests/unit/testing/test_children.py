@@ -48,8 +48,8 @@ async def nap(seconds: int) -> int:
 
 @agent.task(retry=Retry(1))
 async def payroll(ctx: Context) -> list[str]:
-    task = await pay.options(idempotency_key=ctx.task_id).submit("ann")
-    flow = await payment.start("bob", id=f"of-{ctx.task_id}")
+    task = await pay.options(idempotency_key=ctx.task_id, retention_ms=1_000).submit("ann")
+    flow = await payment.start("bob", id=f"of-{ctx.task_id}", retention_ms=1_000)
     receipts = [await task.result(), await flow.result()]
     await ctx.wait("seen")
     return receipts
@@ -61,7 +61,7 @@ async def test_children_are_kept_until_their_parent_completes(roles):
         await cluster.client.workflows.put(payment.definition)
         cluster.work(agent, slots=1)
         parent = await payroll.submit()
-        await cluster.advance(days=3)
+        await cluster.advance(10)
         found = await parent.info()
         task, flow = found.relatives.children
         assert flow == Child(f"of-{parent.task_id}", True, "completed", True)
@@ -72,7 +72,7 @@ async def test_children_are_kept_until_their_parent_completes(roles):
         await parent.signal("seen")
         assert await parent.result() == ["paid ann", "paid bob"]
         assert paid == ["ann", "bob"]
-        await cluster.advance(minutes=11)
+        await cluster.advance(2)
         for handle in (pay.handle(task.id), payment.handle(flow.id)):
             with pytest.raises(NotFoundError):
                 await handle.info()

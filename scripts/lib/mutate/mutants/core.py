@@ -113,7 +113,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "idempotency-key-lost-in-a-snapshot",
-        "coord/core/tasks/transitions.py",
+        "coord/core/tasks/rebuilding.py",
         "queue.known_keys.put(task.idempotency_key, task.serial)",
         "pass",
         _SCENARIOS,
