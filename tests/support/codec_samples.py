@@ -60,6 +60,7 @@ from coord.core.tasks.commands import (
     HeartbeatItem,
     HeartbeatTasks,
     MatchTasks,
+    Parent,
     PauseQueue,
     RedriveQueue,
     ReleaseItem,
@@ -74,6 +75,7 @@ from coord.core.tasks.commands import (
     WaitingClaim,
 )
 from coord.core.waits.commands import SignalTask, WaitTask
+from coord.core.workflows.commands import StartWorkflow
 from coord.pb import (
     auth_pb2,
     cluster_pb2,
@@ -86,6 +88,7 @@ from coord.pb import (
     wait_pb2,
 )
 from coord.pb import etcd_rpc_pb2 as etcd
+from coord.pb.workflow_pb2 import StartWorkflowRequest
 from tests.support.workflow_samples import LATER_FIELDS_6, LATER_FIELDS_7, WORKFLOW_SAMPLES
 
 HEADER = common_pb2.RequestHeader(session_id=5, sequence=9, acked_below=8)
@@ -653,6 +656,24 @@ LATER_FIELDS: list[tuple[K, Message, Command]] = [
         K.SUBMIT_TASKS,
         task_pb2.SubmitRequest(header=HEADER, tasks=[task_pb2.TaskSpec(queue="q")], gang=True),
         SubmitTasks([TaskSpec("q", b"")], gang=True),
+    ),
+    (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(
+            header=HEADER,
+            tasks=[task_pb2.TaskSpec(queue="q")],
+            parent=task_pb2.Parent(task_id="t1", fencing_token=2, called=True),
+        ),
+        SubmitTasks([TaskSpec("q", b"")], parent=Parent("t1", 2, called=True)),
+    ),
+    (
+        K.START_WORKFLOW,
+        StartWorkflowRequest(
+            header=HEADER,
+            definition="w",
+            parent=task_pb2.Parent(task_id="t1", fencing_token=2, hedged=True),
+        ),
+        StartWorkflow("", "w", b"", parent=Parent("t1", 2, hedged=True)),
     ),
     (
         K.SET_LIMIT,

@@ -9,6 +9,7 @@ import builtins
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Unpack
 
+from coord.client.family_types import Parent
 from coord.client.journal_types import JournalEntry
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.sync.loop import BlockingLoop
@@ -19,7 +20,6 @@ from coord.client.types import (
     ErrorClass,
     HeartbeatItem,
     ItemResult,
-    Parent,
     SubmittedTask,
     Task,
     TaskExplanation,

@@ -8,9 +8,10 @@ from __future__ import annotations
 import builtins
 from collections.abc import Iterable, Iterator, Mapping
 
+from coord.client.family_types import Parent
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
-from coord.client.types import ClaimedTask, Parent, TaskHandle
+from coord.client.types import ClaimedTask, TaskHandle
 from coord.client.workflow_types import (
     Between,
     DefinitionInfo,

@@ -24,7 +24,7 @@ from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs
 from coord.core.sessions.commands import OpenSession, SessionOpened
-from coord.core.tasks.commands import ClaimTasks, MatchTasks, SubmitTasks, TaskSpec
+from coord.core.tasks.commands import ClaimTasks, MatchTasks, Parent, SubmitTasks, TaskSpec
 from coord.core.tasks.commits import Commit, CommittedItem
 from coord.core.tasks.digests import spec_digest
 from coord.core.workflows.commands import PutDefinition
@@ -50,6 +50,7 @@ GIVEN: dict[str, Any] = {
     "timeout_ms": 1,
     "quota_tasks": 1,
     "quota_bytes": 1,
+    "parent": Parent("t1", 2),
     "commit": Commit((("a", 1),)),
 }
 # Fields that may be empty, and something that can be in them.
