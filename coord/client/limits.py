@@ -7,7 +7,7 @@ from dataclasses import asdict
 from typing import Final
 
 from coord.client.context import ClientContext
-from coord.client.scheduling_types import Breaker, Budget, LimitInfo, LimitKey, Rate
+from coord.client.scheduling_types import Breaker, Budget, Charges, LimitInfo, LimitKey, Rate
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
 from coord.client.transport.stale import Stale
@@ -26,6 +26,7 @@ TAKE_LIMIT = ClientMethod(_SERVICE + "TakeLimit", pb.TakeLimitRequest, pb.TakeLi
 LIST_KEYS = ClientMethod(
     _SERVICE + "ListLimitKeys", pb.ListLimitKeysRequest, pb.ListLimitKeysResponse, alone=True
 )
+CHARGE = ClientMethod(_SERVICE + "Charge", pb.ChargeRequest, pb.ChargeResponse)
 RETURN_LIMIT = ClientMethod(_SERVICE + "ReturnLimit", pb.ReturnLimitRequest, pb.ReturnLimitResponse)
 
 _OUTCOMES: Final = {
@@ -165,6 +166,23 @@ class Limits:
             )
 
         await self._core.write(RETURN_LIMIT, build, timeout_ms)
+
+    async def charge(
+        self, task: ClaimedTask, charges: Charges, *, timeout_ms: int | None = None
+    ) -> tuple[str, ...]:
+        """Report what a task has spent under a lease, also after the lease has ended; `agentnode`
+        does this for `ctx.charge`. Repeating a report charges nothing more. Returns the names that
+        count nowhere, because no budget or tenant's account applies. Needs feature level 8."""
+
+        def build(header: common_pb2.RequestHeader) -> pb.ChargeRequest:
+            return pb.ChargeRequest(
+                header=header,
+                task_id=task.task_id,
+                fencing_token=task.fencing_token,
+                charges=pb.Charges(new=charges.new, replayed=charges.replayed),
+            )
+
+        return tuple((await self._core.write(CHARGE, build, timeout_ms)).uncounted)
 
     async def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None

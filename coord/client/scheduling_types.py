@@ -27,6 +27,16 @@ class Rate:
 
 
 @dataclass(frozen=True, slots=True, init=False)
+class Charges:
+    """The running totals of one lease, by the names of limits. `new` is what no other run of the
+    handler repeats, such as charges inside steps. `replayed` is what the handler charges again
+    whenever it restarts: it counts once for each attempt."""
+
+    new: Mapping[str, int]
+    replayed: Mapping[str, int]
+
+
+@dataclass(frozen=True, slots=True)
 class Budget:
     """An amount that may be spent in every period of wall time, in whole units of your choice. 0 as
     the period means that the amount is for ever."""

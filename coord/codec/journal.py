@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 from coord.codec.journal_entries import entry_message
 from coord.codec.lookup import Lookup
 from coord.codec.row import Counted, Kind, KindRow
+from coord.codec.scheduling import charges_in
 from coord.codec.tasks import item_error
 from coord.core.base.limits import LIMITS
 from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
@@ -37,6 +38,7 @@ def _write(m: pb.WriteJournalRequest) -> WriteJournal:
                 item.state,
                 item.outcome,
                 item.repeatable,
+                charges_in(item.charges) if item.HasField("charges") else None,
             )
             for item in m.items
         ]

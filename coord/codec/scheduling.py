@@ -18,7 +18,9 @@ from coord.core.scheduling.commands import (
     SetWorker,
 )
 from coord.core.scheduling.needs import Demands, Needs, Term
-from coord.core.tasks.commands import LimitTaken, ReturnLimit, TakeLimit
+from coord.core.tasks.commands import Charged, ChargeTask, LimitTaken, ReturnLimit, TakeLimit
+from coord.core.tasks.levels import CHARGES_LEVEL
+from coord.core.tasks.spending import Charges
 from coord.pb import scheduling_pb2 as pb
 
 
@@ -32,6 +34,7 @@ class SchedulingKind(Kind):
     DRAIN_WORKER = 84
     TAKE_LIMIT = 85
     RETURN_LIMIT = 86
+    CHARGE = 87
 
 
 K = SchedulingKind
@@ -127,7 +130,21 @@ def _return_limit(m: pb.ReturnLimitRequest) -> ReturnLimit:
     return ReturnLimit(m.task_id, m.fencing_token, m.name, m.use, m.outcome, charge)
 
 
+def charges_in(m: pb.Charges) -> Charges:
+    """The report in a message."""
+    return Charges(tuple(sorted(m.new.items())), tuple(sorted(m.replayed.items())))
+
+
+def _charge(m: pb.ChargeRequest) -> ChargeTask:
+    return ChargeTask(m.task_id, m.fencing_token, charges_in(m.charges))
+
+
+def _charged(command: Any, reply: Charged, lookup: Lookup) -> Message:
+    return pb.ChargeResponse(uncounted=reply.uncounted)
+
+
 ROWS: Final = (
+    KindRow(K.CHARGE, pb.ChargeRequest, ChargeTask, _charge, _charged, CHARGES_LEVEL),
     KindRow(K.TAKE_LIMIT, pb.TakeLimitRequest, TakeLimit, _take_limit, _limit_taken, LEVEL),
     KindRow(
         K.RETURN_LIMIT,

@@ -1,4 +1,5 @@
 from coord.pb import common_pb2 as _common_pb2
+from coord.pb import scheduling_pb2 as _scheduling_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -54,20 +55,22 @@ class JournalEntry(_message.Message):
     def __init__(self, number: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., outcome_bytes: _Optional[int] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., written_unix_ms: _Optional[int] = ..., signal: _Optional[str] = ...) -> None: ...
 
 class JournalItem(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "state", "key", "outcome", "repeatable")
+    __slots__ = ("task_id", "fencing_token", "state", "key", "outcome", "repeatable", "charges")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
     REPEATABLE_FIELD_NUMBER: _ClassVar[int]
+    CHARGES_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     state: JournalState
     key: str
     outcome: bytes
     repeatable: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: _Optional[bool] = ...) -> None: ...
+    charges: _scheduling_pb2.Charges
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: _Optional[bool] = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ...) -> None: ...
 
 class WriteJournalRequest(_message.Message):
     __slots__ = ("header", "items")

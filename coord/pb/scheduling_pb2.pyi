@@ -225,6 +225,48 @@ class ReturnLimitResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
+class Charges(_message.Message):
+    __slots__ = ("new", "replayed")
+    class NewEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class ReplayedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    NEW_FIELD_NUMBER: _ClassVar[int]
+    REPLAYED_FIELD_NUMBER: _ClassVar[int]
+    new: _containers.ScalarMap[str, int]
+    replayed: _containers.ScalarMap[str, int]
+    def __init__(self, new: _Optional[_Mapping[str, int]] = ..., replayed: _Optional[_Mapping[str, int]] = ...) -> None: ...
+
+class ChargeRequest(_message.Message):
+    __slots__ = ("header", "task_id", "fencing_token", "charges")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    CHARGES_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    task_id: str
+    fencing_token: int
+    charges: Charges
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., charges: _Optional[_Union[Charges, _Mapping]] = ...) -> None: ...
+
+class ChargeResponse(_message.Message):
+    __slots__ = ("header", "uncounted")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    UNCOUNTED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    uncounted: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., uncounted: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class LimitInfo(_message.Message):
     __slots__ = ("name", "slots", "in_use", "rate", "budget", "spent", "breaker", "breaker_state", "paused_ms", "opens_in_ms", "by", "keys_in_use", "changing")
     NAME_FIELD_NUMBER: _ClassVar[int]

@@ -59,6 +59,11 @@ class SchedulingStub:
                 request_serializer=coord_dot_v1_dot_scheduling__pb2.ReturnLimitRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_scheduling__pb2.ReturnLimitResponse.FromString,
                 _registered_method=True)
+        self.Charge = channel.unary_unary(
+                '/coord.v1.Scheduling/Charge',
+                request_serializer=coord_dot_v1_dot_scheduling__pb2.ChargeRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_scheduling__pb2.ChargeResponse.FromString,
+                _registered_method=True)
         self.ListLimits = channel.unary_unary(
                 '/coord.v1.Scheduling/ListLimits',
                 request_serializer=coord_dot_v1_dot_scheduling__pb2.ListLimitsRequest.SerializeToString,
@@ -125,6 +130,13 @@ class SchedulingServicer:
 
     def ReturnLimit(self, request, context):
         """Gives back what TakeLimit took. What is not taken is given back already.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Charge(self, request, context):
+        """Reports what a task has spent under a lease, also after that lease has ended. Needs feature level 8.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -197,6 +209,11 @@ def add_SchedulingServicer_to_server(servicer, server):
                     servicer.ReturnLimit,
                     request_deserializer=coord_dot_v1_dot_scheduling__pb2.ReturnLimitRequest.FromString,
                     response_serializer=coord_dot_v1_dot_scheduling__pb2.ReturnLimitResponse.SerializeToString,
+            ),
+            'Charge': grpc.unary_unary_rpc_method_handler(
+                    servicer.Charge,
+                    request_deserializer=coord_dot_v1_dot_scheduling__pb2.ChargeRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_scheduling__pb2.ChargeResponse.SerializeToString,
             ),
             'ListLimits': grpc.unary_unary_rpc_method_handler(
                     servicer.ListLimits,
@@ -364,6 +381,33 @@ class Scheduling:
             '/coord.v1.Scheduling/ReturnLimit',
             coord_dot_v1_dot_scheduling__pb2.ReturnLimitRequest.SerializeToString,
             coord_dot_v1_dot_scheduling__pb2.ReturnLimitResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Charge(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Scheduling/Charge',
+            coord_dot_v1_dot_scheduling__pb2.ChargeRequest.SerializeToString,
+            coord_dot_v1_dot_scheduling__pb2.ChargeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -28,7 +28,7 @@ KINDS = sorted(CommandKind, key=lambda kind: KIND_LEVEL.get(kind, 0))
 BY_LEVEL = [(KIND_LEVEL.get(kind, 0), (kind, *SAMPLES[kind])) for kind in KINDS]
 ENTRY = [sample for level, sample in BY_LEVEL if level < 4] + LATER_FIELDS
 ENTRY += [sample for level, sample in BY_LEVEL if 4 <= level < 6] + LATER_FIELDS_5
-AS_OF_6 = [sample for level, sample in BY_LEVEL if level >= 6]
+AS_OF_6 = [sample for level, sample in BY_LEVEL if 6 <= level < 8]
 ITEMS: list[LogItem] = [
     EnvelopeItem(int(kind), "someone", 5, 10 + at, 3, bytes_of(message))
     for at, (kind, message, _) in enumerate(ENTRY + AS_OF_6)

@@ -75,6 +75,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Scheduling/DeleteLimit": ("operator", {"name": "x"}),
     "coord.v1.Scheduling/PauseLimit": ("operator", {"name": "x", "for_ms": 1}),
     "coord.v1.Scheduling/TakeLimit": ("worker", {**TASK, "name": "x", "cost": 1}),
+    "coord.v1.Scheduling/Charge": ("worker", TASK),
     "coord.v1.Scheduling/ReturnLimit": ("worker", {**TASK, "name": "x"}),
     "coord.v1.Scheduling/ListLimits": ("reader", {}),
     "coord.v1.Scheduling/ListLimitKeys": ("reader", {"name": "x"}),

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from coord.client import (
+    Charges,
     Compare,
     Get,
     HeartbeatItem,
@@ -358,6 +359,7 @@ async def _(face: Face, _: Cluster) -> None:
 
 @sample("limits.take")
 @sample("limits.give_back")
+@sample("limits.charge")
 async def _(face: Face, _: Cluster) -> None:
     name = new("limit")
     await face.call("limits.set", name, slots=1)
@@ -365,6 +367,7 @@ async def _(face: Face, _: Cluster) -> None:
     assert await face.call("limits.take", task, name)
     assert not await face.call("limits.take", task, name, use=1)
     await face.call("limits.give_back", task, name)
+    assert await face.call("limits.charge", task, Charges({name: 1}, {})) == (name,)
     assert await face.call("limits.take", task, name, use=1)
     await face.call("tasks.complete", task)
     await face.call("limits.delete", name)

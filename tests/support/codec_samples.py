@@ -51,6 +51,7 @@ from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession
 from coord.core.tasks.commands import (
     CancelTask,
+    ChargeTask,
     ClaimTasks,
     CompleteItem,
     CompleteTasks,
@@ -74,6 +75,7 @@ from coord.core.tasks.commands import (
     TaskSpec,
     WaitingClaim,
 )
+from coord.core.tasks.spending import Charges
 from coord.core.waits.commands import SignalTask, WaitTask
 from coord.core.workflows.commands import StartWorkflow
 from coord.pb import (
@@ -353,6 +355,15 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         ),
         ReturnLimit("t1", 2, "l", 3, 2, 4),
     ),
+    K.CHARGE: (
+        scheduling_pb2.ChargeRequest(
+            header=HEADER,
+            task_id="t1",
+            fencing_token=2,
+            charges=scheduling_pb2.Charges(new={"l": 3}, replayed={"m": 4}),
+        ),
+        ChargeTask("t1", 2, Charges((("l", 3),), (("m", 4),))),
+    ),
     K.DRAIN_WORKER: (
         scheduling_pb2.DrainWorkerRequest(header=HEADER, session_id=4, draining=True),
         DrainWorker(4, True),
@@ -394,7 +405,10 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             ],
         ),
         WriteJournal(
-            [JournalItem("t1", 2, "ü", 1, b"o"), JournalItem("t1", 2, "k", 2, repeatable=True)]
+            [
+                JournalItem("t1", 2, "ü", 1, b"o"),
+                JournalItem("t1", 2, "k", 2, repeatable=True),
+            ]
         ),
     ),
     K.WAIT_TASK: (
@@ -703,9 +717,28 @@ LATER_FIELDS_5: list[tuple[K, Message, Command]] = [
 """Those that came with feature level 5."""
 
 
+WITH_CHARGES: tuple[K, Message, Command] = (
+    K.WRITE_JOURNAL,
+    journal_pb2.WriteJournalRequest(
+        header=HEADER,
+        items=[
+            journal_pb2.JournalItem(
+                task_id="t1",
+                fencing_token=2,
+                state=journal_pb2.JOURNAL_STATE_STEP,
+                key="k",
+                charges=scheduling_pb2.Charges(new={"l": 3}),
+            )
+        ],
+    ),
+    WriteJournal([JournalItem("t1", 2, "k", 1, report=Charges((("l", 3),)))]),
+)
+
+
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
+    first.append(WITH_CHARGES)
     return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7
 
 

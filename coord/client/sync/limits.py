@@ -9,7 +9,7 @@ import builtins
 
 from coord.client import limits as _async
 from coord.client.limits import PAGE_LIMITS
-from coord.client.scheduling_types import Breaker, Budget, LimitInfo, LimitKey, Rate
+from coord.client.scheduling_types import Breaker, Budget, Charges, LimitInfo, LimitKey, Rate
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask
@@ -116,6 +116,14 @@ class Limits:
                 task, name, use=use, succeeded=succeeded, charge=charge, timeout_ms=timeout_ms
             )
         )
+
+    def charge(
+        self, task: ClaimedTask, charges: Charges, *, timeout_ms: int | None = None
+    ) -> tuple[str, ...]:
+        """Report what a task has spent under a lease, also after the lease has ended; `agentnode`
+        does this for `ctx.charge`. Repeating a report charges nothing more. Returns the names that
+        count nowhere, because no budget or tenant's account applies. Needs feature level 8."""
+        return self._loop.run(self._inner.charge(task, charges, timeout_ms=timeout_ms))
 
     def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None

@@ -25,6 +25,7 @@ new level. The level never goes down.
               their makers, those of tasks have their own sessions, added nodes need rights, each
               user has a share of the audit log
     level 8   a task can wait for several things at the same time;
+              charges count as they are reported, also after a lease has ended;
               tasks and workflows record the task that submitted them, and are kept for it;
               a task records how its payload holds its arguments
 

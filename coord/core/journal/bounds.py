@@ -17,6 +17,7 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.journal.commands import EntryState, JournalItem, WriteJournal
+from coord.core.tasks.bounds import check_report
 
 _WRITTEN: Final = (EntryState.STEP, EntryState.BEGUN, EntryState.DONE, EntryState.NOT_DONE)
 _STATES: Final = frozenset(int(state) for state in _WRITTEN)
@@ -36,6 +37,7 @@ def _item(item: JournalItem) -> Rejected | None:
         or check_range("fencing_token", item.fencing_token, 0, MAX_TOKEN)
         or check_utf8_size("key", item.key, LIMITS.max_journal_key_bytes)
         or check_bytes("outcome", item.outcome, LIMITS.max_payload_bytes)
+        or (None if item.report is None else check_report(item.report))
     )
 
 

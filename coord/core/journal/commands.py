@@ -7,6 +7,7 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from coord.core.base.refusal import Rejected
+from coord.core.tasks.spending import Charges
 
 
 class EntryState(IntEnum):
@@ -34,6 +35,7 @@ class JournalItem:
     state: int  # an `EntryState`
     outcome: bytes = b""
     repeatable: bool = False
+    report: Charges | None = None  # it counts whether or not the entry is written
 
 
 @dataclass(slots=True)

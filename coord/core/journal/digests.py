@@ -12,6 +12,8 @@ def _write(crc: int, m: WriteJournal) -> int:
     for item in m.items:
         named = (item.task_id, item.fencing_token, item.key, item.state, item.repeatable)
         crc = mix_bytes(mix_plain(crc, named), item.outcome)
+        if item.report is not None:
+            crc = mix_plain(crc, tuple(item.report))
     return crc
 
 

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.domain import Chore, Domain, Steps
+from coord.core.domain import Chore, Domain, Steps, Trim
 from coord.core.journal.access import ACCESS
 from coord.core.journal.bounds import BOUNDS
 from coord.core.journal.checks import check, check_step, mark
@@ -22,6 +22,7 @@ from coord.core.journal.handlers import (
 )
 from coord.core.journal.sizes import tables_size
 from coord.core.journal.tables import make_tables
+from coord.core.tasks.levels import CHARGES_LEVEL
 
 _BEGINS: Final = frozenset({int(EntryState.STEP), int(EntryState.BEGUN)})
 
@@ -30,6 +31,11 @@ def _adds(command: Any) -> bool:
     """Return whether a command adds entries. One that only says how effects ended is never refused
     for want of room: the outcome would be lost."""
     return any(item.state in _BEGINS for item in command.items)
+
+
+def _without_charges(command: WriteJournal) -> None:
+    for item in command.items:
+        item.report = None
 
 
 def _items_size(reply: JournalWritten) -> int:
@@ -45,6 +51,7 @@ JOURNAL: Final = Domain(
     digests=DIGESTS,
     settle={WriteJournal: settle_held},
     rebuild=rebuild,
+    trims={WriteJournal: (Trim(CHARGES_LEVEL, _without_charges),)},
     check=check,
     size=tables_size,
     replies={40: ReplyKind(Written), 41: ReplyKind(JournalWritten, _items_size)},

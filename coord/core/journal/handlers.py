@@ -25,6 +25,7 @@ from coord.core.journal.records import Entry, Journal
 from coord.core.journal.sizes import entry_size
 from coord.core.journal.tables import JournalTables
 from coord.core.tasks.attempts import held_under, note_progress
+from coord.core.tasks.charging import count_charges
 from coord.core.tasks.commands import ItemOutcome
 from coord.core.tasks.expiry import settle_task
 from coord.core.tasks.journals import grow_journal
@@ -50,6 +51,8 @@ def write_journal(ctx: Context, tables: JournalTables, command: WriteJournal) ->
 
 
 def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
+    if item.report is not None:
+        count_charges(ctx, tables.tasks, item.task_id, item.fencing_token, item.report)
     if item.state in _ENDS:
         return _end_effect(ctx, tables, item)
     held = held_under(ctx, tables.tasks, item.task_id, item.fencing_token)

@@ -14,7 +14,7 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import EventKind, Labels
-from coord.core.scheduling import keys, limits
+from coord.core.scheduling import budgets, keys, limits
 from coord.core.scheduling.backlog import Backlog
 from coord.core.scheduling.breakers import Result
 from coord.core.scheduling.events import SchedulingEvent
@@ -278,6 +278,21 @@ def end_use(
     if _keeps_account(tables, at):
         limit, now = tables.limits.edit(at), Moment(ctx.now_ms, ctx.wall_ms)
         limits.settle(limit, now, user, charge, ending.result)
+
+
+def spend(
+    ctx: Context, tables: SchedulingTables, at: Name, key: KeyName | None, amount: int, drawn: int
+) -> None:
+    """Charge a budget outside the end of a lease; a negative amount is a refund. `drawn` is the
+    part that a running task had reserved, and no longer has."""
+    if drawn:
+        tables.in_use[at] -= drawn
+    if key is not None:
+        keys.spend(ctx, tables, key, amount, drawn)
+    elif _keeps_account(tables, at) and (budget := tables.limits.edit(at).budget) is not None:
+        budgets.charge(budget, ctx.wall_ms, amount)
+        if amount < 0:
+            ctx.announce(SchedulingEvent.LIMIT_FREED, at)
 
 
 def _change_free(tables: SchedulingTables, demands: Demands, session_id: int, times: int) -> bool:

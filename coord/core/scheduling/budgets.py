@@ -1,7 +1,7 @@
 """Budgets: how much may be spent, in whole units of the user's choice (tokens, micro-dollars).
 
-What a task is expected to cost is reserved while it runs; what it did cost is charged when it ends.
-A worker that vanishes is charged what was reserved: nobody knows better."""
+What a task is expected to cost is reserved while it runs; what it did cost is charged as its
+worker reports it. A task that reports nothing is charged what was reserved."""
 
 from __future__ import annotations
 
@@ -52,9 +52,9 @@ def opens_at_wall_ms(budget: Budget, reserved: int, cost: int) -> int | None:
 
 
 def charge(budget: Budget, wall_ms: int, amount: int) -> None:
-    """Note what was spent."""
+    """Note what was spent. A negative amount is a refund."""
     turn_over(budget, wall_ms)
-    budget.spent = min(budget.spent + amount, _MOST)
+    budget.spent = max(0, min(budget.spent + amount, _MOST))
 
 
 def turn_over(budget: Budget, wall_ms: int) -> None:

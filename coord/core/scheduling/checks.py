@@ -13,7 +13,7 @@ from coord.core.scheduling.sizes import worker_size
 from coord.core.scheduling.tables import SchedulingTables
 from coord.core.sessions.tables import held_by
 from coord.core.state import State
-from coord.core.tasks.keys import held_limits, key_for
+from coord.core.tasks.keys import held_limits, key_for, reserved_limits
 
 
 def check(state: State) -> None:
@@ -78,7 +78,7 @@ def _check_use(state: State, tables: SchedulingTables) -> None:
             in_use[task.queue[0], name] += use.cost
         if demands is None:
             continue
-        for name, cost in demands.limits:
+        for name, cost in reserved_limits(task):
             in_use[task.queue[0], name] += cost
         for name, amount in demands.resources:
             taken[task.lease.session_id, name] += amount

@@ -162,6 +162,17 @@ def settle(
     ctx.announce(SchedulingEvent.KEY_FREED, subject_of(name))
 
 
+def spend(ctx: Context, tables: SchedulingTables, name: KeyName, amount: int, drawn: int) -> None:
+    """See `coord.core.scheduling.admission.spend`."""
+    key = _open(ctx, tables, name)
+    hold(tables, key, -drawn)
+    if key.limit.budget is not None:
+        budgets.charge(key.limit.budget, ctx.wall_ms, amount)
+    look(ctx, tables, name)
+    if amount < 0:
+        ctx.announce(SchedulingEvent.KEY_FREED, subject_of(name))
+
+
 def pause_key(ctx: Context, tables: SchedulingTables, name: KeyName, for_ms: int) -> None:
     """Let nothing through for so long; 0: go on."""
     _open(ctx, tables, name).limit.paused_until_ms = ctx.now_ms + for_ms if for_ms else 0

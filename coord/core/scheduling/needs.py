@@ -84,6 +84,13 @@ def pinned_to(pin: int, demands: Demands | None) -> Demands | None:
     return found if any(found) else None
 
 
+def with_costs(needs: Needs, costs: tuple[tuple[str, int], ...]) -> Needs:
+    """Return the same needs with other costs of their limits."""
+    if needs.demands is None or needs.demands.limits == costs:
+        return needs
+    return needs._replace(demands=needs.demands._replace(limits=costs))
+
+
 _EQUAL: Final = int(Op.EQUAL)
 _NOT_EQUAL: Final = int(Op.NOT_EQUAL)
 _IN: Final = int(Op.IN)

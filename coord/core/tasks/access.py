@@ -14,6 +14,7 @@ from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, o
 from coord.core.state import State
 from coord.core.tasks.commands import (
     CancelTask,
+    ChargeTask,
     ClaimTasks,
     CompleteTasks,
     DeleteQueue,
@@ -110,6 +111,7 @@ ACCESS: Final[dict[type, Access]] = {
     ReleaseTasks: Access("coord.v1.Tasks/Release", HOLDS),
     TakeLimit: Access("coord.v1.Scheduling/TakeLimit", HOLDS, _task_id),
     ReturnLimit: Access("coord.v1.Scheduling/ReturnLimit", HOLDS, _task_id),
+    ChargeTask: Access("coord.v1.Scheduling/Charge", HOLDS, _task_id),
     CancelTask: Access("coord.v1.Tasks/Cancel", _SUBMITS, _task_id),
     RetryTask: Access("coord.v1.Tasks/Retry", _SUBMITS, _task_id),
     RedriveQueue: Access("coord.v1.Tasks/Redrive", _MANAGES, _queue_name),

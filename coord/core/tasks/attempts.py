@@ -31,6 +31,7 @@ from coord.core.tasks.commands import (
     ReturnLimit,
     TakeLimit,
 )
+from coord.core.tasks.estimates import end_attempt
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.refusals import (
     not_in_workflow,
@@ -211,6 +212,7 @@ def _end_failed_attempt(
     retry_after_ms: int | None,
 ) -> None:
     queue = tables.queues.edit(task.queue)
+    end_attempt(ctx, task)
     if not retryable:
         finish(ctx, tables, queue, task, DEAD)
     elif task.attempt >= attempts_allowed(ctx.level, task):

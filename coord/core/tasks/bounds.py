@@ -23,12 +23,13 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.cluster.bounds import _MAX_QUOTA
-from coord.core.scheduling.bounds import MAX_AMOUNT, check_charges
+from coord.core.scheduling.bounds import MAX_AMOUNT, check_amounts, check_charges
 from coord.core.scheduling.breakers import Result
 from coord.core.scheduling.ordering import MAX_SPEED, MAX_SPEEDS, OrderPolicy
 from coord.core.scheduling.tenants import MAX_WEIGHT, FairnessCharge
 from coord.core.tasks.commands import (
     CancelTask,
+    ChargeTask,
     ClaimTasks,
     CompleteItem,
     CompleteTasks,
@@ -54,6 +55,7 @@ from coord.core.tasks.commands import (
 from coord.core.tasks.queue_retries import MAX_RETRIES_PER_MINUTE
 from coord.core.tasks.records import RetentionPolicy
 from coord.core.tasks.spec_bounds import check_spec
+from coord.core.tasks.spending import MAX_NAMES, Charges
 from coord.core.workflows.checking import check_commit
 
 _POLICIES: Final = frozenset(int(policy) for policy in RetentionPolicy)
@@ -223,6 +225,17 @@ def _return_limit(command: ReturnLimit, level: int) -> Rejected | None:
     )
 
 
+def _charge(command: ChargeTask, level: int) -> Rejected | None:
+    return _held_task(command.task_id, command.fencing_token) or check_report(command.totals)
+
+
+def check_report(charges: Charges) -> Rejected | None:
+    """Return why a report of charges is refused, or None."""
+    return check_amounts("charges", charges.new, MAX_NAMES, least=0) or check_amounts(
+        "charges", charges.replayed, MAX_NAMES, least=0
+    )
+
+
 def _cancel(command: CancelTask, level: int) -> Rejected | None:
     return validate_name("task_id", command.task_id) or check_utf8_size(
         "reason", command.reason, LIMITS.max_error_bytes
@@ -308,6 +321,7 @@ BOUNDS: Final[dict[type, Check]] = {
     ReleaseTasks: _release,
     TakeLimit: _take_limit,
     ReturnLimit: _return_limit,
+    ChargeTask: _charge,
     CancelTask: _cancel,
     RetryTask: _retry,
     RedriveQueue: _redrive,

@@ -68,6 +68,7 @@ def _check_task(state: State, task: Task) -> None:
         invariant(waits, "schedule-to-start time-out is not over", where)
     invariant(task.wait is None or not task.finished, "a finished task waits for nothing", where)
     invariant(0 <= task.overloads <= MAX_OVERLOADS, "overloads are bounded", where)
+    invariant(task.spending is None or state.level >= 8, "reports came with level 8", where)
     if state.level < 3:
         new = options.schedule_to_start_timeout_ms or options.retry_jitter_permille
         plain = not (new or options.on_exhausted or task.overloads)

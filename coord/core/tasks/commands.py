@@ -11,6 +11,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.scheduling.needs import Needs
 from coord.core.tasks.commits import Commit
+from coord.core.tasks.spending import Charges
 
 
 @dataclass(slots=True)
@@ -171,6 +172,15 @@ class ReturnLimit:
 
 
 @dataclass(slots=True)
+class ChargeTask:
+    """Report what a task has spent under a lease, which may have ended."""
+
+    task_id: str
+    fencing_token: int
+    totals: Charges
+
+
+@dataclass(slots=True)
 class CancelTask:
     task_id: str
     reason: str = ""
@@ -307,6 +317,12 @@ class LimitTaken(NamedTuple):
 
     taken: bool
     revision: int
+
+
+class Charged(NamedTuple):
+    """`uncounted`: the names in the report for which there is neither a budget nor a tenant."""
+
+    uncounted: tuple[str, ...]
 
 
 class TaskChanged(NamedTuple):

@@ -8,6 +8,7 @@ from typing import Final
 from coord.core.domain import Cost
 from coord.core.state import State
 from coord.core.tasks.commands import (
+    ChargeTask,
     ClaimTasks,
     CompleteTasks,
     FailTasks,
@@ -18,6 +19,7 @@ from coord.core.tasks.commands import (
     SubmitTasks,
 )
 from coord.core.tasks.matching import MAX_LOOKS
+from coord.core.tasks.spending import Charges
 from coord.core.tasks.strategies import MAX_REPLACED
 
 _TASK_US: Final = 12
@@ -112,6 +114,15 @@ def _redrive(state: State, namespace: str, command: RedriveQueue) -> int:
     return min(command.limit, at_once, dead) * _REDRIVE_US
 
 
+def charges_us(charges: Charges | None) -> int:
+    """Return the time that it takes to count a report of charges."""
+    return 0 if charges is None else (1 + len(charges.new) + len(charges.replayed)) * _ITEM_US
+
+
+def _charge(state: State, namespace: str, command: ChargeTask) -> int:
+    return charges_us(command.totals)
+
+
 COSTS: Final[Mapping[type, Cost]] = {
     SubmitTasks: _submit,
     ClaimTasks: _claim,
@@ -121,4 +132,5 @@ COSTS: Final[Mapping[type, Cost]] = {
     FailTasks: _items,
     ReleaseTasks: _items,
     RedriveQueue: _redrive,
+    ChargeTask: _charge,
 }

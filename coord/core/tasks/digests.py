@@ -12,6 +12,7 @@ from coord.core.base.request import labels_of
 from coord.core.scheduling.needs import needs_text
 from coord.core.tasks.commands import (
     CancelTask,
+    ChargeTask,
     ClaimTasks,
     CompleteTasks,
     DeleteQueue,
@@ -192,6 +193,10 @@ def _return_limit(crc: int, m: ReturnLimit) -> int:
     return mix_plain(_held(crc, m.task_id, m.fencing_token), (m.name, m.use, m.result, m.charge))
 
 
+def _charge(crc: int, m: ChargeTask) -> int:
+    return mix_plain(_held(crc, m.task_id, m.fencing_token), tuple(m.totals))
+
+
 def _cancel(crc: int, m: CancelTask) -> int:
     return mix_plain(crc, (m.task_id, m.reason))
 
@@ -242,6 +247,7 @@ DIGESTS: Final[dict[type, Mix]] = {
     ReleaseTasks: _release,
     TakeLimit: _take_limit,
     ReturnLimit: _return_limit,
+    ChargeTask: _charge,
     CancelTask: _cancel,
     RetryTask: _retry,
     RedriveQueue: _redrive,

@@ -8,11 +8,13 @@ from coord.core.domain import Chore, Domain, Holding, Retention, Steps, always
 from coord.core.tasks.access import ACCESS
 from coord.core.tasks.attempts import complete, fail, heartbeat, lose_held, release
 from coord.core.tasks.bounds import BOUNDS
+from coord.core.tasks.charging import charge_task
 from coord.core.tasks.checks import check
 from coord.core.tasks.chores import go_on, has_chores
 from coord.core.tasks.claiming import claim_tasks
 from coord.core.tasks.commands import (
     CancelTask,
+    ChargeTask,
     ClaimTasks,
     CompleteTasks,
     DeleteQueue,
@@ -64,6 +66,7 @@ TASKS: Final = Domain(
         ReleaseTasks: release,
         TakeLimit: take_limit,
         ReturnLimit: return_limit,
+        ChargeTask: charge_task,
         CancelTask: cancel_task,
         RetryTask: retry_task,
         RedriveQueue: redrive_queue,
@@ -85,6 +88,7 @@ TASKS: Final = Domain(
         ReleaseTasks: settle_held,
         TakeLimit: settle_named,
         ReturnLimit: settle_named,
+        ChargeTask: settle_named,
         CancelTask: settle_named,
         RetryTask: settle_named,
     },

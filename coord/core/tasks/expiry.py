@@ -10,6 +10,7 @@ from coord.core.tasks.attempts import lose_lease, time_out_attempt, time_out_tas
 from coord.core.tasks.causes import Cause
 from coord.core.tasks.commands import (
     CancelTask,
+    ChargeTask,
     CompleteTasks,
     FailTasks,
     HeartbeatTasks,
@@ -55,7 +56,7 @@ def settle_held(
 def settle_named(
     ctx: Context,
     tables: TaskTables,
-    command: TakeLimit | ReturnLimit | CancelTask | RetryTask,
+    command: TakeLimit | ReturnLimit | ChargeTask | CancelTask | RetryTask,
     session_id: int,
 ) -> None:
     """The task of the command."""

@@ -33,7 +33,8 @@ class Explanation(NamedTuple):
     WAITING (for a signal), SLEEPING or WORKFLOW_PAUSED. A waiting task that a
     worker has given back with a reason has GIVEN_BACK; where handlers that do not end keep slots of
     its workers, it has STUCK_SLOTS. A child that needs a concurrency key or limit held by its
-    parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED."""
+    parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED. A task with a charge that counted
+    nowhere has UNCOUNTED_CHARGE."""
 
     state: TaskState
     summary: str
@@ -82,6 +83,7 @@ def explain_task(
         found += _stuck_workers(state, workers, caller)
     relatives = relatives_of(state, task.serial, caller)
     found += _blocked_children(state, task, relatives, now_ms, caller)
+    found += _uncounted(task)
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found)}."
     ready_in_ms, count = info.ready_in_ms, len(workers)
@@ -98,6 +100,14 @@ def _blocked_children(
             for one in held_by_ancestors(state, state.tasks[serial_of(child.id)], now_ms, caller):
                 return [("CHILD_BLOCKED", f"its child {child.id} cannot start: {one.why}")]
     return []
+
+
+def _uncounted(task: Task) -> list[tuple[str, str]]:
+    if task.spending is None or not task.spending.uncounted:
+        return []
+    charges = [f"{amount} to {name!a}" for name, amount in sorted(task.spending.uncounted.items())]
+    said = f"it charged {', '.join(charges)}, but no budget of that name applies to it"
+    return [("UNCOUNTED_CHARGE", f"{said} (create one with `coord limit set NAME --budget N`)")]
 
 
 def _stuck_workers(

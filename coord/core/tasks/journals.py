@@ -11,8 +11,13 @@ from coord.core.tasks.tables import TaskTables
 
 def grow_journal(tables: TaskTables, task: Task, grown: int) -> None:
     """The journal of a task takes so many more bytes."""
-    queue = tables.queues[task.queue]
     task.journal_size += grown
+    grow_task(tables, task, grown)
+
+
+def grow_task(tables: TaskTables, task: Task, grown: int) -> None:
+    """A task in any state takes so many more bytes."""
+    queue = tables.queues[task.queue]
     resize(tables, queue, task, task.size + grown)
     if task.finished and task.flow is None and not task.kept and is_compact(tables, task):
         queue.completed_size += grown

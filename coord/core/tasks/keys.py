@@ -23,13 +23,23 @@ def key_for(tables: SchedulingTables, limit: Name, task: Task) -> KeyName | None
     return key_of(tables, limit, task.labels, task.serial)
 
 
+def reserved_limits(task: Task) -> tuple[tuple[str, int], ...]:
+    """The limits that a task was submitted with, and its costs less what its present lease has
+    charged against them."""
+    if task.needs is None or task.needs.demands is None:
+        return ()
+    costs = task.needs.demands.limits
+    record = None if task.spending is None else task.spending.leases.get(task.token)
+    if record is None or not record.drawn:
+        return costs
+    return tuple([(name, cost - record.drawn.get(name, 0)) for name, cost in costs])
+
+
 def held_limits(task: Task) -> list[tuple[Name, int]]:
     """What a running task has of limits: of those that it was submitted with, and of those that it
     has taken by itself."""
-    namespace, needs, lease = task.queue[0], task.needs, task.lease
-    held: list[tuple[Name, int]] = []
-    if needs is not None and needs.demands is not None:
-        held += [((namespace, name), cost) for name, cost in needs.demands.limits]
+    namespace, lease = task.queue[0], task.lease
+    held = [((namespace, name), cost) for name, cost in reserved_limits(task)]
     if lease is not None and lease.uses:
         held += [((namespace, name), use.cost) for (name, _), use in sorted(lease.uses.items())]
     return held

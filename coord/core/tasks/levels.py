@@ -22,6 +22,7 @@ from coord.core.tasks.family import CHILDREN_LEVEL
 SCHEDULING_LEVEL: Final = 3
 PLACEMENT_LEVEL: Final = 4
 WORKFLOW_LEVEL: Final = 6
+CHARGES_LEVEL: Final = 8
 PAYLOAD_FORM_LEVEL: Final = 8
 
 

@@ -6,9 +6,10 @@ from coord.core.base.context import Context
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import tenants_of
 from coord.core.scheduling.keys import hold_restored
+from coord.core.scheduling.needs import with_costs
 from coord.core.sessions.liveness import known_session
 from coord.core.tasks import ranks, retention
-from coord.core.tasks.keys import held_limits, key_for
+from coord.core.tasks.keys import held_limits, key_for, reserved_limits
 from coord.core.tasks.kinds import TASK
 from coord.core.tasks.namespaces import count_namespaces
 from coord.core.tasks.tables import TaskTables
@@ -67,7 +68,8 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
             tables.sessions.hold(task.lease.session_id, TASK, task.serial)
             if task.needs is not None:
                 ready, session_id = tables.queues[task.queue].ready, task.lease.session_id
-                admission.hold(tables.scheduling, task.queue[0], ready, task.needs, session_id)
+                needs = with_costs(task.needs, reserved_limits(task))
+                admission.hold(tables.scheduling, task.queue[0], ready, needs, session_id)
             for (name, _), use in (task.lease.uses or {}).items():
                 admission.hold_use(tables.scheduling, (task.queue[0], name), use.cost)
             for limit, cost in held_limits(task) if tables.scheduling.keyed else ():

@@ -23,6 +23,7 @@ from coord.core.scheduling.policies import FIRST_COME, Placement
 from coord.core.scheduling.tenants import BY_COUNT
 from coord.core.tasks.commands import TaskState
 from coord.core.tasks.keyed import KeyedTasks
+from coord.core.tasks.spending import Spending, spending_in, spending_row
 from coord.core.tasks.start_times import StartTimes
 from coord.core.tasks.states import FINISHED
 
@@ -194,6 +195,7 @@ class Task:
     flow: FlowPlace | None = None  # from level 6 on
     # SUSPENDED because its workflow is paused, and not because it waits for something.
     parked: bool = False
+    spending: Spending | None = None  # from level 8 on
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     journal_size: int = 0  # a part of `size`
@@ -429,13 +431,14 @@ def decode_reorder(row: GivenRow) -> tuple[Name, Reorder]:
 def encode_task(_: int, t: Task) -> Row:
     """Encode a task. Fields that came after level 0 are in the row only where they are set."""
     row = _task_row(t)
-    if t.flow is not None:
+    if t.flow is not None or t.spending is not None:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
         last = None if t.last_attempt is None else tuple(t.last_attempt)
         wait = None if t.wait is None else tuple(t.wait)
         rest = (t.given_back, t.spec_digest, t.cause, needs, hints, t.overloads, last, wait)
-        return (*row, *rest, tuple(t.flow), t.parked)
+        row = (*row, *rest, None if t.flow is None else tuple(t.flow), t.parked)
+        return row if t.spending is None else (*row, spending_row(t.spending))
     if t.hints is not None or t.overloads or t.last_attempt is not None:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
@@ -553,7 +556,9 @@ def decode_task(row: GivenRow) -> tuple[int, Task]:
         key, names, ends_at_ms, keeps = row[31]
         task.wait = Wait(key, tuple(names), ends_at_ms, keeps)
     if len(row) > 32:
-        task.flow, task.parked = FlowPlace(*row[32]), row[33]
+        task.flow, task.parked = row[32] and FlowPlace(*row[32]), row[33]
+    if len(row) > 34:
+        task.spending = spending_in(row[34])
     return task.serial, task
 
 

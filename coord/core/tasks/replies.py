@@ -8,6 +8,7 @@ from typing import Final
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.tasks.commands import (
+    Charged,
     Claimed,
     ItemOutcome,
     ItemOutcomes,
@@ -48,4 +49,5 @@ REPLIES: Final[Mapping[int, ReplyKind]] = {
     10: ReplyKind(Redriven),
     20: ReplyKind(QueueDeleted),
     21: ReplyKind(LimitTaken, worth_keeping=_is_taken),
+    55: ReplyKind(Charged),
 }

@@ -8,6 +8,7 @@ from coord.core.base.sizes import labels_size
 from coord.core.scheduling.sizes import needs_size
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.records import Task, Tombstone
+from coord.core.tasks.spending import spending_size
 from coord.core.tasks.tables import TaskTables
 
 TASK_BYTES: Final = 900
@@ -36,6 +37,8 @@ def task_size(task: Task, *, compact: bool) -> int:
     )
     if task.idempotency_key:
         size += _NAMED_BYTES + len(task.idempotency_key)
+    if task.spending is not None:
+        size += spending_size(task.spending)
     if task.needs is not None and not task.finished:
         size += needs_size(task.needs)
     return size + labels_size(task.labels) if task.labels else size

@@ -20,14 +20,13 @@ from coord.core.scheduling.admission import Ending, Holder, tenants_of
 from coord.core.scheduling.breakers import Result
 from coord.core.scheduling.gates import Gate
 from coord.core.scheduling.keys import look_for
-from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.needs import Needs, with_costs
 from coord.core.scheduling.pinning import pins_of
-from coord.core.scheduling.tenants import BY_COUNT, FairnessCharge
-from coord.core.tasks import ranks
+from coord.core.tasks import estimates, ranks
 from coord.core.tasks.account import leave_journal, resize, take_off
 from coord.core.tasks.commands import TaskState
 from coord.core.tasks.family import TASK_SIGNAL, Family, JobKind
-from coord.core.tasks.keys import gates_for, key_for
+from coord.core.tasks.keys import gates_for, key_for, reserved_limits
 from coord.core.tasks.kinds import TASK, TASK_TIMER
 from coord.core.tasks.quota import drop_surplus
 from coord.core.tasks.records import (
@@ -66,7 +65,6 @@ _TASK_READY: Final = EventKind.TASK_READY
 
 HANDOVER_LEVEL: Final = 4
 _WAIT_FOR_A_TIME: Final = frozenset({SCHEDULED, SUSPENDED})
-TOKENS: Final = "tokens"  # the name under which workers say how many an attempt has taken
 _ARRIVALS_SLACK: Final = 64
 _TRIMMED_AT_ONCE: Final = 8  # more than one, so that trimming ends while more arrive
 
@@ -232,6 +230,8 @@ def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         task.lost_leases = 0
         task.overloads = 0
     task.finished_wall_ms = 0
+    estimates.end_attempt(ctx, task)
+    estimates.carry_over(ctx, tables, queue, task)
     if task.needs is not None and task.needs.affinity_over:
         task.needs = tables.share_needs(task.needs._replace(affinity_over=False))
     total_ms = task.options.total_timeout_ms
@@ -277,13 +277,17 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
         raise InvariantViolation("claimed task has a lease", task.serial)
     queue.claimed.remove(task.serial)
     tables.sessions.let_go(lease.session_id, TASK, task.serial)
+    if task.needs is not None or lease.uses:
+        estimates.note_assumed(ctx, tables, task, lease)
     if task.needs is not None:
         queue.keyed.leave(task.type, task.needs, task.serial, runs=True)
         _give_back(ctx, tables, queue, task, task.needs, lease)
     if lease.uses:
         _end_uses(ctx, tables, task, lease, lease.uses)
     if lease.charged:
-        _correct_charge(ctx, tables, queue, task, lease)
+        estimates.settle_tenant(ctx, tables, queue, task, lease)
+    if task.spending is not None:
+        estimates.carry_over(ctx, tables, queue, task)
     if ctx.level >= HANDOVER_LEVEL and lease.result is not Result.SUCCESS:
         _note_last_attempt(ctx, task, lease)
     task.lease = None
@@ -310,33 +314,18 @@ def _give_back(
     ctx: Context, tables: TaskTables, queue: Queue, task: Task, needs: Needs, lease: Lease
 ) -> None:
     holder = Holder(task.serial, lease.session_id, task.labels)
-    ending = Ending(lease.result, lease.charges)
+    ending = Ending(lease.result, estimates.final_charges(task, lease))
+    if task.spending is not None:
+        needs = with_costs(needs, reserved_limits(task))
     admission.end(ctx, tables.scheduling, queue.name, queue.ready, needs, holder, ending)
-
-
-def _correct_charge(
-    ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lease
-) -> None:
-    """Charge the tenant of a task what it did take. If nobody says so, the estimate stands."""
-    if queue.fairness_charge == BY_COUNT:  # since the task was handed out
-        return
-    charge = lease.charged
-    if queue.fairness_charge == FairnessCharge.TIME:
-        charge = ctx.now_ms - task.since_ms
-    elif lease.charges is not None:
-        charge = lease.charges.get(TOKENS, charge)
-    elif lease.result is Result.RETURNED:
-        charge = 0
-    tenants_of(tables.scheduling, queue.name, queue.ready)
-    tenant = "" if task.needs is None else task.needs.fairness_key
-    queue.ready.correct(tenant, lease.charged, charge)
 
 
 def _end_uses(
     ctx: Context, tables: TaskTables, task: Task, lease: Lease, uses: dict[UseKey, LimitUse]
 ) -> None:
     """Give back the limits that a task took by itself and still has; nobody says how that went."""
-    ending = Ending(Result.LOST if lease.result is Result.LOST else Result.NONE)
+    paid = None if task.spending is None else dict.fromkeys(task.spending.names, 0)
+    ending = Ending(Result.LOST if lease.result is Result.LOST else Result.NONE, paid)
     for (name, _), use in sorted(uses.items()):
         at = (task.queue[0], name)
         key = key_for(tables.scheduling, at, task)

@@ -27,6 +27,7 @@ _COMMANDS = {
     "DeleteLimit": SchedulingKind.DELETE_LIMIT,
     "PauseLimit": SchedulingKind.PAUSE_LIMIT,
     "ReturnLimit": SchedulingKind.RETURN_LIMIT,
+    "Charge": SchedulingKind.CHARGE,
     "SetWorker": SchedulingKind.SET_WORKER,
     "DrainWorker": SchedulingKind.DRAIN_WORKER,
 }

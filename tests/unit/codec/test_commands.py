@@ -106,6 +106,7 @@ def test_numbers_are_for_ever() -> None:
         "DRAIN_WORKER": 84,
         "TAKE_LIMIT": 85,
         "RETURN_LIMIT": 86,
+        "CHARGE": 87,
         "WRITE_JOURNAL": 100,
         "WAIT_TASK": 110,
         "SIGNAL_TASK": 111,

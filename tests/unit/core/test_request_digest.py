@@ -27,6 +27,7 @@ from coord.core.sessions.commands import OpenSession, SessionOpened
 from coord.core.tasks.commands import ClaimTasks, MatchTasks, Parent, SubmitTasks, TaskSpec
 from coord.core.tasks.commits import Commit, CommittedItem
 from coord.core.tasks.digests import spec_digest
+from coord.core.tasks.spending import Charges
 from coord.core.workflows.commands import PutDefinition
 from tests.support.codec_samples import all_samples, bytes_of
 
@@ -41,6 +42,7 @@ GIVEN: dict[str, Any] = {
     "stuck": (),
     "needs": Needs(fairness_key="f"),
     "charges": {"l": 1},
+    "report": Charges((("l", 1),)),
     "weights": {"t": 1},
     "slots": 1,
     "only_key": "k",
