@@ -10,9 +10,11 @@ from agentnode.errors import (
     NotConnectedError,
     Overloaded,
     PermanentError,
+    ReplayError,
     RetryLater,
     ServiceFault,
     SideEffectNotDoneError,
+    StepFailedError,
     StepRunningError,
     TaskCancelledError,
     TaskSuspended,
@@ -21,6 +23,7 @@ from agentnode.errors import (
 )
 from agentnode.executors import RegistryRunner
 from agentnode.registry import Registry
+from agentnode.replay.events import Event
 from agentnode.results import Item, Result, Results
 from agentnode.sdk.agent import Agent, Context
 from agentnode.sdk.budgets import Budget, micro
@@ -32,7 +35,6 @@ from agentnode.sdk.options import Concurrency, FunctionOptions, Retry
 from agentnode.sdk.workflow import WorkflowFunction
 from agentnode.sdk.workflow_handle import WorkflowHandle
 from agentnode.subprocess_runner import ExecRunner
-from agentnode.waits import Event
 from agentnode.worker import Worker
 from coord.client import Rate
 
@@ -54,12 +56,14 @@ __all__ = [
     "Rate",
     "Registry",
     "RegistryRunner",
+    "ReplayError",
     "Result",
     "Results",
     "Retry",
     "RetryLater",
     "ServiceFault",
     "SideEffectNotDoneError",
+    "StepFailedError",
     "StepRunningError",
     "TaskCancelledError",
     "TaskContext",

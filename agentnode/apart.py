@@ -27,7 +27,7 @@ from agentnode.held import HeldTask
 from agentnode.outcome import Failed, Outcome, Stopped
 from agentnode.ports import CoordError
 from agentnode.registry import Registry
-from agentnode.waits import Wait, give_up
+from agentnode.replay.waits import Suspension, suspend
 from coord.client.tasks.emitted import Encoded
 
 _NEWS_PER_LEASE: Final = 10
@@ -94,7 +94,8 @@ class _Apart:
         news = asyncio.ensure_future(self._tell_news())
         self._process.busy = True
         try:
-            self._process.say({"claim": wire.claim_to_json(self._held.claim)})
+            claim = wire.claim_to_json(self._held.claim)
+            self._process.say({"claim": claim, "arrived_s": self._held.arrived_s})
             self._held.on_end_by(self._tell_end)
             self._held.on_cancel(self._cancel)
             while self._outcome is None and (message := await self._process.hear()) is not None:
@@ -152,10 +153,7 @@ class _Apart:
             "get": self._get,
             "compare_and_set": self._compare_and_set,
             "delete": self._services.kv.delete,
-            "record": self._record,
-            "begin": self._begin,
-            "end": self._end,
-            "withdraw": lambda key: self._services.journal.withdraw(self._held.claim, key),
+            "write": self._write,
             "read": self._read,
             "take": self._take_limit,
             "give_back": self._give_limit_back,
@@ -174,23 +172,20 @@ class _Apart:
         data = wire.bytes_from_json(value) or b""
         return await self._services.kv.compare_and_set(key, expected, data)
 
-    async def _record(self, key: str, outcome: str) -> dict[str, Any] | None:
-        data = wire.bytes_from_json(outcome) or b""
-        known = await self._services.journal.record(self._held.claim, key, data)
-        return wire.entry_to_json(known)
+    async def _write(self, items: list[dict[str, Any]]) -> list[Any]:
+        writes = [wire.write_from_json(one) for one in items]
+        results = await self._services.journal.write(self._held.claim, writes)
+        return [wire.written_to_json(one) for one in results]
 
-    async def _begin(self, key: str, repeatable: bool) -> dict[str, Any] | None:
+    async def _read(self, after: int, limit: int, omit: bool) -> list[dict[str, Any] | None]:
         journal, claim = self._services.journal, self._held.claim
-        return wire.entry_to_json(await journal.begin(claim, key, repeatable=repeatable))
-
-    async def _end(self, key: str, outcome: str) -> None:
-        data = wire.bytes_from_json(outcome) or b""
-        await self._services.journal.end(self._held.claim, key, data)
-
-    async def _read(self, after: int, limit: int) -> list[dict[str, Any] | None]:
-        journal, claim = self._services.journal, self._held.claim
-        token = claim.fencing_token
-        page = await journal.read(claim.task_id, fencing_token=token, after=after, limit=limit)
+        page = await journal.read(
+            claim.task_id,
+            fencing_token=claim.fencing_token,
+            after=after,
+            limit=limit,
+            omit_outcomes=omit,
+        )
         return [wire.entry_to_json(entry) for entry in page]
 
     async def _take_limit(self, name: str, cost: int, use: int, wait_ms: int) -> bool:
@@ -201,11 +196,9 @@ class _Apart:
         limits = self._services.limits
         await limits.give_back(self._held.claim, name, use=use, succeeded=succeeded)
 
-    async def _suspend(
-        self, key: str, signals: list[str], wait_ms: int | None, keep_concurrency: bool
-    ) -> dict[str, Any] | None:
-        wait = Wait(key, signals, wait_ms, keep_concurrency)
-        return wire.entry_to_json(await give_up(self._held, self._services.waits, wait))
+    async def _suspend(self, *request: Any) -> dict[str, Any] | None:
+        entry = await suspend(self._held, self._services.waits, Suspension(*request))
+        return wire.entry_to_json(entry)
 
     async def _results(self, workflow_id: str, node: str, first: int, limit: int) -> list[Any]:
         flows, claim = self._services.flows, self._held.claim

@@ -9,10 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import inspect
 import json
 import os
-import threading
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -21,43 +19,30 @@ from collections.abc import (
     Iterable,
     Iterator,
     Mapping,
+    Sequence,
 )
 from contextlib import asynccontextmanager, contextmanager
-from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Protocol, TypeVar, TypeVarTuple, Unpack, overload
+from typing import Any, TypeVar, Unpack, overload
 
 import structlog
 
 from agentnode import limit_use
-from agentnode.calls import Call, call_of, effect_of
 from agentnode.children import Children
-from agentnode.effects import Announced, Effects
-from agentnode.errors import (
-    PermanentError,
-    ServiceFault,
-    SideEffectNotDoneError,
-    TaskCancelledError,
-)
-from agentnode.held import CancelReason, HeldTask
-from agentnode.journal import StepJournal
-from agentnode.ledger import Recorded, SideEffectLedger
-from agentnode.lending import LendSlot, keep_slot
-from agentnode.ports import (
-    AuthApi,
-    FlowsApi,
-    Gang,
-    Handover,
-    JournalApi,
-    JournalEntry,
-    KvApi,
-    LimitsApi,
-    OutputApi,
-    WaitsApi,
-)
+from agentnode.durations import Duration
+from agentnode.errors import ServiceFault, TaskCancelledError
+from agentnode.held import HeldTask
+from agentnode.ports import Gang, Handover
 from agentnode.prerequisites import Prerequisites
+from agentnode.replay import signals as waiting
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import effect_of, step_of
+from agentnode.replay.coroutines import DurableCall, returns_coroutine
+from agentnode.replay.events import Event, SleepOptions, WaitOptions
+from agentnode.replay.run import Run, confirm
+from agentnode.replay.threads import BlockingCall
+from agentnode.services import ContextServices as ContextServices  # noqa: PLC0414
 from agentnode.shared_client import SharedBlockingClient, SharedClient
-from agentnode.waits import Event, SleepOptions, WaitOptions, Waits, event_of
 from coord import clock
 from coord.client import Client
 from coord.client.shielding import shielded
@@ -67,56 +52,17 @@ from coord.pb.workflow_pb2 import Commit
 MAX_CHECKPOINT_BYTES = 1_048_576
 
 _T = TypeVar("_T")
-_Ts = TypeVarTuple("_Ts")
-
-
-class LeaseKeeper(Protocol):
-    """The part of the heartbeats that a context talks to."""
-
-    def reported(self, held: HeldTask) -> None: ...
-
-    async def confirm(self, held: HeldTask) -> bool: ...
-
-
-@dataclass(frozen=True, slots=True)
-class ContextServices:
-    """The services that the contexts of one worker share."""
-
-    auth: AuthApi
-    journal: JournalApi
-    kv: KvApi
-    limits: LimitsApi
-    output: OutputApi
-    waits: WaitsApi
-    leases: LeaseKeeper
-    flows: FlowsApi
-    loop: asyncio.AbstractEventLoop
-    draining: Callable[[], bool]
-    client: Callable[[], Client]
-    loop_thread: int = field(default_factory=threading.get_ident)
-    # `with lend_slot(held):` lets the worker run another task while the handler waits in the block.
-    lend_slot: LendSlot = keep_slot
 
 
 class BaseContext:
     """One attempt at one task. Attributes can be read from any thread."""
 
-    def __init__(self, held: HeldTask, services: ContextServices) -> None:
+    def __init__(self, held: HeldTask, services: ContextServices, run: Run | None = None) -> None:
         claim = held.claim
         self._held = held
         self._services = services
         self._process = os.getpid()
-        ledger = SideEffectLedger(
-            services.kv,
-            task_id=claim.task_id,
-            attempt=claim.attempt,
-            fencing_token=claim.fencing_token,
-        )
-        self._steps = StepJournal(held, services.journal)
-        self._effects = Effects(held, services.journal, ledger)
-        self._waits = Waits(
-            held, services.waits, lambda: self._steps.running_step or self._effects.happening
-        )
+        self._run = run or Run(held, services)
         self._children = Children(claim.workflow)
         self.task_id: str = claim.task_id
         # The workflow that this task is a node of; None outside workflows.
@@ -241,14 +187,11 @@ class BaseContext:
 
         The property also looks at the clock, so a process that was suspended knows it before its
         event loop does."""
-        return self._held.cancelled.is_set() or clock.now_s() >= self._held.lease_expires
+        return self._held.is_cancelled
 
     def check_cancelled(self) -> None:
         """Raise TaskCancelledError if this attempt was given up."""
-        if self.is_cancelled:
-            reason = self._held.cancel_reason or CancelReason.LEASE_LOST
-            detail = self._held.cancel_detail
-            raise TaskCancelledError(f"{reason}: {detail}" if detail else str(reason))
+        self._held.check_cancelled()
 
     def _check_process(self) -> None:
         if os.getpid() != self._process:
@@ -266,40 +209,12 @@ class BaseContext:
             # here.
             raise TaskCancelledError("the worker has ended") from None
 
-    async def _until(
-        self, signals: tuple[str, ...], **options: Unpack[WaitOptions]
-    ) -> JournalEntry:
-        """Return how a wait has ended. What was saved before it is durable then."""
-        if self._held.has_checkpoint:
-            await self._confirm()
-        return await self._waits.until(signals, options)
-
-    async def _event(
-        self, signals: tuple[str, ...], returns: Any, **options: Unpack[WaitOptions]
-    ) -> Event:
-        """Return the signal that ends a wait. One with a wrong value makes the task dead, but only
-        once: if somebody retries the task, it waits for another signal in place of that one."""
-        entry = await self._until(signals, **options)
-        while True:
-            try:
-                return event_of(entry, returns)
-            except PermanentError as error:
-                if not await self._steps.note(f"{entry.key}:refused", str(error)):
-                    raise
-            options["key"] = f"{entry.key}:again"
-            entry = await self._until(signals, **options)
-
     async def _credential(self, roles: Iterable[str]) -> str:
         wanted = [roles] if isinstance(roles, str) else list(roles)
         return (await self._services.auth.create_task_token(self._held.claim, roles=wanted)).text
 
     async def _confirm(self) -> None:
-        # A cancelled handler may do this too while the lease holds: its last checkpoint is worth
-        # keeping.
-        while not await self._services.leases.confirm(self._held):
-            if self._held.lost or self._held.cancelled.is_set():
-                raise TaskCancelledError("the checkpoint could not be stored")
-            await asyncio.sleep(0.1)
+        await confirm(self._held, self._services)
 
 
 class TaskContext(BaseContext):
@@ -335,40 +250,42 @@ class TaskContext(BaseContext):
         return self._on_loop(self._credential(roles))
 
     def step(
-        self, function: Callable[[Unpack[_Ts]], _T], *args: *_Ts, key: str | None = None
+        self, function: Callable[..., _T], *args: Any, key: str | None = None, **kwargs: Any
     ) -> _T:
-        """Call a function, and record its outcome in the journal of the task. When the handler
-        starts again, on whatever worker, the step returns the outcome without calling it.
+        """Call `function(*args, **kwargs)`, and record its outcome in the journal of the task. When
+        the handler restarts, on any worker, the step returns that outcome without calling it.
 
-        The outcome is bytes or JSON, and is returned as the function's return annotation says. A
-        step whose function raises is not recorded. Steps are known by the name of the function and
-        its arguments. Pass a `key` for arguments that are not plain data, or to have one outcome
-        however often the step is called. The same step twice at once raises StepRunningError."""
-        self.check_cancelled()
-        call, steps = call_of(function, args, key), self._steps
-        with steps.running(call) as known_as:
-            if steps.may_have(known_as):
-                self._on_loop(steps.read_rest())
-            outcome = steps.outcome(known_as)
-            if outcome is None:
-                done = call.encode(function(*args))
-                outcome = self._on_loop(steps.record(known_as, done))
-            value: _T = call.decode(outcome)
-            return value
+        The outcome is bytes or JSON, and has the type of the function's return annotation. An
+        exception that the handler catches is replayed too. A step is identified by the function's
+        name, its arguments and a count. Pass a `key` if the arguments are not plain data, or to get
+        one outcome however often the step is called. Raises StepRunningError if another thread is
+        running the same step, and ReplayError if the handler has taken another path than before."""
+        self._check_process()
+        origin = self._run.origin()
+        call = step_of(function, args, kwargs, key, origin.inside)
+        value: _T = BlockingCall(self._run, call, origin, self._on_loop).step()
+        return value
 
     @overload
     def once(self, name: str, act: Callable[[], _T], /, *, repeatable: bool = False) -> _T: ...
     @overload
     def once(
         self,
-        act: Callable[[Unpack[_Ts]], _T],
+        act: Callable[..., _T],
         /,
-        *args: *_Ts,
+        *args: Any,
         key: str,
         repeatable: bool = False,
+        **kwargs: Any,
     ) -> _T: ...
-    def once(  # type: ignore[misc]  # mypy cannot compare *args with the second form
-        self, act: Any, /, *args: Any, key: str | None = None, repeatable: bool = False
+    def once(
+        self,
+        act: Any,
+        /,
+        *args: Any,
+        key: str | None = None,
+        repeatable: bool = False,
+        **kwargs: Any,
     ) -> Any:
         """Call a function at most once for this task, over all its attempts, and return its
         outcome: `ctx.once(refund, order, key=order.id)`. The key distinguishes the effects of one
@@ -378,21 +295,9 @@ class TaskContext(BaseContext):
         earlier attempt began and never finished, the call raises UnfinishedSideEffectError, or acts
         again if `repeatable`. An exception from the function leaves the effect unfinished, except
         SideEffectNotDoneError, which takes the announcement back."""
-        self.check_cancelled()
-        call, act = effect_of(act, args, key)
-        entry = self._on_loop(self._effects.begin(call, repeatable=repeatable))
-        if isinstance(entry, Recorded):
-            return entry.value
-        if self.is_cancelled:
-            self._on_loop(self._effects.abandon(entry))
-            self.check_cancelled()
-        try:
-            with self._effects.acting(call):
-                value = act()
-        except SideEffectNotDoneError:
-            self._on_loop(self._effects.abandon(entry))
-            raise
-        return self._on_loop(self._effects.finish(entry, value))
+        self._check_process()
+        call = effect_of(act, args, kwargs, key)
+        return BlockingCall(self._run, call, self._run.origin(), self._on_loop).once(repeatable)
 
     @overload
     def wait(self, signal: str, *, returns: type[_T], **options: Unpack[WaitOptions]) -> _T: ...
@@ -401,29 +306,31 @@ class TaskContext(BaseContext):
     def wait(self, signal: str, *, returns: Any = Any, **options: Unpack[WaitOptions]) -> Any:
         """Wait for a signal (`client.tasks.signal`, `coord task signal`), and return its value.
 
-        A signal that has come before is there at once. Otherwise the handler ends here, and its
-        task waits without a worker, at no cost, for as long as that takes. When the signal comes,
-        the handler starts again from its top, on whatever worker, and this call returns. So code
-        around steps runs again.
+        A signal that arrived earlier is returned immediately. Otherwise the task suspends once no
+        step is running, and occupies no worker. When the signal arrives, the handler restarts from
+        its top, on any worker, and this call returns. So code around steps runs again.
 
         `returns` is the type of the value: plain JSON by default, or bytes, a dataclass, a pydantic
-        model. Raises WaitTimeoutError when `timeout_ms` is over; 0 only looks whether there is a
-        signal. Waits are known by the names of their signals, and by their order among those with
-        the same names; a `key` names one for itself. With `keep_concurrency`, no other task gets
-        the concurrency key of this one meanwhile. Raises RuntimeError while a step or an effect of
-        the handler is running."""
+        model. Raises WaitTimeoutError after `timeout_ms`; 0 only checks for a signal. A wait is
+        identified by the names of its signals and a count, or by its `key`. With
+        `keep_concurrency`, no other task gets the concurrency key of this one meanwhile. Raises
+        RuntimeError inside a step or an effect."""
         return self.wait_any(signal, returns=returns, **options).value
 
     def wait_any(self, *signals: str, returns: Any = Any, **options: Unpack[WaitOptions]) -> Event:
         """Wait for the first of several signals, and return it as (name, value); see `wait`."""
-        self.check_cancelled()
-        return self._on_loop(self._event(signals, returns, **options))
+        return self._wait(signals, returns, options)
 
-    def sleep(self, duration_ms: int, **options: Unpack[SleepOptions]) -> None:
-        """Wait for a time, as `wait` does for a signal: the task has no worker meanwhile. For less
-        than some seconds, `time.sleep` is quicker."""
-        self.check_cancelled()
-        self._on_loop(self._until((), timeout_ms=duration_ms, **options))
+    def sleep(self, duration_ms: Duration, **options: Unpack[SleepOptions]) -> None:
+        """Wait for a time, as `wait` does for a signal. The first call fixes the deadline, and a
+        duration of zero or less returns immediately. For less than a few seconds, `time.sleep` is
+        cheaper."""
+        all_options: WaitOptions = {**options, "timeout_ms": duration_ms}
+        self._on_loop(waiting.sleep(self._run, self._run.origin(), all_options))
+
+    def _wait(self, signals: Sequence[str], returns: Any, options: WaitOptions) -> Event:
+        origin = self._run.origin()
+        return self._on_loop(waiting.next_event(self._run, origin, signals, returns, options))
 
     @contextmanager
     def limit(self, name: str, cost: int = 1) -> Iterator[None]:
@@ -485,88 +392,82 @@ class AsyncTaskContext(BaseContext):
         self.check_cancelled()
         return await self._credential(roles)
 
-    @overload
-    async def step(
-        self,
-        function: Callable[[Unpack[_Ts]], Awaitable[_T]],
-        *args: *_Ts,
-        key: str | None = None,
-    ) -> _T: ...
-    @overload
-    async def step(
-        self, function: Callable[[Unpack[_Ts]], _T], *args: *_Ts, key: str | None = None
-    ) -> _T: ...
-    async def step(
-        self, function: Callable[[Unpack[_Ts]], Any], *args: *_Ts, key: str | None = None
-    ) -> Any:
-        """Do the same as `TaskContext.step`, with a coroutine function, or with a plain one that
-        does not block."""
-        self.check_cancelled()
-        call, steps = call_of(function, args, key), self._steps
-        with steps.running(call) as known_as:
-            if steps.may_have(known_as):
-                await steps.read_rest()
-            outcome = steps.outcome(known_as)
-            if outcome is None:
-                done = call.encode(await _result(function(*args)))
-                outcome = await shielded(steps.record(known_as, done))
-            return call.decode(outcome)
+    # These are plain functions that return coroutines, so that they see where they are called.
 
     @overload
-    async def once(
-        self, name: str, act: Callable[[], Awaitable[_T]], /, *, repeatable: bool = False
-    ) -> _T: ...
-    @overload
-    async def once(
+    def step(
         self,
-        act: Callable[[Unpack[_Ts]], Awaitable[_T]],
+        function: Callable[..., Awaitable[_T]],
+        *args: Any,
+        key: str | None = None,
+        **kwargs: Any,
+    ) -> Coroutine[Any, Any, _T]: ...
+    @overload
+    def step(
+        self, function: Callable[..., _T], *args: Any, key: str | None = None, **kwargs: Any
+    ) -> Coroutine[Any, Any, _T]: ...
+    @returns_coroutine
+    def step(
+        self, function: Callable[..., Any], *args: Any, key: str | None = None, **kwargs: Any
+    ) -> Coroutine[Any, Any, Any]:
+        """Do the same as `TaskContext.step`, with a coroutine function, or with a plain one that
+        does not block. Concurrent steps finish in the same order in every run."""
+        return self._step(self._run.origin(), function, args, kwargs, key)
+
+    @overload
+    def once(
+        self, name: str, act: Callable[[], Awaitable[_T]], /, *, repeatable: bool = False
+    ) -> Coroutine[Any, Any, _T]: ...
+    @overload
+    def once(
+        self,
+        act: Callable[..., Awaitable[_T]],
         /,
-        *args: *_Ts,
+        *args: Any,
         key: str,
         repeatable: bool = False,
-    ) -> _T: ...
-    async def once(  # type: ignore[misc]  # as above
-        self, act: Any, /, *args: Any, key: str | None = None, repeatable: bool = False
-    ) -> Any:
+        **kwargs: Any,
+    ) -> Coroutine[Any, Any, _T]: ...
+    @returns_coroutine
+    def once(
+        self,
+        act: Any,
+        /,
+        *args: Any,
+        key: str | None = None,
+        repeatable: bool = False,
+        **kwargs: Any,
+    ) -> Coroutine[Any, Any, Any]:
         """Do the same as `TaskContext.once`, with a coroutine function."""
-        self.check_cancelled()
-        call, act = effect_of(act, args, key)
-        entry = await self._begin(call, repeatable)
-        if isinstance(entry, Recorded):
-            return entry.value
-        if self.is_cancelled:
-            await self._effects.abandon(entry)
-            self.check_cancelled()
-        try:
-            with self._effects.acting(call):
-                value = await _result(act())
-        except SideEffectNotDoneError:
-            await shielded(self._effects.abandon(entry))
-            raise
-        return await shielded(self._effects.finish(entry, value))
+        return self._once(self._run.origin(), act, args, kwargs, key, repeatable)
 
     @overload
-    async def wait(
+    def wait(
         self, signal: str, *, returns: type[_T], **options: Unpack[WaitOptions]
-    ) -> _T: ...
+    ) -> Coroutine[Any, Any, _T]: ...
     @overload
-    async def wait(self, signal: str, **options: Unpack[WaitOptions]) -> Any: ...
-    async def wait(self, signal: str, *, returns: Any = Any, **options: Unpack[WaitOptions]) -> Any:
-        """Do the same as `TaskContext.wait`."""
-        return (await self.wait_any(signal, returns=returns, **options)).value
+    def wait(self, signal: str, **options: Unpack[WaitOptions]) -> Coroutine[Any, Any, Any]: ...
+    @returns_coroutine
+    def wait(
+        self, signal: str, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, Any]:
+        """Do the same as `TaskContext.wait`. The handler is cancelled when the task suspends."""
+        return waiting.next_value(self._run, self._run.origin(), signal, returns, options)
 
-    async def wait_any(
+    @returns_coroutine
+    def wait_any(
         self, *signals: str, returns: Any = Any, **options: Unpack[WaitOptions]
-    ) -> Event:
+    ) -> Coroutine[Any, Any, Event]:
         """Do the same as `TaskContext.wait_any`."""
-        self.check_cancelled()
-        return await self._event(signals, returns, **options)
+        return waiting.next_event(self._run, self._run.origin(), signals, returns, options)
 
-    async def sleep(self, duration_ms: int, **options: Unpack[SleepOptions]) -> None:
-        """Do the same as `TaskContext.sleep`. For less than some seconds, `asyncio.sleep` is
-        quicker."""
-        self.check_cancelled()
-        await self._until((), timeout_ms=duration_ms, **options)
+    @returns_coroutine
+    def sleep(
+        self, duration_ms: Duration, **options: Unpack[SleepOptions]
+    ) -> Coroutine[Any, Any, None]:
+        """Do the same as `TaskContext.sleep`. For less than a few seconds, `asyncio.sleep` is
+        cheaper."""
+        return waiting.sleep(self._run, self._run.origin(), {**options, "timeout_ms": duration_ms})
 
     @asynccontextmanager
     async def limit(self, name: str, cost: int = 1) -> AsyncIterator[None]:
@@ -584,19 +485,25 @@ class AsyncTaskContext(BaseContext):
         finally:
             await shielded(limit_use.give_back(limits, held, name, use, succeeded))
 
-    async def _begin(self, call: Call, repeatable: bool) -> Recorded | Announced:
-        """Announce an effect. If the call is cancelled half-way, the announcement may be recorded
-        already; it is taken back then, because nobody has acted."""
-        begun = asyncio.ensure_future(self._effects.begin(call, repeatable=repeatable))
-        try:
-            return await shielded(begun)
-        except asyncio.CancelledError:
-            entry = await begun
-            if isinstance(entry, Announced):
-                await self._effects.abandon(entry)
-            raise
+    async def _step(
+        self,
+        origin: Origin,
+        function: Callable[..., Any],
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        key: str | None,
+    ) -> Any:
+        call = step_of(function, args, kwargs, key, origin.inside)
+        return await DurableCall(self._run, call, origin).step()
 
-
-async def _result(value: Any) -> Any:
-    """Return what a function has returned, or what that gives when it is awaited."""
-    return await value if inspect.isawaitable(value) else value
+    async def _once(
+        self,
+        origin: Origin,
+        act: Any,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        key: str | None,
+        repeatable: bool,
+    ) -> Any:
+        call = effect_of(act, args, kwargs, key)
+        return await DurableCall(self._run, call, origin).once(repeatable)

@@ -6,6 +6,7 @@ reads the answers, a line of JSON each, from its standard input, behind the line
     {"step": KEY}                    {"step": KEY, "outcome": ...}, or {"step": KEY, "run": true}
     {"step": KEY, "outcome": ...}    {"step": KEY, "outcome": ...}
 
+`{"step": KEY, "error": TEXT}` reports a failure, which is replayed like an outcome.
 `once` in place of `step` is for an effect, and `{"once": KEY, "undone": true}` says that it
 certainly did not happen. `{"wait": [SIGNAL, ...]}` is answered with `signal` and `value`, or with
 `timed_out`; `{"sleep_ms": N}` with `timed_out`. While a wait goes on, the command is ended.
@@ -30,12 +31,19 @@ from agentnode.errors import (
     UnfinishedSideEffectError,
     WaitTimeoutError,
 )
-from agentnode.outcome import Suspended, text_of
+from agentnode.outcome import text_of
 from agentnode.ports import CoordError
 
 MAX_REQUESTS: Final = 64
 _VERBS: Final = ("step", "once", "wait", "sleep_ms", "credential")
+
+
+class ReportedError(Exception):
+    """The failure of a step or an effect, as the command has reported it."""
+
+
 _REASONS: Final[Mapping[type[Exception], str]] = {
+    ReportedError: "FAILED",
     UnfinishedSideEffectError: "UNFINISHED",
     StepRunningError: "RUNNING",
     PermanentError: "PERMANENT",
@@ -57,7 +65,6 @@ class Dialogue:
         say: Callable[[Mapping[str, Any]], None],
         end: Callable[[], None],
     ) -> None:
-        self.suspended: Suspended | None = None
         self._context = context
         self._say = say
         self._end = end
@@ -101,8 +108,7 @@ class Dialogue:
         }
         try:
             answer = await acts[verb](subject, request)
-        except TaskSuspended as waits:
-            self.suspended = Suspended(text_of(waits))
+        except TaskSuspended:
             self._end()
             return
         except TaskCancelledError:
@@ -151,6 +157,8 @@ class Dialogue:
         async def run(key: Any) -> Any:
             if "outcome" in request:
                 return request["outcome"]
+            if "error" in request:
+                raise ReportedError(str(request["error"]))
             outcome = asyncio.get_running_loop().create_future()
             self._running[verb, str(key)] = outcome
             self._say({verb: key, "run": True})
@@ -164,6 +172,8 @@ def _settle(running: asyncio.Future[Any], request: Mapping[str, Any]) -> None:
         return
     if "outcome" in request:
         running.set_result(request["outcome"])
+    elif "error" in request:
+        running.set_exception(ReportedError(str(request["error"])))
     elif request.get("undone"):
         running.set_exception(SideEffectNotDoneError("the command says so"))
     else:

@@ -76,9 +76,22 @@ class UnfinishedSideEffectError(Exception):
         self.begun_unix_ms = begun_unix_ms  # 0: not known
 
 
+class ReplayError(PermanentError):
+    """A restarted handler cannot be given what it observed before. The message names the call and
+    the remedy. The task is dead even if the handler catches this; fix the code and retry it."""
+
+
+class StepFailedError(Exception):
+    """The replayed failure of a step or effect whose exception could not be rebuilt in full. Where
+    possible, it also derives from the original class."""
+
+    type_name: str = ""  # of the original exception
+    has_its_type: bool = False  # it is an instance of that class
+
+
 class StepRunningError(Exception):
-    """A step that was called while the same step was running, so that its outcome could not be told
-    from the other. Give each a key: `ctx.step(fetch, url, key="second")`."""
+    """A call that started while another with the same key was running, or in another thread the
+    same step. Give each its own key: `ctx.step(fetch, url, key="second")`."""
 
     def __init__(self, key: str) -> None:
         super().__init__(f"step {key!r} is running already: give each of them a key of its own")
@@ -87,7 +100,8 @@ class StepRunningError(Exception):
 
 class TaskSuspended(BaseException):
     """The end of a handler that waits (`ctx.wait`, `ctx.sleep`). It starts again from its top when
-    the wait is over. `except Exception` does not catch this."""
+    the wait is over. `except Exception` does not catch this. In a coroutine, it is also an
+    `asyncio.CancelledError`."""
 
 
 class WaitTimeoutError(TimeoutError):

@@ -29,6 +29,8 @@ from agentnode.outcome import (
 )
 from agentnode.parenthood import as_parent
 from agentnode.registry import Handler, Registry
+from agentnode.replay.branches import HANDLER_THREAD
+from agentnode.replay.run import Run
 from agentnode.results import Result
 from coord.client import LockGrant
 
@@ -90,19 +92,23 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     process, own_task = os.getpid(), asyncio.current_task()
     assert own_task is not None
     held.on_cancel(own_task.cancel)
+    run = Run(held, services)
+    outcome: Outcome
     try:
-        context = AsyncTaskContext(held, services)
+        context = AsyncTaskContext(held, services, run)
         given = await _input(handler, held, services)
+        await run.load()
         with as_parent(held, services):
-            return _done(handler, context, await handler.call(given, context))
-    except asyncio.CancelledError as error:
-        if held.cancelled.is_set():
-            return Stopped()
-        return from_exception(error, handler.permanent)
+            work = handler.call(given, context)
+            run.watch(work, own_task.cancel)
+            outcome = _done(handler, context, await work)
     except BaseException as error:
-        return from_exception(error, handler.permanent)
+        run.escaped(error)
+        is_stopped = isinstance(error, asyncio.CancelledError) and held.cancelled.is_set()
+        outcome = Stopped() if is_stopped else from_exception(error, handler.permanent)
     finally:
         _end_a_fork(process)
+    return await run.finish(outcome)
 
 
 async def _input(handler: Handler, held: HeldTask, services: ContextServices) -> Input:
@@ -123,20 +129,25 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
 
 
 async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:
+    run = Run(held, services)
     try:
         given = await _input(handler, held, services)
+        await run.load()
     except Exception as error:
         return from_exception(error, handler.permanent)
 
     def attempt() -> Outcome:
         try:
-            context = TaskContext(held, services)
+            run.watch_thread()
+            context = TaskContext(held, services, run)
             with as_parent(held, services):
                 return _done(handler, context, handler.call(given, context))
         except BaseException as error:
+            run.escaped(error)
             return from_exception(error, handler.permanent)
 
-    return await _in_thread(attempt, name=f"task-{held.claim.task_id}")
+    name = f"{HANDLER_THREAD}{held.claim.task_id}"
+    return await run.finish(await _in_thread(attempt, name=name))
 
 
 async def _in_thread(work: Callable[[], Outcome], *, name: str) -> Outcome:

@@ -12,7 +12,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
 
+from agentnode.errors import TaskCancelledError
 from agentnode.ports import ClaimedTask
+from coord import clock
 
 BUDGET = "/budget"
 """The end of the name of a limit that holds the budget of a workflow."""
@@ -51,6 +53,7 @@ class HeldTask:
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim
         self.lease_start = lease_start
+        self.arrived_s = clock.now_s()
         self.cancelled = threading.Event()
         self.cancel_reason: CancelReason | None = None
         self.cancel_detail = ""
@@ -96,6 +99,23 @@ class HeldTask:
         claim, workflow_id = self.claim, self.workflow_id
         fields = {"task_id": claim.task_id, "queue": claim.queue, "attempt": claim.attempt}
         return fields if workflow_id is None else {**fields, "workflow_id": workflow_id}
+
+    @property
+    def is_cancelled(self) -> bool:
+        """True once the attempt was given up, or its lease has expired unnoticed."""
+        return self.cancelled.is_set() or clock.now_s() >= self.lease_expires
+
+    def cancellation(self) -> TaskCancelledError:
+        """Return the error that says why the attempt was given up."""
+        reason = self.cancel_reason or CancelReason.LEASE_LOST
+        return TaskCancelledError(
+            f"{reason}: {self.cancel_detail}" if self.cancel_detail else str(reason)
+        )
+
+    def check_cancelled(self) -> None:
+        """Raise TaskCancelledError if the attempt was given up."""
+        if self.is_cancelled:
+            raise self.cancellation()
 
     def cancel(self, reason: CancelReason, detail: str = "") -> None:
         """Tell the handler to stop. The first reason stays, but a lost lease overrides it."""

@@ -32,7 +32,7 @@ from agentnode.lending import Lender
 from agentnode.loading import load_registry
 from agentnode.loop import guarded, new_loop
 from agentnode.outcome import Done, Failed, Outcome, give_up_locks
-from agentnode.ports import ClaimedTask, JournalEntry, NewToken
+from agentnode.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
 from agentnode.registry import Registry
 from coord.client import Client
 from coord.client.tasks.emitting import Emitter
@@ -78,22 +78,14 @@ class _Worker:
     async def delete(self, key: str) -> None:
         await self._ask("delete", key)
 
-    async def record(self, task: ClaimedTask, key: str, outcome: bytes) -> JournalEntry | None:
-        return wire.entry_from_json(await self._ask("record", key, wire.bytes_to_json(outcome)))
-
-    async def begin(self, task: ClaimedTask, key: str, *, repeatable: bool) -> JournalEntry | None:
-        return wire.entry_from_json(await self._ask("begin", key, repeatable))
-
-    async def end(self, task: ClaimedTask, key: str, outcome: bytes) -> None:
-        await self._ask("end", key, wire.bytes_to_json(outcome))
-
-    async def withdraw(self, task: ClaimedTask, key: str) -> None:
-        await self._ask("withdraw", key)
+    async def write(self, task: ClaimedTask, items: Sequence[JournalWrite]) -> list[JournalResult]:
+        results = await self._ask("write", [wire.write_to_json(one) for one in items])
+        return [wire.written_from_json(one) for one in results]
 
     async def read(
-        self, task_id: str, *, fencing_token: int, after: int, limit: int
+        self, task_id: str, *, fencing_token: int, after: int, limit: int, omit_outcomes: bool
     ) -> list[JournalEntry]:
-        return wire.entries_from_json(await self._ask("read", after, limit))
+        return wire.entries_from_json(await self._ask("read", after, limit, omit_outcomes))
 
     async def take(
         self, task: ClaimedTask, name: str, cost: int = 1, *, use: int, wait_ms: int
@@ -113,9 +105,11 @@ class _Worker:
         *,
         wait_ms: int | None,
         keep_concurrency: bool,
+        journal_length: int | None,
     ) -> JournalEntry | None:
         await self._output.flush(self._held, _FLUSH_S)
-        entry = await self._ask("suspend", key, list(signals), wait_ms, keep_concurrency)
+        request = key, list(signals), wait_ms, keep_concurrency, journal_length
+        entry = await self._ask("suspend", *request)
         return wire.entry_from_json(entry)
 
     async def results(
@@ -232,6 +226,7 @@ async def serve(fd: int, registry: Registry | LoadError) -> None:
     while True:
         claim = wire.claim_from_json(message["claim"])
         held = HeldTask(claim, lease_start=asyncio.get_running_loop().time())
+        held.arrived_s = message["arrived_s"]
         worker = _Worker(writer, held)
         listening = asyncio.ensure_future(_listen(reader, worker, held))
         with guarded():

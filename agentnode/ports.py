@@ -22,7 +22,9 @@ from coord.client import (
     InvalidArgumentError,
     ItemResult,
     JournalEntry,
+    JournalResult,
     JournalState,
+    JournalWrite,
     LimitInfo,
     LostTask,
     NewToken,
@@ -48,7 +50,9 @@ __all__ = [
     "ItemResult",
     "JournalApi",
     "JournalEntry",
+    "JournalResult",
     "JournalState",
+    "JournalWrite",
     "KeyValue",
     "KvApi",
     "LimitsApi",
@@ -119,6 +123,7 @@ class WaitsApi(Protocol):
         *,
         wait_ms: int | None,
         keep_concurrency: bool,
+        journal_length: int | None,
     ) -> JournalEntry | None: ...
 
 
@@ -242,18 +247,12 @@ class KvApi(Protocol):
 class JournalApi(Protocol):
     """The part of `Client.journal` that handlers use through their context."""
 
-    async def record(self, task: ClaimedTask, key: str, outcome: bytes) -> JournalEntry | None: ...
-
-    async def begin(
-        self, task: ClaimedTask, key: str, *, repeatable: bool
-    ) -> JournalEntry | None: ...
-
-    async def end(self, task: ClaimedTask, key: str, outcome: bytes) -> object: ...
-
-    async def withdraw(self, task: ClaimedTask, key: str) -> object: ...
+    async def write(
+        self, task: ClaimedTask, items: Sequence[JournalWrite]
+    ) -> Sequence[JournalResult]: ...
 
     async def read(
-        self, task_id: str, *, fencing_token: int, after: int, limit: int
+        self, task_id: str, *, fencing_token: int, after: int, limit: int, omit_outcomes: bool
     ) -> list[JournalEntry]: ...
 
 

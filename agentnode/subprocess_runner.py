@@ -46,6 +46,7 @@ from agentnode.flow_input import composed, parts_of
 from agentnode.held import HeldTask
 from agentnode.outcome import Done, Failed, Outcome, Stopped, bounded, from_exception
 from agentnode.ports import ClaimedTask, CoordError
+from agentnode.replay.run import Run
 from agentnode.results import Result
 from agentnode.values import no_constant
 from coord.security.credentials import TOKEN_VARIABLE
@@ -93,9 +94,16 @@ class ExecRunner:
         return self._types
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
+        run = Run(held, services)
+        return await run.finish(await self._run(run, held, services))
+
+    async def _run(self, run: Run, held: HeldTask, services: ContextServices) -> Outcome:
         loop, claim = asyncio.get_running_loop(), held.claim
-        context = AsyncTaskContext(held, services)
+        context = AsyncTaskContext(held, services, run)
         try:
+            if self._dialogue:
+                await run.load()
+                run.watch(None)
             if parts := parts_of(claim, services.flows):
                 claim = claim._replace(payload=await composed(parts))
         except Exception as error:
@@ -131,11 +139,10 @@ class ExecRunner:
         finally:
             group.kill()
             if dialogue is not None:
+                run.close()
                 await dialogue.close()
             transport.close()
-        if dialogue is not None and dialogue.suspended is not None:
-            return dialogue.suspended
-        if held.cancelled.is_set():
+        if held.cancelled.is_set() or run.is_suspended:
             return Stopped()
         return output.outcome(transport.get_returncode())
 

@@ -18,7 +18,9 @@ from agentnode.ports import (
     Handover,
     IndefiniteError,
     JournalEntry,
+    JournalResult,
     JournalState,
+    JournalWrite,
 )
 from agentnode.prerequisites import Prerequisites
 from coord.client import Rate
@@ -85,6 +87,23 @@ def entry_from_json(fields: dict[str, Any] | None) -> JournalEntry | None:
 
 def entries_from_json(entries: list[dict[str, Any]]) -> list[JournalEntry]:
     return [_entry(fields) for fields in entries]
+
+
+def write_to_json(item: JournalWrite) -> dict[str, Any]:
+    return {**item._asdict(), "outcome": bytes_to_json(item.outcome)}
+
+
+def write_from_json(fields: dict[str, Any]) -> JournalWrite:
+    state, outcome = JournalState(fields["state"]), bytes_from_json(fields["outcome"]) or b""
+    return JournalWrite(**{**fields, "state": state, "outcome": outcome})
+
+
+def written_to_json(result: JournalResult) -> list[Any]:
+    return [entry_to_json(result.known), result.error and error_to_json(result.error)]
+
+
+def written_from_json(fields: list[Any]) -> JournalResult:
+    return JournalResult(entry_from_json(fields[0]), fields[1] and error_from_json(fields[1]))
 
 
 def _entry(fields: dict[str, Any]) -> JournalEntry:

@@ -7,15 +7,27 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, TypeVar, Unpack, cast
 
 from agentnode.context import AsyncTaskContext, ContextServices, TaskContext
+from agentnode.durations import Duration
 from agentnode.errors import NotConnectedError
 from agentnode.flow_input import Page
 from agentnode.held import HeldTask
-from agentnode.ports import ClaimedTask, JournalEntry, JournalState, KvApi, NewToken
+from agentnode.ports import (
+    ClaimedTask,
+    JournalEntry,
+    JournalResult,
+    JournalState,
+    JournalWrite,
+    KvApi,
+    NewToken,
+)
+from agentnode.replay.calls import wait_of
+from agentnode.replay.events import Event, SleepOptions, WaitOptions, duration_of, event_of
 from coord import clock
 from coord.client import Client
+from coord.client.journal_types import split_key
 from coord.client.tasks.emitted import encode
 from coord.pb.workflow_pb2 import WorkflowPart
 
@@ -51,40 +63,40 @@ class _PlainContext(TaskContext):
             return found
         raise RuntimeError("a call without a cluster cannot wait")
 
+    def _wait(self, signals: Sequence[str], returns: Any, options: WaitOptions) -> Event:
+        name, duration_ms = wait_of(signals, options.get("key")), duration_of(signals, options)
+        return event_of(_timed_out(name.identity, signals, duration_ms), returns)
+
+    def sleep(self, duration_ms: Duration, **options: Unpack[SleepOptions]) -> None:
+        duration_of((), {"timeout_ms": duration_ms})
+
     def _tell(self) -> None:
         return
 
 
-class _Effects:
-    """The effects of one call, as a journal that nobody else reads. Steps need none."""
+class _Journal:
+    """The journal of one call, which nothing else reads. It keeps only unfinished effects."""
 
     def __init__(self) -> None:
-        self._entries: dict[str, JournalEntry] = {}
+        self._begun: dict[str, JournalEntry] = {}
 
-    async def record(self, task: ClaimedTask, key: str, outcome: bytes) -> None:
-        return
-
-    async def begin(self, task: ClaimedTask, key: str, *, repeatable: bool) -> JournalEntry | None:
-        known = self._entries.get(key)
-        if known is not None and not (repeatable and known.state is JournalState.EFFECT_BEGUN):
-            return known
-        self._write(task, key, JournalState.EFFECT_BEGUN)
-        return None
-
-    async def end(self, task: ClaimedTask, key: str, outcome: bytes) -> None:
-        self._write(task, key, JournalState.EFFECT_DONE, outcome)
-
-    async def withdraw(self, task: ClaimedTask, key: str) -> None:
-        del self._entries[key]
+    async def write(self, task: ClaimedTask, items: Sequence[JournalWrite]) -> list[JournalResult]:
+        return [JournalResult(self._write(task, item), None) for item in items]
 
     async def read(
-        self, task_id: str, *, fencing_token: int, after: int, limit: int
+        self, task_id: str, *, fencing_token: int, after: int, limit: int, omit_outcomes: bool
     ) -> list[JournalEntry]:
         return []
 
-    def _write(self, task: ClaimedTask, key: str, state: JournalState, data: bytes = b"") -> None:
-        number, own = len(self._entries) + 1, (task.fencing_token, task.attempt, "", 0)
-        self._entries[key] = JournalEntry(number, state, key, data, len(data), *own)
+    def _write(self, task: ClaimedTask, item: JournalWrite) -> JournalEntry | None:
+        if item.state is JournalState.EFFECT_BEGUN:
+            if item.key in self._begun and not item.repeatable:
+                return self._begun[item.key]
+            own = task.fencing_token, task.attempt, "", 0
+            self._begun[item.key] = JournalEntry(1, item.state, item.key, b"", 0, *own)
+        elif item.state is not JournalState.STEP:
+            del self._begun[item.key]
+        return None
 
 
 class _Worker:
@@ -109,13 +121,9 @@ class _Worker:
         *,
         wait_ms: int | None,
         keep_concurrency: bool,
+        journal_length: int | None,
     ) -> JournalEntry:
-        """End a wait at once, because nobody can send a signal."""
-        if signals and wait_ms is None:
-            raise RuntimeError(
-                f"nobody can send {' or '.join(signals)!r} to a task that runs without a cluster"
-            )
-        return JournalEntry(1, JournalState.TIMED_OUT, key, b"", 0, 1, 1, "", 0)
+        return _timed_out(key, signals, wait_ms)
 
     async def results(
         self, workflow_id: str, node: str, *, first: int, limit: int, task: ClaimedTask
@@ -137,6 +145,15 @@ class _Worker:
         return True
 
 
+def _timed_out(key: str, signals: Sequence[str], wait_ms: int | None) -> JournalEntry:
+    """End a wait immediately, because no signal can arrive."""
+    if signals and wait_ms is None:
+        raise RuntimeError(
+            f"nobody can send {' or '.join(signals)!r} to a task that runs without a cluster"
+        )
+    return JournalEntry(1, JournalState.TIMED_OUT, split_key(key)[0], b"", 0, 1, 1, "", 0)
+
+
 def _held(task_name: str) -> HeldTask:
     claim = ClaimedTask(
         task_id="local",
@@ -156,7 +173,7 @@ def _services(loop: Any, client: Callable[[], Client]) -> ContextServices:
     worker, unused = _Worker(), cast("KvApi", None)  # it is for tasks that others had before
     return ContextServices(
         auth=worker,
-        journal=_Effects(),
+        journal=_Journal(),
         kv=unused,
         limits=worker,
         output=worker,

@@ -38,7 +38,13 @@ from coord.client.cluster_types import (
     Quota,
 )
 from coord.client.family_types import Child, Parent, Relatives
-from coord.client.journal_types import Handover, JournalEntry, JournalState
+from coord.client.journal_types import (
+    Handover,
+    JournalEntry,
+    JournalResult,
+    JournalState,
+    JournalWrite,
+)
 from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
 from coord.client.locks import LockGrant
 from coord.client.output_types import (
@@ -179,7 +185,9 @@ __all__ = [
     "InvalidArgumentError",
     "ItemResult",
     "JournalEntry",
+    "JournalResult",
     "JournalState",
+    "JournalWrite",
     "KeyValue",
     "LeaderTransfer",
     "LimitInfo",

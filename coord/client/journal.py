@@ -4,13 +4,13 @@ made at the same time travel together."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import cast
 
 from coord.client.context import ClientContext
-from coord.client.journal_types import JournalEntry
+from coord.client.journal_types import JournalEntry, JournalResult, JournalState, JournalWrite
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import item_error, journal_entry, size_of
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import CoordError
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
@@ -22,8 +22,6 @@ WRITE = ClientMethod(_SERVICE + "Write", pb.WriteJournalRequest, pb.WriteJournal
 READ = ClientMethod(_SERVICE + "Read", pb.ReadJournalRequest, pb.ReadJournalResponse, alone=True)
 PAGE_ENTRIES = 1_000
 
-_Written = tuple[JournalEntry | None, CoordError | None]
-
 
 class Journal:
     """The journals of tasks. Whoever holds a task writes its journal, and the next holder reads it.
@@ -34,7 +32,7 @@ class Journal:
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
-        self._writes: Batcher[pb.JournalItem, _Written] = Batcher(self._send)
+        self._writes: Batcher[pb.JournalItem, JournalResult] = Batcher(self._send)
 
     async def record(
         self,
@@ -47,8 +45,7 @@ class Journal:
         """Record the outcome of a step. Returns None, or the entry if the journal has one under
         this key: that stays, and its outcome counts. Raises StaleFencingTokenError when somebody
         else has the task by now."""
-        state = pb.JOURNAL_STATE_STEP
-        return await self._write(task, state, key, timeout_ms, outcome=outcome)
+        return await self._write(task, JournalWrite(JournalState.STEP, key, outcome), timeout_ms)
 
     async def begin(
         self,
@@ -62,8 +59,8 @@ class Journal:
         entry that the journal has. Its state says whether the effect has happened (EFFECT_DONE) or
         nobody knows (EFFECT_BEGUN). With `repeatable`, an effect of which nobody knows may happen
         again."""
-        state = pb.JOURNAL_STATE_EFFECT_BEGUN
-        return await self._write(task, state, key, timeout_ms, repeatable=repeatable)
+        item = JournalWrite(JournalState.EFFECT_BEGUN, key, repeatable=repeatable)
+        return await self._write(task, item, timeout_ms)
 
     async def end(
         self,
@@ -75,13 +72,13 @@ class Journal:
     ) -> None:
         """Say that an effect has happened. Only the token that has begun it may do so, also after
         it has lost the task."""
-        await self._write(task, pb.JOURNAL_STATE_EFFECT_DONE, key, timeout_ms, outcome=outcome)
+        await self._write(task, JournalWrite(JournalState.EFFECT_DONE, key, outcome), timeout_ms)
 
     async def withdraw(
         self, task: ClaimedTask | TaskHandle, key: str, *, timeout_ms: int | None = None
     ) -> None:
         """Say that an effect certainly did not happen. It may be begun again."""
-        await self._write(task, pb.JOURNAL_STATE_EFFECT_NOT_DONE, key, timeout_ms)
+        await self._write(task, JournalWrite(JournalState.EFFECT_NOT_DONE, key), timeout_ms)
 
     async def read(
         self,
@@ -116,43 +113,52 @@ class Journal:
             if limit or not reply.more or not reply.entries:
                 return found
 
-    async def _write(
+    async def write(
         self,
         task: ClaimedTask | TaskHandle,
-        state: pb.JournalState,
-        key: str,
-        timeout_ms: int | None,
+        items: Sequence[JournalWrite],
         *,
-        outcome: bytes = b"",
-        repeatable: bool = False,
+        timeout_ms: int | None = None,
+    ) -> list[JournalResult]:
+        """Write several entries in one request, in order. Returns one result for each, and raises
+        only if the whole request fails."""
+        messages = [
+            pb.JournalItem(
+                task_id=task.task_id,
+                fencing_token=task.fencing_token,
+                state=cast("pb.JournalState", item.state),
+                key=item.key,
+                outcome=item.outcome,
+                repeatable=item.repeatable,
+            )
+            for item in items
+        ]
+        size, deadline = sum(map(size_of, messages)), self._core.deadline(timeout_ms)
+        results = list(await self._writes.ask(messages, size, deadline))
+        for at, (known, _) in enumerate(results):
+            if known is not None and len(known.outcome) < known.outcome_bytes:
+                # The outcomes that were asked for together were too large for one response.
+                (whole,) = await self.read(task.task_id, after=known.number - 1, limit=1)
+                results[at] = JournalResult(whole, None)
+        return results
+
+    async def _write(
+        self, task: ClaimedTask | TaskHandle, item: JournalWrite, timeout_ms: int | None
     ) -> JournalEntry | None:
-        item = pb.JournalItem(
-            task_id=task.task_id,
-            fencing_token=task.fencing_token,
-            state=state,
-            key=key,
-            outcome=outcome,
-            repeatable=repeatable,
-        )
-        deadline = self._core.deadline(timeout_ms)
-        ((known, error),) = await self._writes.ask((item,), size_of(item), deadline)
+        ((known, error),) = await self.write(task, [item], timeout_ms=timeout_ms)
         if error is not None:
             raise error
-        if known is None or len(known.outcome) == known.outcome_bytes:
-            return known
-        # The outcomes that were asked for together were too large for one answer.
-        (whole,) = await self.read(task.task_id, after=known.number - 1, limit=1)
-        return whole
+        return known
 
     async def _send(
         self, items: Sequence[pb.JournalItem], deadline: Deadline
-    ) -> Sequence[_Written]:
+    ) -> Sequence[JournalResult]:
         def build(header: common_pb2.RequestHeader) -> pb.WriteJournalRequest:
             return pb.WriteJournalRequest(header=header, items=items)
 
         reply = await self._core.writer.write(WRITE, build, deadline)
         return [
-            (
+            JournalResult(
                 journal_entry(result.known) if result.HasField("known") else None,
                 item_error(result.error) if result.HasField("error") else None,
             )

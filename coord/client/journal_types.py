@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+from coord.client.transport.errors import CoordError
+
+HINT_MARK: Final = "\x1f"
+"""Separates the key of an entry from the hint that a worker stores with it."""
 
 
 class JournalState(IntEnum):
@@ -35,7 +40,8 @@ class JournalState(IntEnum):
 class JournalEntry(NamedTuple):
     """An entry in the journal of a task: a step, an effect, a wait or a signal. `number` is its
     place, from 1. `outcome_bytes` is the size of the outcome, also where that was left out.
-    `signal` is the name of the signal that the entry is about."""
+    `signal` is the name of the signal that the entry is about. A worker uses `hint` to tell calls
+    with the same key apart."""
 
     number: int
     state: JournalState
@@ -47,6 +53,36 @@ class JournalEntry(NamedTuple):
     worker: str
     written_unix_ms: int
     signal: str = ""
+    hint: str = ""
+
+    @property
+    def stored_key(self) -> str:
+        """The key as it was written: with the hint, if there is one."""
+        return f"{self.key}{HINT_MARK}{self.hint}" if self.hint else self.key
+
+
+def split_key(stored_key: str) -> tuple[str, str]:
+    """Return the key and the hint of a stored key."""
+    key, mark, hint = stored_key.rpartition(HINT_MARK)
+    return (key, hint) if mark and ";" in hint else (stored_key, "")
+
+
+class JournalWrite(NamedTuple):
+    """An entry to write: a step, or the beginning or end of an effect. An effect that is
+    `repeatable` may begin again if its outcome is unknown."""
+
+    state: JournalState
+    key: str
+    outcome: bytes = b""
+    repeatable: bool = False
+
+
+class JournalResult(NamedTuple):
+    """The result of a `JournalWrite`. It was written if both fields are None. `known` is the entry
+    that the journal already had under the key."""
+
+    known: JournalEntry | None
+    error: CoordError | None
 
 
 class Handover(NamedTuple):

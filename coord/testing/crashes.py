@@ -11,13 +11,27 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
 
+from coord.client import JournalState, JournalWrite
+from coord.client.journal_types import split_key
+
+_WRITTEN: Final = {
+    JournalState.STEP: "the outcome of step",
+    JournalState.EFFECT_BEGUN: "the beginning of effect",
+    JournalState.EFFECT_DONE: "the outcome of effect",
+    JournalState.EFFECT_NOT_DONE: "the withdrawal of effect",
+}
+
+
+def _written(item: JournalWrite) -> str:
+    key, hint = split_key(item.key)
+    is_note = bool(hint) and not hint.startswith(";")
+    return f"the entry {key!r}" if is_note else f"{_WRITTEN[item.state]} {key!r}"
+
+
 # What the cluster learns by a call, given the arguments of the call.
 _TOLD: Final[dict[str, Callable[..., str]]] = {
-    "record": lambda task, key, *_: f"the outcome of step {key!r}",
-    "begin": lambda task, key, *_: f"the beginning of effect {key!r}",
-    "end": lambda task, key, *_: f"the outcome of effect {key!r}",
-    "withdraw": lambda task, key, *_: f"the withdrawal of effect {key!r}",
-    "suspend": lambda task, key, *_: f"the wait {key!r}",
+    "write": lambda task, items: " and ".join(map(_written, items)),
+    "suspend": lambda task, key, *_: f"the wait {split_key(key)[0]!r}" if key else "the waits",
     "complete": lambda task, *_: f"the result of {task.type or task.task_id}",
     "fail": lambda task, *_: f"the failure of {task.type or task.task_id}",
 }

@@ -176,24 +176,26 @@ async def test_an_error_of_a_call_in_a_thread_shows_the_code_of_the_user_only(
         assert shown == [__file__]
 
 
-async def test_nothing_else_of_the_handler_may_run_while_it_waits(client: Client) -> None:
-    agent, release = Agent(), asyncio.Event()
+async def test_a_wait_ends_while_a_step_is_running(client: Client) -> None:
+    agent, began, release = Agent(), asyncio.Event(), asyncio.Event()
 
     async def slow() -> str:
+        began.set()
         await release.wait()
         return "done"
 
     @agent.task()
     async def hasty(ctx: Context) -> str:
         step = asyncio.create_task(ctx.step(slow))
-        await asyncio.sleep(0)
-        with pytest.raises(RuntimeError, match="still running"):
-            await ctx.wait("go")
+        value = await ctx.wait("go")
         release.set()
-        return await step
+        return f"{value} {await step}"
 
     async with agent.connect(client), working(client, agent):
-        assert await (await hasty.submit()).result(timeout_ms=20_000) == "done"
+        handle = await hasty.submit()
+        await began.wait()
+        assert not await handle.signal("go", "told")  # the task was not suspended
+        assert await handle.result(timeout_ms=20_000) == "told done"
 
 
 async def test_a_handler_that_goes_on_after_its_end_is_told_why_it_does_not_count(
@@ -246,7 +248,7 @@ async def test_times_are_whole_milliseconds(client: Client) -> None:
         with pytest.raises(TypeError, match="duration_ms must be an integer"):
             await ctx.sleep(0.5)  # type: ignore[arg-type]
         with pytest.raises(ValueError, match="timeout_ms must be 0 to"):
-            await ctx.wait("go", timeout_ms=-1)
+            await ctx.wait("go", timeout_ms=10**12)
 
     async with agent.connect(client), working(client, agent):
         await (await nap.submit()).result(timeout_ms=20_000)

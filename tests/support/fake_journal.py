@@ -11,7 +11,9 @@ from agentnode.ports import (
     DefiniteError,
     Handover,
     JournalEntry,
+    JournalResult,
     JournalState,
+    JournalWrite,
 )
 
 STEP, BEGUN = JournalState.STEP, JournalState.EFFECT_BEGUN
@@ -43,20 +45,17 @@ class FakeJournal:
     def states(self, task_id: str) -> dict[str, JournalState]:
         return {entry.key: entry.state for entry in self.entries.get(task_id, [])}
 
-    async def record(self, task: ClaimedTask, key: str, outcome: bytes) -> JournalEntry | None:
-        return await self._write(task, key, STEP, outcome)
-
-    async def begin(self, task: ClaimedTask, key: str, *, repeatable: bool) -> JournalEntry | None:
-        return await self._write(task, key, BEGUN, b"", repeatable=repeatable)
-
-    async def end(self, task: ClaimedTask, key: str, outcome: bytes) -> None:
-        await self._write(task, key, DONE, outcome)
-
-    async def withdraw(self, task: ClaimedTask, key: str) -> None:
-        await self._write(task, key, NOT_DONE, b"")
+    async def write(self, task: ClaimedTask, items: list[JournalWrite]) -> list[JournalResult]:
+        return [
+            JournalResult(
+                await self._write(task, one.key, one.state, one.outcome, repeatable=one.repeatable),
+                None,
+            )
+            for one in items
+        ]
 
     async def read(
-        self, task_id: str, *, fencing_token: int, after: int, limit: int
+        self, task_id: str, *, fencing_token: int, after: int, limit: int, omit_outcomes: bool
     ) -> list[JournalEntry]:
         await asyncio.sleep(0)
         self.pages_read += 1

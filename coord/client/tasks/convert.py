@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 
 from coord.client.durations import option_value
 from coord.client.family_types import NO_RELATIVES, Child, Parent, Relatives
-from coord.client.journal_types import Handover, JournalEntry, JournalState
+from coord.client.journal_types import Handover, JournalEntry, JournalState, split_key
 from coord.client.scheduling_types import Blocker
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
@@ -205,10 +205,11 @@ def item_error(given: common_pb2.ItemError) -> CoordError:
 
 
 def journal_entry(entry: journal_pb2.JournalEntry) -> JournalEntry:
+    key, hint = split_key(entry.key)
     return JournalEntry(
         entry.number,
         JournalState(entry.state),
-        entry.key,
+        key,
         entry.outcome,
         entry.outcome_bytes,
         entry.fencing_token,
@@ -216,6 +217,7 @@ def journal_entry(entry: journal_pb2.JournalEntry) -> JournalEntry:
         entry.worker,
         entry.written_unix_ms,
         entry.signal,
+        hint,
     )
 
 

@@ -195,14 +195,14 @@ async def test_an_announcement_is_taken_back_if_the_attempt_is_cancelled_meanwhi
     task = client.tasks.add()
     acts: list[int] = []
     gate = asyncio.Event()
-    begin = client.journal.begin
+    begin = client.journal.write
 
     async def slow_begin(*args: Any, **named: Any) -> Any:
         found = await begin(*args, **named)
         await gate.wait()
         return found
 
-    client.journal.begin = slow_begin  # type: ignore[method-assign]
+    client.journal.write = slow_begin  # type: ignore[method-assign]
 
     @registry.task()
     async def work(_: object, ctx: AsyncTaskContext) -> None:

@@ -11,11 +11,11 @@ from typing import Any
 import pydantic
 import pytest
 
-from agentnode.calls import call_of
 from agentnode.context import AsyncTaskContext, TaskContext
 from agentnode.errors import PermanentError, StepRunningError, TaskCancelledError
 from agentnode.ports import IndefiniteError
 from agentnode.registry import Registry
+from agentnode.replay.calls import step_of
 from coord.client.transport.errors import ResourceExhaustedError
 from tests.support.agentnode import FakeClient, FakeTask, running_worker
 from tests.support.waiting import eventually
@@ -77,7 +77,7 @@ async def test_recorded_steps_do_not_run_again(stepping: Stepping) -> None:
     assert task.results == [b'[["A"],["B"]]']
 
 
-async def test_a_step_that_raises_is_not_recorded(stepping: Stepping) -> None:
+async def test_a_step_that_failed_the_attempt_runs_again(stepping: Stepping) -> None:
     ran: list[int] = []
 
     def flaky() -> int:
@@ -198,7 +198,7 @@ async def test_below_level_4_there_are_no_steps(stepping: Stepping) -> None:
     assert "journals need level 4" in task.errors[0][0]
 
 
-async def test_the_same_step_twice_at_once_raises() -> None:
+async def test_the_same_key_twice_at_once_raises() -> None:
     client, registry = FakeClient(), Registry()
     task = client.tasks.add()
 
@@ -209,15 +209,13 @@ async def test_the_same_step_twice_at_once_raises() -> None:
     @registry.task()
     async def work(_: object, ctx: AsyncTaskContext) -> list[str]:
         with pytest.raises(StepRunningError, match="give each of them a key"):
-            await asyncio.gather(ctx.step(fetch, "a"), ctx.step(fetch, "a"))
-        with pytest.raises(StepRunningError):
             await asyncio.gather(ctx.step(fetch, "a", key="k"), ctx.step(fetch, "b", key="k"))
-        told = [ctx.step(fetch, "a", key="1"), ctx.step(fetch, "a", key="2"), ctx.step(fetch, "b")]
+        told = [ctx.step(fetch, "a", key="1"), ctx.step(fetch, "a"), ctx.step(fetch, "a")]
         return await asyncio.gather(*told)
 
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "completed")
-    assert (task.results, task.errors) == ([b'["a","a","b"]'], [])
+    assert (task.results, task.errors) == ([b'["a","a","a"]'], [])
 
 
 # ---- keys and types
@@ -237,14 +235,14 @@ def go(*_: object) -> None: ...
 
 
 def key_of(*args: object) -> str:
-    return call_of(go, args, None).key
+    return step_of(go, args).identity
 
 
 def test_a_key_names_the_function_and_its_arguments() -> None:
     assert key_of(1).startswith("go:")
     assert key_of(1) == key_of(1) != key_of(2)
-    assert call_of(functools.partial(go, 1), (), None).key != call_of(go, (), None).key
-    assert call_of(go, (object(),), "mine").key == "mine"
+    assert step_of(functools.partial(go, 1), ()).identity != step_of(go, ()).identity
+    assert step_of(go, (object(),), key="mine").identity == "mine"
 
 
 @pytest.mark.parametrize(
@@ -287,16 +285,16 @@ def typed(returns: Any) -> Any:
     ],
 )
 def test_an_outcome_is_read_as_it_is_declared(returns: Any, value: object) -> None:
-    call = call_of(typed(returns), (), "k")
+    call = step_of(typed(returns), (), key="k")
     assert call.decode(call.encode(value)) == value
 
 
 def test_what_cannot_be_read_is_refused_before_it_runs() -> None:
     for returns in (open, "Unknown"):
         with pytest.raises(PermanentError, match="return annotation of 'k' cannot be used"):
-            call_of(typed(returns), (), "k")
+            step_of(typed(returns), (), key="k")
     with pytest.raises(PermanentError, match="does not fit its return annotation"):
-        call_of(typed(int), (), "k").decode(b'"text"')
+        step_of(typed(int), (), key="k").decode(b'"text"')
     for key in ("", "k" * 1_025):
         with pytest.raises(ValueError, match="1 to 1024 bytes"):
-            call_of(go, (), key)
+            step_of(go, (), key=key)

@@ -48,9 +48,9 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "wait-cuts-off-a-step",
-        "agentnode/waits.py",
-        "if running := self._busy():",
-        'if running := "":',
+        "agentnode/replay/run.py",
+        "            self._open += 1\n",
+        "            self._open = 1\n",
         _NODE,
     ),
 )

@@ -1,5 +1,5 @@
 """The ledger of side effects in the key-value store, as it is kept below feature level 4. From then
-on effects are in the journal of their task (`agentnode.effects`), and entries of the ledger are
+on effects are in the journal of their task (see `effects`), and entries of the ledger are
 only read and removed.
 
 The ledger records the intent before an effect, and the outcome after. Every write compares the

@@ -1,0 +1,190 @@
+"""The asyncio tasks of one handler.
+
+Replay has to know when the handler has reacted to an outcome, which branch makes a call, and which
+timeouts enclose it. asyncio does not relate tasks to each other, so a task factory does it here."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from typing import Any, Final, NamedTuple
+
+from agentnode.replay.hints import (
+    Code,
+    Describer,
+    Hints,
+    call_site,
+    code_of,
+    digest,
+    outermost_code,
+)
+from agentnode.replay.scope import Scope, current_step
+
+HANDLER_THREAD: Final = "task-"
+"""The start of the name of a handler's own thread."""
+
+_POOL: Final = "ThreadPoolExecutor"
+_THREAD: Final = "thread"
+_CLIENT: Final = "coord."  # its tasks outlive the handler that happened to start them
+
+
+class Branch:
+    """A task of the handler. `hint` stands for its function and arguments and for those of its
+    ancestors. `work` is its coroutine."""
+
+    __slots__ = ("has_spawned", "hint", "parent", "work")
+
+    def __init__(self, hint: str, parent: Branch | None, work: Any) -> None:
+        self.hint = hint
+        self.parent = parent
+        self.work = work
+        self.has_spawned = False
+
+    def lineage(self) -> Iterator[Branch]:
+        """Yield this branch and its ancestors."""
+        one: Branch | None = self
+        while one is not None:
+            yield one
+            one = one.parent
+
+
+class Origin(NamedTuple):
+    """Where a call was made. It is taken before the call is awaited, because `gather` awaits it in
+    a task that has none of the user's frames."""
+
+    site: str
+    callers: list[Code]
+    branch: str
+    scope: Scope | None
+    cleanup: bool
+
+    @property
+    def inside(self) -> str:
+        """The part of the call's identity that names the enclosing step."""
+        return "" if self.scope is None else self.scope.slot.scope
+
+
+class Branches:
+    """The tasks that one run of a handler has started and that have not ended."""
+
+    def __init__(self, describer: Describer) -> None:
+        self.root = Branch("", None, None)
+        self.on_activity: Callable[[], None] = lambda: None
+        self._describer = describer
+        self._root_task: asyncio.Task[Any] | None = None
+        self._thread = 0
+        self._older_threads: list[threading.Thread] = []
+        self._others: dict[asyncio.Task[Any], Branch] = {}
+        self._seen: set[tuple[str, str]] = set()
+
+    def watch(self, work: Any) -> None:
+        """Make the current task the root, which awaits `work`, and follow what it starts."""
+        loop = asyncio.get_running_loop()
+        factory = loop.get_task_factory()
+        if not isinstance(factory, _Factory):
+            loop.set_task_factory(_Factory(factory))
+        self._root_task, self.root.work = asyncio.current_task(), work
+        _current.set(self)
+
+    def watch_thread(self) -> None:
+        """Make the current thread the root."""
+        self._thread = threading.get_ident()
+        self._older_threads = threading.enumerate()
+
+    @property
+    def has_threads(self) -> bool:
+        """True if another thread may work for the handler: one of a pool, or a new one."""
+        older = set(self._older_threads)
+        return any(
+            one.name.startswith(_POOL) or not (one.name.startswith(HANDLER_THREAD) or one in older)
+            for one in threading.enumerate()
+        )
+
+    def close(self) -> None:
+        """Stop following tasks, and free what they refer to."""
+        self._root_task = self.root.work = None
+        self._others.clear()
+
+    @property
+    def alone(self) -> bool:
+        """True if the handler consists of its root task only."""
+        return not self._others and self._root_task is not None
+
+    def __iter__(self) -> Iterator[Branch]:
+        return iter(self._others.values())
+
+    def current(self) -> Branch:
+        """Return the branch of the current task."""
+        task = asyncio.current_task()
+        if task is self._root_task or task is None:
+            return self.root
+        return self._others.get(task) or self._add(task, Branch("", self.root, task.get_coro()))
+
+    def hint(self, site: str) -> str:
+        """Return the hint of the current task or thread, which makes a call at `site`."""
+        if self._thread:
+            return "" if threading.get_ident() == self._thread else _THREAD
+        try:
+            hint = self._others.get(asyncio.current_task(), self.root).hint  # type: ignore[arg-type]
+        except RuntimeError:
+            hint = ""  # another thread prepares a call for the event loop
+        self._seen.add((hint, outermost_code(site)))
+        return hint
+
+    def exists(self, hints: Hints) -> bool:
+        """Return whether recorded hints belong to a branch of this run."""
+        return hints.branch == _THREAD or (hints.branch, outermost_code(hints.site)) in self._seen
+
+    def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
+        """Follow a task that the handler has started."""
+        frame = getattr(work, "cr_frame", None)
+        if self._root_task is None or frame is None:
+            return
+        if str(frame.f_globals.get("__name__")).startswith(_CLIENT):
+            return
+        parent = self._others.get(asyncio.current_task(), self.root)  # type: ignore[arg-type]
+        if not parent.has_spawned and current_step() is None:
+            parent.has_spawned = True
+            self.hint(call_site()[0])
+        code, hint = code_of(frame.f_code, frame.f_globals), parent.hint
+        if not code.is_library:
+            arguments = self._describer.values(frame.f_locals.values())
+            hint = digest(f"{hint}{frame.f_code.co_name}{arguments}")
+            self._seen.add((hint, code.layout))
+        self._add(task, Branch(hint, parent, work))
+
+    def _add(self, task: asyncio.Task[Any], branch: Branch) -> Branch:
+        self._others[task] = branch
+        task.add_done_callback(self._ended)
+        self.on_activity()
+        return branch
+
+    def _ended(self, task: asyncio.Task[Any]) -> None:
+        self._others.pop(task, None)
+        self.on_activity()
+
+
+_current: ContextVar[Branches | None] = ContextVar("branches", default=None)
+
+
+class _Factory:
+    """A task factory that reports new tasks to the handler in whose context they start."""
+
+    def __init__(self, inner: Callable[..., Any] | None) -> None:
+        self._inner = inner
+
+    def __call__(
+        self, loop: asyncio.AbstractEventLoop, work: Any, /, **options: Any
+    ) -> asyncio.Task[Any]:
+        task: asyncio.Task[Any]
+        if self._inner is None:
+            task = asyncio.Task(work, loop=loop, **options)
+        else:
+            task = self._inner(loop, work, **options)
+        context = options.get("context")
+        branches = _current.get() if context is None else context.get(_current)
+        if branches is not None:
+            branches.spawned(task, work)
+        return task

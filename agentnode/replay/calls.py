@@ -1,0 +1,210 @@
+"""The identity of a durable call.
+
+A call is identified by its key, if it has one. Otherwise its identity consists of the enclosing
+step, the name of the function and a hash of the arguments, so the code around it may change between
+two attempts. Calls of one identity are told apart by a count and by `hints`."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import functools
+import hashlib
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from enum import StrEnum
+from typing import Any, Final, NamedTuple
+
+import pydantic
+import pydantic_core
+
+from agentnode.errors import PermanentError
+from agentnode.outcome import text_of
+from agentnode.replay.outcomes import decode_outcome, encode_outcome, return_type
+
+MAX_KEY_BYTES: Final = 1_024
+_NO_KEYWORDS: Final[Mapping[str, Any]] = {}
+
+
+class Kind(StrEnum):
+    """The kind of a call. Each kind has its own keys."""
+
+    STEP = "step"
+    EFFECT = "effect"
+    WAIT = "wait"
+
+
+class Call(NamedTuple):
+    """A durable call. `named` is true if `identity` is a key that the user has chosen."""
+
+    kind: Kind
+    identity: str
+    named: bool
+    returns: Any = Any
+    function: Callable[..., Any] | None = None
+    args: Sequence[Any] = ()
+    kwargs: Mapping[str, Any] = _NO_KEYWORDS
+
+    def __str__(self) -> str:
+        unhashed = self.named or self.kind is Kind.WAIT
+        return f"{self.kind} {self.identity if unhashed else self.identity.rpartition(':')[0]!r}"
+
+    def invoke(self) -> Any:
+        """Call the function."""
+        assert self.function is not None
+        return self.function(*self.args, **self.kwargs)
+
+    def encode(self, value: object) -> bytes:
+        """Return an outcome as it is stored. Raises PermanentError if it cannot be stored."""
+        return encode_outcome(value, self.returns, self.identity)
+
+    def decode(self, data: bytes) -> Any:
+        """Return a stored outcome as the declared type. Raises PermanentError if it does not
+        fit."""
+        return decode_outcome(data, self.returns, self.identity)
+
+
+def step_of(
+    function: Callable[..., Any],
+    args: Sequence[Any] = (),
+    kwargs: Mapping[str, Any] = _NO_KEYWORDS,
+    key: str | None = None,
+    scope: str = "",
+) -> Call:
+    """Return the call of a step inside `scope`. Raises PermanentError if it cannot be recorded."""
+    if key is not None:
+        name = identity = check_key(key)
+    else:
+        name = _name_of(function)
+        context = [{"keywords": kwargs, "inside": scope}] if kwargs or scope else []
+        identity = _identity(function, args, context, _without_defaults)
+    returns = return_type(function, name)
+    return Call(Kind.STEP, identity, key is not None, returns, function, args, kwargs)
+
+
+def effect_of(
+    act: Callable[..., Any] | str, args: Sequence[Any], kwargs: Mapping[str, Any], key: str | None
+) -> Call:
+    """Return the call of an effect from the arguments of `once`: a function with its arguments and
+    a key, or a name and a function without arguments."""
+    if isinstance(act, str):
+        if key is not None or kwargs or len(args) != 1:
+            raise TypeError("once takes (name, function) or (function, *arguments, key=...)")
+        return Call(Kind.EFFECT, check_key(act), True, Any, args[0])
+    if key is None:
+        raise TypeError("once needs a key that tells this effect from others of the task")
+    return Call(Kind.EFFECT, check_key(key), True, return_type(act, key), act, args, kwargs)
+
+
+def wait_of(signals: Sequence[str], key: str | None) -> Call:
+    """Return the call of a wait for these signals, or of a sleep if there are none."""
+    if key is not None:
+        return Call(Kind.WAIT, check_key(key), True)
+    return Call(Kind.WAIT, "|".join(signals) or "sleep", False)
+
+
+def legacy_identities(call: Call) -> list[str]:
+    """Return the identities under which an SDK without hints may have recorded an unnamed step. It
+    ignored the enclosing step and hashed all fields, except those that were added since."""
+    assert call.function is not None
+    if call.kwargs:
+        return []
+    forms = (_all_fields, _without_defaults)
+    found = []
+    for fields in forms:
+        try:
+            found.append(_identity(call.function, call.args, [], fields))
+        except PermanentError:
+            continue  # a default value is not plain data
+    return list(dict.fromkeys(found))
+
+
+def check_key(key: str) -> str:
+    """Return the key if it is valid. Raises ValueError otherwise."""
+    if not key or len(key.encode()) > MAX_KEY_BYTES:
+        raise ValueError(f"a key has 1 to {MAX_KEY_BYTES} bytes")
+    return key
+
+
+def _name_of(function: Callable[..., Any]) -> str:
+    while isinstance(function, functools.partial):
+        function = function.func
+    name = getattr(function, "__name__", None) or type(function).__name__
+    return str(name)[:200]
+
+
+def _identity(
+    function: Callable[..., Any],
+    args: Sequence[Any],
+    context: list[Any],
+    fields: Callable[[Any], dict[str, Any]],
+) -> str:
+    """Return the function's name and a hash that every process computes for equal arguments."""
+    name, parts = _name_of(function), [args]
+    while isinstance(function, functools.partial):
+        parts += [function.args, function.keywords]  # type: ignore[list-item]
+        function = function.func
+    try:
+        text = _ENCODERS[fields].encode(parts + context)
+    except (TypeError, ValueError, RecursionError) as error:
+        raise PermanentError(
+            f"the arguments of {name!r} do not tell one call from another ({text_of(error)}): give"
+            " the call a key"
+        ) from None
+    return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+
+
+def _plain(fields: Callable[[Any], dict[str, Any]], value: object) -> object:
+    """Return the stand-in for an argument that is not JSON."""
+    if isinstance(value, bytes | bytearray):
+        return {"bytes": base64.b64encode(value).decode()}
+    if isinstance(value, set | frozenset):
+        default = functools.partial(_plain, fields)
+        return sorted(json.dumps(one, sort_keys=True, default=default) for one in value)
+    if _has_fields(value):
+        return fields(value)
+    if isinstance(value, Iterator):
+        raise TypeError("hashing an iterator would consume it")
+    return pydantic_core.to_jsonable_python(value)
+
+
+def _has_fields(value: object) -> bool:
+    is_dataclass = dataclasses.is_dataclass(value) and not isinstance(value, type)
+    return is_dataclass or isinstance(value, pydantic.BaseModel)
+
+
+def _all_fields(value: Any) -> dict[str, Any]:
+    if isinstance(value, pydantic.BaseModel):
+        return dict(value)
+    return {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
+
+
+def _without_defaults(value: Any) -> dict[str, Any]:
+    """Return the fields that differ from their defaults, so that adding one keeps the hash."""
+    declared: Mapping[str, Any]
+    if isinstance(value, pydantic.BaseModel):
+        declared = type(value).model_fields
+    else:
+        declared = value.__dataclass_fields__
+    return {
+        name: one
+        for name, one in _all_fields(value).items()
+        if name not in declared or not _is_default(one, declared[name])
+    }
+
+
+def _is_default(value: Any, field: Any) -> bool:
+    if field.default_factory in (None, dataclasses.MISSING):
+        return type(value) is type(field.default) and bool(value == field.default)
+    # The factory is not called, because it may have effects or draw a new value each time.
+    if _has_fields(value):
+        return not _without_defaults(value)
+    return isinstance(value, list | dict | set | frozenset | tuple) and not value
+
+
+_ENCODERS: Final[Mapping[object, json.JSONEncoder]] = {
+    fields: json.JSONEncoder(
+        sort_keys=True, default=functools.partial(_plain, fields), separators=(",", ":")
+    )
+    for fields in (_all_fields, _without_defaults)
+}

@@ -1,0 +1,390 @@
+"""Durable calls on the event loop. A call is replayed or run, recorded, and then awaits its turn.
+
+Every way in which a call can end is recorded before the handler sees it: a value, an exception, or
+a cancellation by the handler."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import json
+import sys
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final, TypeVar
+
+from agentnode.errors import (
+    PermanentError,
+    ReplayError,
+    SideEffectNotDoneError,
+    TaskCancelledError,
+)
+from agentnode.ports import JournalEntry, JournalState, JournalWrite
+from agentnode.replay import timeouts
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call, Kind
+from agentnode.replay.effects import Announced
+from agentnode.replay.events import WaitOptions, duration_of
+from agentnode.replay.failures import record_of
+from agentnode.replay.journal import Written, is_without_journal
+from agentnode.replay.matching import Request
+from agentnode.replay.order import Turn
+from agentnode.replay.run import Run
+from agentnode.replay.scope import Scope
+from agentnode.replay.slots import Note, Recorded, Slot
+from agentnode.replay.waits import Pending
+from coord.client.shielding import shielded
+
+_PATIENCE_S: Final = 1.0  # for a recorded cancellation, on top of the time that it took before
+
+_F = TypeVar("_F", bound=Callable[..., Any])
+
+
+def returns_coroutine(function: _F) -> _F:
+    """Mark a plain function as a coroutine function, so that mocks of it can be awaited."""
+    if sys.version_info >= (3, 12):
+        return inspect.markcoroutinefunction(function)
+    vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return function
+
+
+class DurableCall:
+    """One call, from its start until the handler has its outcome."""
+
+    def __init__(self, run: Run, call: Call, origin: Origin) -> None:
+        self._run = run
+        self._call = call
+        self._origin = origin
+        self._slot: Slot
+        self._request: Request | None = None
+        self._turn = Turn()
+        self._is_replayed = False
+        self._outcome = b""
+        self._pending: Pending | None = None
+
+    async def step(self) -> Any:
+        """Return the outcome of a step."""
+        return await self._observe(self._decode, self._run_step)
+
+    async def once(self, repeatable: bool) -> Any:
+        """Return the outcome of an effect."""
+        return await self._observe(self._decode, lambda: self._run_effect(repeatable))
+
+    async def wait(self, signals: Sequence[str], options: WaitOptions) -> JournalEntry:
+        """Return the entry that says how a wait has ended."""
+        scope = self._origin.scope
+        if scope is not None and scope.running:
+            raise RuntimeError(
+                f"{scope.call} is still running, and a wait inside it would cut it off: wait in"
+                " the handler, outside the step"
+            )
+        entry: JournalEntry = await self._observe(lambda e: e, lambda: self._wait(signals, options))
+        return entry
+
+    async def _observe(
+        self, read: Callable[[JournalEntry], Any], perform: Callable[[], Awaitable[Any]]
+    ) -> Any:
+        run = self._run
+        if run.held_back is not None:
+            await run.held_back.wait()
+        run.check()
+        self._task = task = asyncio.current_task()
+        self._cancels = 0 if task is None else task.cancelling()
+        self._branch = run.branches.current() if run.order.is_open else None
+        found = run.begin(self._call, self._origin)
+        try:
+            if isinstance(found, Slot):
+                self._slot = found
+            else:
+                await self._choose(found)
+            value = await self._replay_or(read, perform)
+        except BaseException as error:
+            if isinstance(error, asyncio.CancelledError):
+                await self._cancelled(error)
+            if run.is_recording and not isinstance(error, GeneratorExit):
+                run.observe(self._call, self._origin, error)
+            raise
+        finally:
+            self._turn.finish()
+            run.end(self._call)
+        run.observe(self._call, self._origin, self._outcome)
+        return value
+
+    async def _choose(self, request: Request) -> None:
+        self._request = request
+        if self._run.order.is_open and not self._run.branches.alone:
+            self._run.order.when_quiet(self._turn.finish)
+            await self._turn.wait()
+        self._resolve()
+
+    def _resolve(self) -> None:
+        if self._request is not None:
+            request, self._request = self._request, None
+            self._slot = self._run.choose(request)
+
+    async def _replay_or(
+        self, read: Callable[[JournalEntry], Any], perform: Callable[[], Awaitable[Any]]
+    ) -> Any:
+        run, slot = self._run, self._slot
+        if slot.cancelled:
+            await self._expect_cancellation()
+        if slot.failure is not None:
+            await self._await_turn(slot.failure.position)
+            raise run.replayed_failure(self._call, slot)
+        recorded = run.history.outcome(slot)
+        if recorded is None:
+            return await perform()
+        self._is_replayed = not slot.dropped and recorded.position <= run.journal.inherited
+        await self._await_turn(recorded.position)
+        self._outcome = recorded.entry.outcome
+        return read(recorded.entry)
+
+    async def _await_turn(self, position: int) -> None:
+        self._turn = Turn()
+        self._run.order.add(self._turn, position)
+        await self._turn.wait()
+
+    def _submit(
+        self, items: Sequence[JournalWrite], on_written: Callable[[Written], object]
+    ) -> Turn:
+        """Write items, and return the turn that follows from their position."""
+        turn = self._turn = Turn()
+
+        def written(result: Written | Exception) -> None:
+            if isinstance(result, Exception):
+                turn.finish(result)
+            else:
+                on_written(result)
+                self._run.order.add(turn, result.recorded.position)
+
+        self._run.journal.submit(items, written)
+        return turn
+
+    # ---- steps and effects
+
+    def _decode(self, entry: JournalEntry) -> Any:
+        return self._call.decode(entry.outcome)
+
+    async def _invoke(self) -> Any:
+        with Scope(self._run, self._call, self._slot):
+            value = self._call.invoke()
+            return await value if inspect.isawaitable(value) else value
+
+    async def _run_step(self) -> Any:
+        try:
+            value = await self._invoke()
+        except BaseException as error:
+            await self._failed(error)
+            raise
+        outcome = self._outcome = self._call.encode(value)
+        value = self._call.decode(outcome)
+        item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
+        await self._submit([item], self._succeeded).wait()
+        return value if self._outcome == outcome else self._call.decode(self._outcome)
+
+    def _succeeded(self, written: Written) -> None:
+        self._outcome = written.recorded.entry.outcome
+        if self._call.named:
+            self._run.history.outcomes[self._call.kind, self._slot.key] = written.recorded
+
+    async def _run_effect(self, repeatable: bool) -> Any:
+        effects = self._run.effects
+        try:
+            announced = await self._announce(repeatable)
+            if isinstance(announced, bytes):
+                self._outcome = announced
+                await self._await_turn(self._run.journal.next_position())
+                return self._call.decode(announced)
+            value = await self._act(announced)
+        except BaseException as error:
+            await self._failed(error)
+            raise
+        self._outcome, value = effects.outcome_of(self._call, value)
+        if announced.intent is not None:
+            await shielded(effects.finish_in_ledger(announced.intent, self._outcome))
+        else:
+            items = effects.ending(announced, self._slot, self._outcome)
+            await self._submit(items, self._succeeded).wait()
+        return value
+
+    async def _announce(self, repeatable: bool) -> bytes | Announced:
+        """Announce an effect. If the call is cancelled meanwhile, the announcement is withdrawn."""
+        effects, start = self._run.effects, self._run.journal.start
+        begun = start(effects.begin(self._call, repeatable=repeatable))
+        try:
+            return await shielded(begun)
+        except asyncio.CancelledError:
+            await _despite_cancellation(start(_withdraw(effects.abandon, begun)))
+            raise
+
+    async def _act(self, announced: Announced) -> Any:
+        run = self._run
+        try:
+            if not run.held.is_cancelled:
+                return await self._invoke()
+        except SideEffectNotDoneError:
+            await shielded(run.journal.start(run.effects.abandon(announced)))
+            raise
+        await shielded(run.journal.start(run.effects.abandon(announced)))
+        raise run.held.cancellation()
+
+    async def _failed(self, error: BaseException) -> None:
+        """Record an exception of the call, and wait until the handler may see it."""
+        if isinstance(error, asyncio.CancelledError):
+            is_failure = not self._was_cancelled
+        else:
+            is_failure = isinstance(error, Exception) and not isinstance(error, TaskCancelledError)
+        if not is_failure or not self._run.is_recording:
+            return
+        item = self._run.failure(self._slot, Note.FAILED, record_of(error))
+        try:
+            await self._submit([item], self._run.learn).wait()
+        except Exception as refusal:
+            if not is_without_journal(refusal):
+                raise
+        self._run.raising(self._slot, error)
+
+    # ---- waits
+
+    async def _wait(self, signals: Sequence[str], options: WaitOptions) -> JournalEntry:
+        run, turn, ended = self._run, Turn(), list[JournalEntry]()
+        deadline_ms: float | None = self._slot.deadline_ms
+        if deadline_ms is None and (duration_ms := duration_of(signals, options)) is not None:
+            deadline_ms = run.waits.now_ms() + duration_ms
+
+        def on_end(result: Recorded | BaseException) -> None:
+            if isinstance(result, BaseException):
+                turn.finish(result)
+            else:
+                ended.append(result.entry)
+                run.order.add(turn, result.position)
+
+        keeps = options.get("keep_concurrency", False)
+        self._pending = Pending(self._slot, signals, deadline_ms, keeps, on_end, self._has_timeout)
+        self._turn = turn
+        run.waiting_begins()
+        run.waits.add(self._pending)
+        await turn.wait()
+        self._outcome = ended[0].outcome
+        return ended[0]
+
+    def _has_timeout(self) -> bool:
+        return bool(self._timeouts())
+
+    # ---- cancellation
+
+    @property
+    def _was_cancelled(self) -> bool:
+        return self._task is not None and self._task.cancelling() > self._cancels
+
+    def _timeouts(self) -> dict[str, timeouts.Timer]:
+        return {} if self._branch is None else timeouts.enclosing(self._branch)
+
+    async def _cancelled(self, error: asyncio.CancelledError) -> None:
+        """Record that the handler has cancelled the call, and wait for the turn of that."""
+        run = self._run
+        self._turn.finish()
+        if self._pending is not None:
+            run.waits.withdraw(self._pending)
+        if run.is_suspended:
+            raise run.suspension() from None
+        if not (run.is_recording and run.order.is_open and self._was_cancelled):
+            return
+        self._resolve()
+        slot = self._slot
+        if slot.cancelled and slot.failure is not None:
+            self._turn = Turn()
+            run.order.add(self._turn, slot.failure.position)
+            await self._hold(self._turn)
+        else:
+            await self._record_cancellation()
+        run.raising(slot, error)
+
+    async def _record_cancellation(self) -> None:
+        run, is_wait = self._run, self._call.kind is Kind.WAIT
+        expired: list[str] = []
+        looked = Turn()
+
+        def look() -> None:  # the task must be suspended for this
+            expired.extend(at for at, one in self._timeouts().items() if timeouts.has_expired(one))
+            looked.finish()
+
+        if is_wait:
+            run.waits.cancelling += 1
+        try:
+            asyncio.get_running_loop().call_soon(look)
+            await self._hold(looked)
+            if expired and self._is_replayed:
+                run.break_with(
+                    ReplayError(
+                        f"a timeout cancelled {self._call}, which had succeeded before. Give the"
+                        " timeout the same duration in every run"
+                    )
+                )
+            content = {"timeouts": expired, "after_ms": run.elapsed_ms}
+            item = run.failure(self._slot, Note.CANCELLED, content)
+            await self._hold(self._submit([item], run.learn))
+        finally:
+            if is_wait:
+                run.waits.cancelling -= 1
+
+    async def _hold(self, turn: Turn) -> None:
+        """Wait for a turn although the task is cancelled, possibly more than once."""
+        while not turn.done and self._run.is_recording:
+            with contextlib.suppress(asyncio.CancelledError, Exception):
+                await turn.wait()
+        if isinstance(turn.error, PermanentError):
+            raise turn.error
+
+    async def _expect_cancellation(self) -> None:
+        """Block until the handler cancels the call, as it did before. Return only if it does not,
+        and an attempt has failed since: then the call may run."""
+        run, slot = self._run, self._slot
+        assert slot.failure is not None
+        position, entry = slot.failure
+        record, may_run = json.loads(entry.outcome), position < run.history.last_failed_attempt
+        turn = self._turn = Turn()
+        overdue: list[asyncio.TimerHandle] = []
+
+        def is_next() -> None:
+            timers = self._timeouts()
+            for name in record["timeouts"]:
+                if name in timers:
+                    timeouts.expire(timers[name])
+            if not timers or may_run:
+                patience_s = _PATIENCE_S + (0 if may_run else 1.5 * record["after_ms"] / 1_000)
+                overdue.append(asyncio.get_running_loop().call_later(patience_s, turn.finish))
+
+        if run.order.is_open:
+            turn.blocked = is_next
+            run.order.add(turn, position)
+            try:
+                await turn.wait()
+            finally:
+                for timer in overdue:
+                    timer.cancel()
+                run.order.resume()
+        if not may_run:
+            run.break_with(
+                ReplayError(
+                    f"the handler cancelled {self._call} before, but now waits for it. Keep the"
+                    " timeout or race around it while old tasks run, or give the call a new key="
+                )
+            )
+        run.history.drop(slot)
+        await run.journal.write_in_order(run.dropping([entry.stored_key], attempt_failed=False))
+
+
+async def _withdraw(
+    abandon: Callable[[Announced], Awaitable[None]], begun: Awaitable[bytes | Announced]
+) -> None:
+    with contextlib.suppress(Exception):  # the caller reports its cancellation in any case
+        announced = await begun
+        if isinstance(announced, Announced):
+            await abandon(announced)
+
+
+async def _despite_cancellation(task: asyncio.Task[None]) -> None:
+    while not task.done():
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.wait({task})

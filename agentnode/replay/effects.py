@@ -1,0 +1,136 @@
+"""Effects of a task on the outside world.
+
+An effect is announced in the journal before it can happen, and its outcome is recorded afterwards.
+If an earlier holder announced it and recorded no outcome, it may or may not have happened, and the
+caller gets an error that says so."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from agentnode.errors import PermanentError, UnfinishedSideEffectError
+from agentnode.held import HeldTask
+from agentnode.ports import CoordError, JournalEntry, JournalState, JournalWrite, KvApi
+from agentnode.replay import ledger
+from agentnode.replay.calls import Call
+from agentnode.replay.history import History
+from agentnode.replay.journal import Journal, Written, is_without_journal
+from agentnode.replay.outcomes import stored
+from agentnode.replay.slots import Note, Slot
+
+Write = Callable[[JournalWrite], Awaitable[Written]]
+
+
+@dataclass(frozen=True, slots=True)
+class Announced:
+    """An effect that may happen now. It has an `intent` if it is in the ledger. `writes` counts the
+    journal's writes up to the announcement, or is 0 if that reused an earlier entry."""
+
+    call: Call
+    writes: int = 0
+    intent: ledger.Intent | None = None
+
+
+class Effects:
+    """The effects of one run.
+
+    Below feature level 4 they are in the ledger, in the key-value store. What was left there moves
+    to the journal once its outcome is known."""
+
+    def __init__(
+        self, held: HeldTask, journal: Journal, write: Write, history: History, kv: KvApi
+    ) -> None:
+        claim = self._claim = held.claim
+        self._journal = journal
+        self._write = write
+        self._history = history
+        self._ledger = ledger.SideEffectLedger(
+            kv, task_id=claim.task_id, attempt=claim.attempt, fencing_token=claim.fencing_token
+        )
+        self._uses_ledger = claim.handover is not None  # an earlier holder may have done so
+        self._allowed: set[str] = set()  # what this run may have made happen
+
+    async def begin(self, call: Call, *, repeatable: bool) -> bytes | Announced:
+        """Announce an effect, or return its outcome if it has happened.
+
+        Raises UnfinishedSideEffectError if the outcome is unknown, unless `repeatable`, and
+        TaskCancelledError if another worker has the task."""
+        key, begun = call.identity, self._history.unfinished_effects
+        announced = Announced(call, 0 if key in begun else self._journal.writes + 1)
+        begun.add(key)
+        try:
+            item = JournalWrite(JournalState.EFFECT_BEGUN, key, repeatable=repeatable)
+            (_, entry), known = await self._write(item)
+        except CoordError as error:
+            if not is_without_journal(error):
+                raise
+            self._uses_ledger = True
+            found = await self._ledger.begin(key, repeatable=repeatable)
+            if isinstance(found, ledger.Recorded):
+                return call.encode(found.value)
+            return Announced(call, intent=found)
+        if entry.state == JournalState.EFFECT_DONE:
+            return entry.outcome
+        # An announcement that was sent twice is known too, but has not been acted on.
+        if known and not self._is_unused(entry):
+            when = entry.written_unix_ms
+            raise UnfinishedSideEffectError(key, entry.attempt, entry.worker, when)
+        if self._uses_ledger and (outcome := await self._move(announced, repeatable)) is not None:
+            return outcome
+        self._allowed.add(key)
+        return announced
+
+    @staticmethod
+    def outcome_of(call: Call, value: object) -> tuple[bytes, object]:
+        """Return what an effect returned as it is stored, and as every run will see it."""
+        try:
+            outcome = call.encode(value)
+            return outcome, call.decode(outcome)
+        except PermanentError as error:
+            raise PermanentError(f"an effect has happened, but {error}") from None
+
+    def ending(self, announced: Announced, slot: Slot, outcome: bytes) -> list[JournalWrite]:
+        """Return the items that record an outcome. The effect's entry keeps the number of its
+        announcement, so a note marks the end if other entries have come in between."""
+        key = announced.call.identity
+        end = JournalWrite(JournalState.EFFECT_DONE, key, outcome)
+        if announced.writes == self._journal.writes:
+            return [end]
+        note = slot.address.key(Note.ENDED)
+        return [JournalWrite(JournalState.STEP, note, json.dumps(key).encode()), end]
+
+    async def finish_in_ledger(self, intent: ledger.Intent, outcome: bytes) -> None:
+        """Record the outcome of an effect that is in the ledger."""
+        await self._ledger.finish(intent, stored(outcome))
+
+    async def abandon(self, announced: Announced) -> None:
+        """Withdraw the announcement, because the effect certainly did not happen."""
+        if announced.intent is not None:
+            await self._ledger.abandon(announced.intent)
+            return
+        await self._write(JournalWrite(JournalState.EFFECT_NOT_DONE, announced.call.identity))
+        self._allowed.discard(announced.call.identity)
+
+    def _is_unused(self, entry: JournalEntry) -> bool:
+        is_own = entry.fencing_token == self._claim.fencing_token
+        return is_own and entry.stored_key not in self._allowed
+
+    async def _move(self, announced: Announced, repeatable: bool) -> bytes | None:
+        """Move what the ledger has of an effect to the journal. An unknown outcome stays in the
+        ledger unless the effect is repeatable, because its worker may still report it."""
+        call, outcome = announced.call, None
+        try:
+            found = await self._ledger.left(call.identity, repeatable=repeatable)
+        except BaseException:
+            with contextlib.suppress(CoordError):
+                await self.abandon(announced)
+            raise
+        if isinstance(found, ledger.Recorded):
+            outcome = call.encode(found.value)
+            await self._write(JournalWrite(JournalState.EFFECT_DONE, call.identity, outcome))
+        if found is not None:
+            await self._ledger.forget(call.identity)
+        return outcome

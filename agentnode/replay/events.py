@@ -1,0 +1,51 @@
+"""What a handler passes to a wait, and what it gets back."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple, TypedDict
+
+from agentnode.durations import Duration, to_ms
+from agentnode.errors import WaitTimeoutError, check_retry_ms
+from agentnode.ports import JournalEntry, JournalState
+from agentnode.replay.outcomes import signal_value
+
+
+class Event(NamedTuple):
+    """A signal that has ended a wait: its name, and the value that was sent."""
+
+    name: str
+    value: Any
+
+
+class SleepOptions(TypedDict, total=False):
+    """The options of `ctx.sleep`."""
+
+    key: str | None
+    keep_concurrency: bool
+
+
+class WaitOptions(SleepOptions, total=False):
+    """The options of `ctx.wait` and `ctx.wait_any`."""
+
+    timeout_ms: Duration | None
+
+
+def duration_of(signals: Sequence[str], options: WaitOptions) -> int | None:
+    """Return how long a wait may last, or None for no limit. A negative duration counts as 0."""
+    duration_ms = to_ms(options.get("timeout_ms"))
+    if duration_ms is None:
+        if not signals:
+            raise ValueError("a wait needs the name of a signal, or a time")
+        return None
+    if type(duration_ms) in (int, float) and duration_ms <= 0:
+        return 0
+    return check_retry_ms("timeout_ms" if signals else "duration_ms", duration_ms)
+
+
+def event_of(entry: JournalEntry, returns: Any) -> Event:
+    """Return the signal that has ended a wait, with its value as the requested type. Raises
+    WaitTimeoutError if none came in time."""
+    if entry.state is JournalState.TIMED_OUT:
+        raise WaitTimeoutError(f"no signal came in time for the wait {entry.key!r}")
+    return Event(entry.signal, signal_value(entry, returns))

@@ -1,0 +1,174 @@
+"""Exceptions of steps and effects as JSON, and their reconstruction on replay.
+
+Nothing is imported or constructed on the journal's word: a class is looked up among the exception
+classes that are loaded, and its instance is filled with plain data."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import sys
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NoReturn
+
+from agentnode.errors import StepFailedError
+from agentnode.outcome import text_of
+
+_MAX_VALUE_BYTES: Final = 16_384
+_MAX_ATTRIBUTES: Final = 32
+_MAX_EXCEPTIONS: Final = 32  # in one record, with causes and members of groups
+_MAX_RECORD_BYTES: Final = 524_288
+# Built-in exceptions keep these outside `__dict__`.
+_BUILT_IN: Final = {
+    OSError: ("errno", "strerror", "filename", "filename2"),
+    ImportError: ("msg", "name", "path"),
+    SyntaxError: ("msg", "filename", "lineno", "offset", "text"),
+    UnicodeError: ("encoding", "object", "start", "end", "reason"),
+}
+
+Lost = Callable[[str], NoReturn]
+"""Called when the handler reads a part of a replayed exception that could not be recorded."""
+
+
+def record_of(error: BaseException) -> dict[str, Any]:
+    """Return an exception as plain data of bounded size."""
+    found = _record(error, [_MAX_EXCEPTIONS])
+    if len(json.dumps(found)) <= _MAX_RECORD_BYTES:
+        return found
+    return {**_header(error), "args": None, "attributes": {}, "lost": [*found["attributes"]]}
+
+
+def _header(error: BaseException) -> dict[str, Any]:
+    kinds = [kind for kind in type(error).__mro__ if issubclass(kind, BaseException)]
+    names = [_name(kind) for kind in kinds if kind is not StepFailedError]
+    return {"types": [*dict.fromkeys(names)], "message": text_of(error)}
+
+
+def _record(error: BaseException, left: list[int]) -> dict[str, Any]:
+    left[0] -= 1
+    attributes = dict(vars(error))
+    for kind, names in _BUILT_IN.items():
+        if isinstance(error, kind):
+            attributes |= {one: v for one in names if (v := getattr(error, one, None)) is not None}
+    plain = {name: _plain(one) for name, one in list(attributes.items())[:_MAX_ATTRIBUTES]}
+    found = {
+        **_header(error),
+        "args": _plain(list(error.args)),
+        "attributes": {name: one[0] for name, one in plain.items() if one is not None},
+        "lost": [name for name in attributes if plain.get(name) is None],
+    }
+    if isinstance(error, BaseExceptionGroup):
+        found["message"] = error.message
+        found["members"] = [_record(one, left) for one in error.exceptions[: max(1, left[0])]]
+    if error.__cause__ is not None and left[0] > 0:
+        found["cause"] = _record(error.__cause__, left)
+    return found
+
+
+def _plain(value: object) -> list[Any] | None:
+    """Return the value in a list of one, or None if it would not come back from JSON as it is."""
+    try:
+        text = json.dumps(value, allow_nan=False)
+        if len(text) <= _MAX_VALUE_BYTES and repr(json.loads(text)) == repr(value):
+            return [value]
+    except Exception:  # it is any object of the user
+        return None
+    return None
+
+
+def rebuild(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
+    """Return the exception of a record. If it cannot be rebuilt in full, the result is a
+    StepFailedError that also derives from the nearest class that allows it."""
+    error = _exact(record, call, lost)
+    if error is None:
+        error = _stand_in(record, call, lost)
+    if "cause" in record:
+        error.__cause__ = rebuild(record["cause"], call, lost)
+    return error
+
+
+def _exact(record: dict[str, Any], call: str, lost: Lost) -> BaseException | None:
+    kind = _loaded(record["types"][0])
+    if kind is None:
+        return None
+    with contextlib.suppress(Exception):  # the class has its own ideas of how it is made
+        if "members" in record and issubclass(kind, BaseExceptionGroup):
+            members = [rebuild(one, call, lost) for one in record["members"]]
+            return BaseExceptionGroup.__new__(kind, record["message"], members)
+        error = _instance(kind, record)
+        if not record["lost"] and record["args"] and text_of(error) == record["message"]:
+            return error
+    return None
+
+
+def _stand_in(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
+    kinds = [_loaded(name) for name in record["types"]]
+    name = record["types"][0].rpartition(":")[2].rpartition(".")[2]
+
+    def missing(self: BaseException, attribute: str) -> NoReturn:
+        if attribute in record["lost"]:
+            lost(f"the attribute {attribute!r} of the {name} that {call} raised")
+        raise AttributeError(attribute)
+
+    for kind in kinds:
+        if kind is None or kind in (Exception, BaseException):
+            continue
+        members = {
+            "__module__": kind.__module__,
+            "__qualname__": kind.__qualname__,
+            "__str__": lambda _: record["message"],
+            "__getattr__": missing,
+            "type_name": name,
+            "has_its_type": kind is kinds[0],
+        }
+        with contextlib.suppress(Exception):  # the class is final, or cannot be combined
+            return _instance(type(name, (kind, StepFailedError), members), record)
+    error = StepFailedError(f"{call} raised {name}: {record['message']}")
+    error.type_name = name
+    return error
+
+
+def _instance(kind: type[BaseException], record: dict[str, Any]) -> BaseException:
+    base: Any = next(one for one in kind.__mro__ if one.__module__ == "builtins")
+    error: BaseException = base.__new__(kind)
+    error.args = tuple(record["args"][0]) if record["args"] else (record["message"],)
+    for name, value in record["attributes"].items():
+        object.__setattr__(error, name, value)
+    return error
+
+
+def _name(kind: type) -> str:
+    return f"{kind.__module__}:{kind.__qualname__}"
+
+
+def _loaded(name: str) -> type[BaseException] | None:
+    """Return the exception class of this name, if one is loaded. Of several, as a function defines
+    them each time it runs, the last one counts."""
+    module, _, qualified = name.partition(":")
+    found: Any = sys.modules.get(module)
+    for part in qualified.split("."):
+        found = getattr(found, "__dict__", {}).get(part)
+    if isinstance(found, type) and issubclass(found, BaseException):
+        return found
+    kinds = (one for one in _subclasses(BaseException) if _name(one) == name)
+    return [None, *(one for one in kinds if StepFailedError not in one.__bases__)][-1]
+
+
+def _subclasses(kind: type[BaseException]) -> Iterator[type[BaseException]]:
+    yield kind
+    for one in type.__subclasses__(kind):
+        yield from _subclasses(one)
+
+
+def chain_of(error: BaseException) -> Iterator[BaseException]:
+    """Yield an exception and those that it holds: its cause, its context, a group's members."""
+    seen: set[int] = set()
+    todo: list[BaseException | None] = [error]
+    while todo:
+        one = todo.pop()
+        if one is not None and id(one) not in seen:
+            seen.add(id(one))
+            yield one
+            todo += [one.__cause__, one.__context__]
+            if isinstance(one, BaseExceptionGroup):
+                todo += one.exceptions

@@ -1,0 +1,139 @@
+"""What the journal of a task says about its calls, and which failures still count."""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from agentnode.ports import JournalEntry, JournalState
+from agentnode.replay.calls import Kind
+from agentnode.replay.hints import digest
+from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
+from coord.client.journal_types import HINT_MARK
+
+_DROP: Final = f"failures dropped{HINT_MARK}drop;"
+_OUTCOMES: Final = {
+    JournalState.STEP: Kind.STEP,
+    JournalState.EFFECT_DONE: Kind.EFFECT,
+    JournalState.WAITED: Kind.WAIT,
+    JournalState.TIMED_OUT: Kind.WAIT,
+}
+_UNFINISHED: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_NOT_DONE)
+
+
+def drop_entry(keys: Iterable[str], *, attempt_failed: bool, token: int) -> tuple[str, bytes]:
+    """Return the key and content of an entry that drops the failures under `keys`. If the attempt
+    has failed, it also drops those after the last success."""
+    listed = [digest(key, 8) for key in keys]
+    content = json.dumps({"attempt_failed": attempt_failed, "failures": listed})
+    return f"{_DROP}{token};{digest(content)}", content.encode()
+
+
+class History:
+    """An index of the journal."""
+
+    def __init__(self) -> None:
+        self.outcomes: dict[tuple[Kind, str], Recorded] = {}
+        self.slots: dict[Address, Slot] = {}
+        self.unfinished_effects: set[str] = set()
+        self.signals: dict[str, deque[JournalEntry]] = {}  # not taken yet, by name
+        self.failures: dict[str, Slot] = {}  # those that count, by the key of their entry
+        self.has_plain_steps = False
+        self.last_failed_attempt = 0  # the position at which an attempt last failed
+        self.last_success = 0  # the position of the last step, effect or signal
+        self._passed_on: set[str] = set()  # keys of waits whose signal went to another wait
+        self._abandoned: list[range] = []
+
+    def learn(self, entry: JournalEntry) -> None:
+        """Index the next entry of the journal."""
+        key, state = entry.stored_key, entry.state
+        if state is JournalState.SIGNAL:
+            self.signals.setdefault(entry.signal, deque()).append(entry)
+        elif state in _UNFINISHED:
+            self.unfinished_effects.add(key)
+        elif key.startswith(_DROP):
+            self._drop(entry.number, **json.loads(entry.outcome))
+        elif state in _OUTCOMES:
+            address, note = address_in(key) or (None, Note.NONE)
+            if address is not None and note:
+                self._note(self.slot(address), note, entry)
+                return
+            if address is not None:
+                self.slot(address)
+            elif state is JournalState.STEP:
+                self.has_plain_steps = True
+            self.outcomes[_OUTCOMES[state], key] = Recorded(entry.number, entry)
+            if state is not JournalState.TIMED_OUT:
+                self.last_success = entry.number
+
+    def slot(self, address: Address) -> Slot:
+        """Return the slot with this address. It is created if the journal has none."""
+        found = self.slots.get(address)
+        if found is None:
+            key = address.identity if address.named else address.key()
+            found = self.slots[address] = Slot(address, key)
+        return found
+
+    def outcome(self, slot: Slot) -> Recorded | None:
+        """Return the outcome of a call, if it has one."""
+        return self.outcomes.get((slot.address.kind, slot.key))
+
+    def is_abandoned(self, position: int) -> bool:
+        """Return whether an entry was made between a dropped failure and the end of its attempt. A
+        retry may take another path than the one that led there."""
+        return any(position in span for span in self._abandoned)
+
+    def spare_signals(self) -> list[Recorded]:
+        """Return the signals that waits took at the moment they were cancelled."""
+        waits = [one for one in self.failures.values() if one.address.kind is Kind.WAIT]
+        return [found for one in waits if (found := self.spare_signal(one)) is not None]
+
+    def spare_signal(self, slot: Slot) -> Recorded | None:
+        """Return the signal of a cancelled wait. A wait with a key keeps it for its next call."""
+        found = self.outcome(slot)
+        if found is None or slot.address.named or slot.key in self._passed_on:
+            return None
+        return found if found.entry.state is JournalState.WAITED else None
+
+    def _note(self, slot: Slot, note: Note, entry: JournalEntry) -> None:
+        if note is Note.DEADLINE:
+            slot.deadline_ms = json.loads(entry.outcome)
+        elif note is Note.ENDED:
+            at = Kind.EFFECT, json.loads(entry.outcome)
+            if at in self.outcomes:
+                self.outcomes[at] = self.outcomes[at]._replace(position=entry.number)
+                self.last_success = entry.number
+        elif note is Note.SIGNAL:
+            source, key = json.loads(entry.outcome)
+            self._passed_on.add(source)
+            signal = self.outcomes[Kind.WAIT, source].entry
+            self.outcomes[Kind.WAIT, key] = Recorded(entry.number, signal)
+            self.last_success = entry.number
+        else:
+            if slot.failure is not None:
+                del self.failures[slot.failure.entry.stored_key]
+            slot.failure, slot.cancelled = Recorded(entry.number, entry), note is Note.CANCELLED
+            self.failures[entry.stored_key] = slot
+
+    def _drop(self, position: int, attempt_failed: bool, failures: Collection[str]) -> None:
+        listed, first = set(failures), position
+        for key, slot in list(self.failures.items()):
+            assert slot.failure is not None
+            at = slot.failure.position
+            # A cancellation after a dropped failure was its consequence, as in a TaskGroup.
+            follows = at > self.last_success or (slot.cancelled and at > first)
+            is_dropped = digest(key, 8) in listed or (attempt_failed and follows)
+            if is_dropped and slot.key not in self._passed_on:
+                first = min(first, at)
+                self.drop(slot)
+        self._abandoned.append(range(first, position))
+        if attempt_failed:
+            self.last_failed_attempt = position
+
+    def drop(self, slot: Slot) -> None:
+        """Forget the failure of a call, so that it runs again."""
+        assert slot.failure is not None
+        del self.failures[slot.failure.entry.stored_key]
+        slot.failure, slot.cancelled, slot.dropped = None, False, True

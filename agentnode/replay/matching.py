@@ -1,0 +1,176 @@
+"""The choice of the journal entry that belongs to a call.
+
+Each call is counted within several groups, from those that share all its hints to those that share
+only its identity. An entry stores these counts. The entry with equal hints and an equal count is
+the call's own. Failing that, the wider groups are tried, in which order decides."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Hashable, Sequence
+from typing import Final, NamedTuple
+
+from agentnode.errors import ReplayError
+from agentnode.ports import ClaimedTask
+from agentnode.replay.calls import Call, Kind, legacy_identities
+from agentnode.replay.hints import Code, Hints, differ_in_unchanged_code
+from agentnode.replay.history import History
+from agentnode.replay.slots import Address, Slot, address_in, shortened
+
+WAITS_LEVEL: Final = 8
+"""The feature level from which a task can wait for several things, and waits have hints."""
+
+
+def groups_of(address: Address) -> tuple[Hashable, ...]:
+    """Return the groups in which a call is counted, narrowest first."""
+    who = address.kind, address.named, address.identity
+    if address.named:
+        return (who,)
+    site, branch, function, state, _ = address.hints
+    return (
+        (who, site, branch, function, state),
+        (who, branch, function, state),
+        (who, "site", site),
+        (who, "function", function),
+        who,
+    )
+
+
+class Request(NamedTuple):
+    """A call that has been counted. `callers` are the user's functions on the stack."""
+
+    call: Call
+    address: Address
+    callers: Sequence[Code]
+
+
+class Matcher:
+    """Assigns slots to the calls of one run. `is_branch` says whether hints describe a branch that
+    exists in this run."""
+
+    def __init__(
+        self, history: History, claim: ClaimedTask, is_branch: Callable[[Hints], bool]
+    ) -> None:
+        self._history = history
+        self._claim = claim
+        self._is_branch = is_branch
+        self._counts: Counter[Hashable] = Counter()
+        self._legacy_counts: Counter[str] = Counter()
+        self._index: dict[tuple[Hashable, int], list[Slot]] = {}
+        self._left: Counter[Hashable] = Counter()  # slots that no call has taken, by identity
+        self._highest: Counter[Hashable] = Counter()  # count, by identity
+        if claim.handover is not None and (found := address_in(claim.handover.wait_key)):
+            history.slot(found[0])
+        for address, slot in history.slots.items():
+            groups = groups_of(address)
+            for at in zip(groups, address.counts, strict=True):
+                self._index.setdefault(at, []).append(slot)
+            self._left[groups[-1]] += 1
+            self._highest[groups[-1]] = max(self._highest[groups[-1]], address.counts[-1])
+
+    def count(self, call: Call, hints: Hints, callers: Sequence[Code]) -> Slot | Request:
+        """Count a call that starts, and return its slot. If order has to decide, return a request
+        for `choose` instead. That gives concurrent calls time to take their own entries first."""
+        address = Address(call.kind, call.named, shortened(call.identity), (), hints)
+        groups, counts = groups_of(address), self._counts
+        address = address._replace(counts=tuple([counts[group] + 1 for group in groups]))
+        for slot in self._index.get((groups[0], address.counts[0]), ()):
+            if not slot.taken:
+                for group, count in zip(groups, slot.address.counts, strict=True):
+                    counts[group] = max(counts[group], count)
+                return self._take(call, slot)
+            if self._observed_at(slot):
+                raise ReplayError(
+                    f"the recorded outcome of {call} went to another call with the same name and"
+                    " arguments: the calls came in another order than before. Give each a key="
+                )
+        for group in groups:
+            counts[group] += 1
+        request = Request(call, address, callers)
+        return request if self._left[groups[-1]] and not call.named else self._new(request)
+
+    def choose(self, request: Request) -> Slot:
+        """Return the slot that the order of the calls selects, or a new one."""
+        call, address, _ = request
+        conflict = False
+        for at in zip(groups_of(address), address.counts, strict=True):
+            for slot in self._index.get(at, ()):
+                if slot.taken or self._is_of_another_branch(slot, address.hints):
+                    continue
+                if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
+                    conflict = conflict or self._must_be_replayed(slot)
+                elif not _is_of_another_function(slot, request):
+                    return self._take(call, slot)
+        if conflict:
+            raise ReplayError(
+                f"{call} was recorded at another line of the same code, so the handler took another"
+                " path than before. Read the time, random numbers and outside data in steps, or"
+                " give the call a key="
+            )
+        return self._new(request)
+
+    def _is_of_another_branch(self, slot: Slot, hints: Hints) -> bool:
+        return slot.address.hints.branch != hints.branch and self._is_branch(slot.address.hints)
+
+    def _observed_at(self, slot: Slot) -> int:
+        found = slot.failure or self._history.outcome(slot)
+        return 0 if found is None else found.position
+
+    def _must_be_replayed(self, slot: Slot) -> bool:
+        found = slot.failure or self._history.outcome(slot)
+        if found is None or self._history.is_abandoned(found.position):
+            return False
+        # A retry need not pass through the exception handlers of the attempt that failed.
+        return not slot.address.hints.cleanup or found.entry.attempt == self._claim.attempt
+
+    def _new(self, request: Request) -> Slot:
+        call, address, _ = request
+        who, count = groups_of(address)[-1], address.counts[-1]
+        if (who, count) in self._index:  # the count names the scope of nested calls
+            count = max(self._highest[who], self._counts[who]) + 1
+            self._counts[who] = count
+            address = address._replace(counts=(*address.counts[:-1], count))
+        return self._open(call, self._history.slot(address))
+
+    def _take(self, call: Call, slot: Slot) -> Slot:
+        self._left[groups_of(slot.address)[-1]] -= 1
+        return self._open(call, slot)
+
+    def _open(self, call: Call, slot: Slot) -> Slot:
+        """Find the key of the outcome, which has no hints if it is named or was recorded so."""
+        slot.taken = True
+        left = self._claim.handover
+        if call.named:
+            slot.key = call.identity
+        elif call.kind is Kind.WAIT:
+            plain = _plain_key(call.identity, slot.address.counts[-1])
+            in_use = (Kind.WAIT, plain) in self._history.outcomes or (
+                left and left.wait_key == plain
+            )
+            is_needed = in_use or self._claim.feature_level < WAITS_LEVEL
+            if is_needed and self._history.outcome(slot) is None:
+                slot.key = plain
+        elif self._history.has_plain_steps and slot.failure is None:
+            self._find_legacy_step(call, slot)
+        if call.kind is Kind.WAIT and left is not None and left.wait_key == slot.key:
+            slot.deadline_ms = left.wait_deadline_ms or slot.deadline_ms
+        return slot
+
+    def _find_legacy_step(self, call: Call, slot: Slot) -> None:
+        for identity in legacy_identities(call):
+            self._legacy_counts[identity] += 1
+            key = _plain_key(identity, self._legacy_counts[identity])
+            if (Kind.STEP, key) in self._history.outcomes and self._history.outcome(slot) is None:
+                slot.key = key
+
+
+def _plain_key(identity: str, count: int) -> str:
+    return identity if count == 1 else f"{identity}#{count}"
+
+
+def _is_of_another_function(slot: Slot, request: Request) -> bool:
+    """Return whether an entry is that of a lambda which still exists next to the one called."""
+    recorded = slot.address.hints.function
+    return recorded != request.address.hints.function and any(
+        recorded in code.inner_functions for code in request.callers
+    )

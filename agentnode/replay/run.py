@@ -1,0 +1,359 @@
+"""One run of a handler, from its top to its end or its suspension."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import sys
+import threading
+from collections.abc import Callable
+from functools import cached_property
+from typing import Any, Final, NamedTuple, NoReturn
+
+from agentnode.errors import (
+    ReplayError,
+    StepFailedError,
+    StepRunningError,
+    TaskCancelledError,
+    TaskSuspended,
+)
+from agentnode.held import CancelReason, HeldTask
+from agentnode.outcome import Done, Failed, Outcome, Suspended, from_exception, give_up_locks
+from agentnode.ports import JournalState, JournalWrite
+from agentnode.replay import failures, timeouts
+from agentnode.replay.branches import Branches, Origin
+from agentnode.replay.calls import Call, Kind
+from agentnode.replay.effects import Effects
+from agentnode.replay.hints import Describer, Hints, call_site
+from agentnode.replay.history import History, drop_entry
+from agentnode.replay.journal import Journal, Written
+from agentnode.replay.matching import Matcher, Request
+from agentnode.replay.order import Order
+from agentnode.replay.scope import current_step
+from agentnode.replay.slots import Note, Slot
+from agentnode.replay.waits import Waits
+from agentnode.services import ContextServices, Observation
+from coord import clock
+
+GRACE_S: Final = 0.05
+"""How long a handler with several branches must be without durable calls before it suspends."""
+
+
+class _Unwinding(asyncio.CancelledError, TaskSuspended):
+    """The suspension of a coroutine. As a cancellation, it cannot become a result of `gather`."""
+
+
+class _Raised(NamedTuple):
+    error: BaseException
+    key: str  # of its entry
+
+
+class Run:
+    """The state that all durable calls of one run share. `origin`, `begin` and `end` work in any
+    thread. Everything else belongs to the event loop."""
+
+    def __init__(self, held: HeldTask, services: ContextServices) -> None:
+        self.held = held
+        self.services = services
+        self.history = History()
+        self.journal = Journal(held, services.journal)
+        self._describer = Describer()
+        self.branches = Branches(self._describer)
+        self.order = Order(self.branches)
+        self.in_threads = False
+        self.held_back: asyncio.Event | None = None  # while a suspension is being requested
+        self._began_s = self._active_s = clock.now_s()
+        self._lock = threading.Lock()
+        self._open = 0
+        self._exclusive: set[tuple[Kind, str]] = set()
+        self._raised: dict[int, _Raised] = {}
+        self._unwind: Callable[[], object] = lambda: None
+        self._suspended_for: str | None = None
+        self._broken: ReplayError | None = None
+        self._escaped: BaseException | None = None
+        self._ended = False
+
+    @cached_property
+    def effects(self) -> Effects:
+        write = self.journal.write_in_order if self.order.is_open else self.journal.write
+        return Effects(self.held, self.journal, write, self.history, self.services.kv)
+
+    @cached_property
+    def waits(self) -> Waits:
+        waits = Waits(self.held, self.services.waits, self.journal, self.history, self, self._flush)
+        if self.in_threads:
+            self.held.on_cancel(lambda: waits.end_all(self.held.cancellation))
+        return waits
+
+    @cached_property
+    def _matcher(self) -> Matcher:
+        return Matcher(self.history, self.held.claim, self.branches.exists)
+
+    # ---- beginning and end
+
+    async def load(self) -> None:
+        """Read the journal. This comes before the handler, whose timeouts it might exceed."""
+        for entry in await self.journal.load():
+            self.history.learn(entry)
+        newest = next(reversed(self.history.failures.values()), None)
+        if newest is None or newest.failure is None:
+            return
+        position, entry = newest.failure
+        # The cluster may have ended an attempt whose worker did not get to drop its failures.
+        is_over = json.loads(entry.outcome)["attempt"] != self._attempt
+        if is_over and position > self.history.last_failed_attempt:
+            self.learn(await self.journal.write(self.dropping([], attempt_failed=True)))
+
+    def watch(self, work: Any, unwind: Callable[[], object] = lambda: None) -> None:
+        """Order the calls of the current task, which awaits `work`, and of those that it starts.
+        `unwind` cancels the handler when the task suspends."""
+        self.branches.watch(work)
+        self.order.is_open = True
+        self._unwind = unwind
+
+    def watch_thread(self) -> None:
+        """Note that the handler runs in the current thread."""
+        self.branches.watch_thread()
+        self.in_threads = True
+
+    def escaped(self, error: BaseException) -> None:
+        """Note the exception with which the handler has ended."""
+        self._escaped = error
+
+    def close(self) -> None:
+        """Note that the handler has ended. Calls that it left behind record only their values."""
+        self._ended = True
+        self._stop(TaskCancelledError if self.in_threads else asyncio.CancelledError)
+
+    async def finish(self, outcome: Outcome) -> Outcome:
+        """End the run, and return its outcome. A ReplayError counts even if the handler has caught
+        it."""
+        try:
+            if self.held_back is not None:
+                await self.held_back.wait()
+            self.close()
+            if self._suspended_for is not None:
+                # The worker drops a result with a warning, because it no longer has the lease.
+                return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
+            if (broken := self._broken or self._lost_type()) is not None:
+                give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
+                return from_exception(broken, ())
+            reason = self.held.cancel_reason
+            has_failed = isinstance(outcome, Failed) and reason is None
+            if self.history.failures and (has_failed or reason is CancelReason.TIMEOUT):
+                await self._drop_failures()
+            return outcome
+        finally:
+            self.branches.close()
+            self._raised.clear()
+            self._escaped = None
+
+    async def _drop_failures(self) -> None:
+        chain = () if self._escaped is None else failures.chain_of(self._escaped)
+        keys = [self._raised[id(one)].key for one in chain if id(one) in self._raised]
+        with contextlib.suppress(Exception):  # the failure of the attempt must still be reported
+            await self.journal.write_in_order(self.dropping(keys, attempt_failed=True))
+
+    def _lost_type(self) -> ReplayError | None:
+        """Return an error if a failure that the handler once caught has escaped for lack of its
+        class. Dropping it would make the step run again, with another outcome."""
+        error = self._escaped
+        if not isinstance(error, StepFailedError) or error.has_its_type:
+            return None
+        raised = self._raised.get(id(error))
+        slot = raised and self.history.failures.get(raised.key)
+        if not slot or not slot.failure or slot.failure.position > self.history.last_success:
+            return None
+        return ReplayError(
+            f"the handler caught a {error.type_name} before, but that class cannot be rebuilt on"
+            f" replay ({error}). Catch StepFailedError as well, or handle the error inside the step"
+        )
+
+    def _stop(self, error: Callable[[], BaseException]) -> None:
+        if "waits" in self.__dict__:
+            self.waits.end_all(error)
+        self.order.close()
+
+    # ---- calls
+
+    def origin(self) -> Origin:
+        """Return where the current call is made."""
+        site, callers = call_site()
+        scope = current_step()
+        scope = scope if scope is not None and scope.owner is self else None
+        return Origin(site, callers, self.branches.hint(site), scope, sys.exception() is not None)
+
+    def check(self) -> None:
+        """Raise an exception if no call may start."""
+        if self._suspended_for is not None:
+            raise self.suspension()
+        if self._broken is not None:
+            raise self._broken
+        self.held.check_cancelled()
+
+    def begin(self, call: Call, origin: Origin) -> Slot | Request:
+        """Count a call, which is open until `end`. Raises StepRunningError if it could not be told
+        from one that is open."""
+        hints = Hints()
+        if not call.named:
+            described = ("", "")
+            if call.function is not None:
+                described = self._describer.function(call.function, call.args)
+            hints = Hints(origin.site, origin.branch, *described, "x" if origin.cleanup else "")
+        is_exclusive = call.kind is not Kind.WAIT and (call.named or self.in_threads)
+        with self._lock:
+            if is_exclusive and (call.kind, call.identity) in self._exclusive:
+                raise StepRunningError(call.identity)
+            try:
+                found = self._matcher.count(call, hints, origin.callers)
+            except ReplayError as error:
+                self.break_with(error)
+            if is_exclusive:
+                self._exclusive.add((call.kind, call.identity))
+            self._open += 1
+        self.order.activity()
+        return found
+
+    def choose(self, request: Request) -> Slot:
+        """See `Matcher.choose`."""
+        with self._lock:
+            try:
+                return self._matcher.choose(request)
+            except ReplayError as error:
+                self.break_with(error)
+
+    def end(self, call: Call) -> None:
+        """Close a call."""
+        with self._lock:
+            self._open -= 1
+            self._exclusive.discard((call.kind, call.identity))
+            self._active_s = clock.now_s()
+        self.order.activity()
+        if self._open and "waits" in self.__dict__:
+            if not self.in_threads:
+                self.waits.wake()
+                return
+            with contextlib.suppress(RuntimeError):  # the worker has ended
+                self.services.loop.call_soon_threadsafe(self.waits.wake)
+
+    def observe(self, call: Call, origin: Origin, outcome: bytes | BaseException) -> None:
+        """Report what the handler gets from a call to whoever checks the replay."""
+        if self.services.observe is not None and origin.scope is None:
+            seen = outcome if isinstance(outcome, bytes) else type(outcome).__name__
+            name = f"{call.kind} {call.identity!r}"
+            self.services.observe(Observation(name, seen, origin.branch, origin.cleanup))
+
+    # ---- failures
+
+    @property
+    def is_recording(self) -> bool:
+        """False once exceptions stem from the end of the run, and not from the calls themselves."""
+        is_over = self._ended or self._suspended_for is not None or self._broken is not None
+        return not is_over and not self.held.is_cancelled
+
+    @property
+    def elapsed_ms(self) -> int:
+        return round((clock.now_s() - self._began_s) * 1_000)
+
+    @property
+    def _attempt(self) -> int:
+        """The number of the attempt, not counting those that ended with a lost lease."""
+        return self.held.claim.attempt - self.held.claim.lost_leases
+
+    def failure(self, slot: Slot, note: Note, content: dict[str, Any]) -> JournalWrite:
+        """Return the item that records a failure or a cancellation."""
+        key = slot.address.key(note, self.held.claim.fencing_token)
+        data = json.dumps({**content, "attempt": self._attempt}).encode()
+        return JournalWrite(JournalState.STEP, key, data)
+
+    def dropping(self, keys: list[str], *, attempt_failed: bool) -> JournalWrite:
+        """Return the item that drops failures: see `drop_entry`."""
+        token = self.held.claim.fencing_token
+        entry = drop_entry(keys, attempt_failed=attempt_failed, token=token)
+        return JournalWrite(JournalState.STEP, *entry)
+
+    def learn(self, written: Written) -> None:
+        """Add a note that was just written to the history."""
+        position, entry = written.recorded
+        self.history.learn(entry._replace(number=position))
+
+    def raising(self, slot: Slot, error: BaseException) -> None:
+        """Remember which entry an exception stands for, in case it escapes the handler."""
+        if slot.failure is not None:
+            self._raised[id(error)] = _Raised(error, slot.failure.entry.stored_key)
+
+    def replayed_failure(self, call: Call, slot: Slot) -> BaseException:
+        """Return the recorded exception of a call."""
+        assert slot.failure is not None
+        error = failures.rebuild(json.loads(slot.failure.entry.outcome), str(call), self._lost)
+        self.raising(slot, error)
+        return error
+
+    def _lost(self, what: str) -> NoReturn:
+        self.break_with(
+            ReplayError(
+                f"{what} is not plain data, so it was not recorded. Handle the exception inside the"
+                " step, and return or raise what the handler needs"
+            )
+        )
+
+    def break_with(self, error: ReplayError) -> NoReturn:
+        """Raise an error that ends the attempt, even if the handler catches it."""
+        self._broken = self._broken or error
+        raise error
+
+    # ---- suspension: the methods of `waits.Handler`
+
+    async def drained(self) -> None:
+        await self.order.drained()
+
+    def grace_left_s(self, pending: int) -> float | None:
+        if self._open > pending or timeouts.has_sleeping_task(self.branches):
+            return None
+        if self.branches.alone or not (self.order.is_open or self.in_threads):
+            return 0
+        if self.in_threads and not self.branches.has_threads:
+            return 0
+        return max(0, self._active_s + GRACE_S - clock.now_s())
+
+    def waiting_begins(self) -> None:
+        """Start the grace period again."""
+        self._active_s = clock.now_s()
+
+    def hold_calls(self, pending: int) -> bool:
+        with self._lock:
+            if self._open > pending:
+                return False
+            self.held_back = asyncio.Event()
+            return True
+
+    def release_calls(self, suspended_for: str | None) -> None:
+        assert self.held_back is not None
+        self._suspended_for = suspended_for
+        gate, self.held_back = self.held_back, None
+        gate.set()
+        if suspended_for is not None:
+            self._unwind()
+            self._stop(self.suspension)
+
+    @property
+    def is_suspended(self) -> bool:
+        return self._suspended_for is not None
+
+    def suspension(self) -> TaskSuspended:
+        """Return the exception that unwinds the handler."""
+        return (TaskSuspended if self.in_threads else _Unwinding)(self._suspended_for)
+
+    async def _flush(self) -> None:
+        if self.held.has_checkpoint:
+            await confirm(self.held, self.services)
+
+
+async def confirm(held: HeldTask, services: ContextServices) -> None:
+    """Return when the handler's reports are durable. A cancelled handler may do this too while the
+    lease holds, because its last checkpoint is worth keeping."""
+    while not await services.leases.confirm(held):
+        if held.lost or held.cancelled.is_set():
+            raise TaskCancelledError("the checkpoint could not be stored")
+        await asyncio.sleep(0.1)

@@ -1,0 +1,39 @@
+"""The step or effect that encloses the running code."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar, Token
+
+from agentnode.replay.calls import Call
+from agentnode.replay.slots import Slot
+
+
+class Scope:
+    """A step or effect whose function is running, as a context manager. Tasks that the function
+    starts inherit it. `owner` tells the runs apart when one handler calls another directly."""
+
+    __slots__ = ("_token", "call", "owner", "running", "slot")
+
+    def __init__(self, owner: object, call: Call, slot: Slot) -> None:
+        self.owner = owner
+        self.call = call
+        self.slot = slot
+        self.running = False
+
+    def __enter__(self) -> Scope:
+        self.running = True
+        self._token: Token[Scope | None] = _current.set(self)
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self.running = False
+        if kind is not GeneratorExit:  # an abandoned coroutine is closed in another context
+            _current.reset(self._token)
+
+
+_current: ContextVar[Scope | None] = ContextVar("step", default=None)
+
+
+def current_step() -> Scope | None:
+    """Return the step or effect that encloses the caller, if there is one."""
+    return _current.get()

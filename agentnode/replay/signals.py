@@ -1,0 +1,50 @@
+"""Waits as the handler sees them: a signal of the requested type, or an exception."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from agentnode.errors import PermanentError
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call, Kind, wait_of
+from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.events import Event, WaitOptions, event_of
+from agentnode.replay.run import Run
+from agentnode.replay.scope import current_step
+
+
+async def sleep(run: Run, origin: Origin, options: WaitOptions) -> None:
+    """Return when the duration in `options` has passed."""
+    await DurableCall(run, wait_of((), options.get("key")), origin).wait((), options)
+
+
+async def next_value(
+    run: Run, origin: Origin, signal: str, returns: Any, options: WaitOptions
+) -> Any:
+    """Return the value of the signal that ends a wait."""
+    return (await next_event(run, origin, (signal,), returns, options)).value
+
+
+async def next_event(
+    run: Run, origin: Origin, signals: Sequence[str], returns: Any, options: WaitOptions
+) -> Event:
+    """Return the signal that ends a wait. One with a value of the wrong type raises PermanentError.
+    If that ends the task and an operator retries it, it waits for another signal instead."""
+    key = options.get("key")
+    while True:
+        entry = await DurableCall(run, wait_of(signals, key), origin).wait(signals, options)
+        try:
+            return event_of(entry, returns)
+        except PermanentError as error:
+            refusal = Call(Kind.STEP, f"{entry.key}:refused", True, Any, _refuse, [error])
+        await DurableCall(run, refusal, origin).step()
+        key = f"{entry.key}:again"
+
+
+def _refuse(error: PermanentError) -> str:
+    """Fail as a step, so that the failure replays until it has ended an attempt."""
+    step = current_step()
+    if step is None or not step.slot.dropped:
+        raise error
+    return str(error)

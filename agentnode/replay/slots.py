@@ -1,0 +1,107 @@
+"""Slots: the place of one call in the journal, and the keys of the entries about it.
+
+The outcome of a call with a key is stored under that key. Everything else is stored under
+
+    IDENTITY[#COUNT][ (NOTE)] <unit separator> NOTE;TOKEN;KIND;NAMED;COUNTS;HINTS...
+
+The client shows the first part as the entry's `key` and the rest as its `hint`. Notes are ordinary
+step entries, so they need no support from the cluster."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+from agentnode.ports import JournalEntry
+from agentnode.replay.calls import Kind
+from agentnode.replay.hints import Hints, digest
+from coord.client.journal_types import HINT_MARK
+
+_MAX_IDENTITY_CHARS: Final = 210  # leaves space for the hints, even in four-byte characters
+
+
+class Note(StrEnum):
+    """What an entry says about a call, apart from its outcome."""
+
+    NONE = ""
+    FAILED = "failed"
+    CANCELLED = "cancelled"
+    DEADLINE = "deadline"  # of a wait that overlaps other calls
+    ENDED = "ended"  # marks the moment at which an effect ended, if it overlapped other calls
+    SIGNAL = "signal"  # the wait received the signal that a cancelled wait had taken
+
+
+class Address(NamedTuple):
+    """What the journal knows a call by. `counts` says how many calls of this identity had started,
+    for each of the groups in `matching.groups_of`. The last one counts them all."""
+
+    kind: Kind
+    named: bool
+    identity: str
+    counts: tuple[int, ...]
+    hints: Hints
+
+    @property
+    def label(self) -> str:
+        """The identity, and its count from the second call on."""
+        count = self.counts[-1]
+        return self.identity if count == 1 else f"{self.identity}#{count}"
+
+    def key(self, note: Note = Note.NONE, token: int = 0) -> str:
+        """Return the key of an entry about this call. A call whose failure was dropped may fail
+        again, so such notes include the fencing `token`."""
+        shown = f"{self.label} ({note})" if note else self.label
+        counts = ",".join(map(str, self.counts))
+        fields = f"{note};{token or ''};{self.kind};{self.named:d};{counts};{';'.join(self.hints)}"
+        return f"{shown}{HINT_MARK}{fields}"
+
+
+def shortened(identity: str) -> str:
+    """Return an identity that fits into a key together with its hints."""
+    if len(identity) <= _MAX_IDENTITY_CHARS:
+        return identity
+    return identity[: _MAX_IDENTITY_CHARS - 12] + digest(identity, 12)
+
+
+def address_in(key: str) -> tuple[Address, Note] | None:
+    """Return what a key is about, or None if it is a plain key."""
+    shown, mark, hint = key.rpartition(HINT_MARK)
+    if not mark:
+        return None
+    try:
+        text, _, kind, named, listed, *hints = hint.split(";")
+        note, counts = Note(text), tuple(map(int, listed.split(",")))
+        label = shown.removesuffix(f" ({note})") if note else shown
+        identity = label if counts[-1] == 1 else label.removesuffix(f"#{counts[-1]}")
+        return Address(Kind(kind), named == "1", identity, counts, Hints(*hints)), note
+    except (TypeError, ValueError):
+        return None
+
+
+class Recorded(NamedTuple):
+    """An entry, and its position in the order in which the handler observes outcomes."""
+
+    position: int
+    entry: JournalEntry
+
+
+class Slot:
+    """What is known about one call. `key` is that of its outcome. A `failure`, which may be a
+    cancellation, takes precedence over the outcome."""
+
+    __slots__ = ("address", "cancelled", "deadline_ms", "dropped", "failure", "key", "taken")
+
+    def __init__(self, address: Address, key: str) -> None:
+        self.address = address
+        self.key = key
+        self.failure: Recorded | None = None
+        self.cancelled = False
+        self.dropped = False  # an earlier failure no longer counts
+        self.deadline_ms: int | None = None  # of a wait, in cluster time
+        self.taken = False  # by a call of this run
+
+    @property
+    def scope(self) -> str:
+        """The part of their identity that calls inside this one share."""
+        address = self.address
+        return f"{address.kind} {address.identity if address.named else address.label}"

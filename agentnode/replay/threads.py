@@ -1,0 +1,134 @@
+"""Steps and effects of a handler that runs in threads.
+
+The function runs in the calling thread, and only the writes go to the event loop. Threads cannot
+cancel a call, and the order between them is not recorded."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from agentnode.errors import SideEffectNotDoneError, TaskCancelledError
+from agentnode.ports import JournalState, JournalWrite
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call
+from agentnode.replay.effects import Announced
+from agentnode.replay.failures import record_of
+from agentnode.replay.journal import is_without_journal
+from agentnode.replay.run import Run
+from agentnode.replay.scope import Scope
+from agentnode.replay.slots import Note, Slot
+
+OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
+"""Runs a coroutine on the worker's event loop, and blocks until it has returned."""
+
+
+class BlockingCall:
+    """One call, from its start until the handler has its outcome."""
+
+    def __init__(self, run: Run, call: Call, origin: Origin, on_loop: OnLoop) -> None:
+        self._run = run
+        self._call = call
+        self._origin = origin
+        self._on_loop = on_loop
+        self._slot: Slot
+
+    def step(self) -> Any:
+        """Return the outcome of a step."""
+        return self._observe(self._run_step)
+
+    def once(self, repeatable: bool) -> Any:
+        """Return the outcome of an effect."""
+        return self._observe(lambda: self._run_effect(repeatable))
+
+    def _observe(self, perform: Callable[[], tuple[bytes, Any]]) -> Any:
+        run, call = self._run, self._call
+        run.check()
+        found = run.begin(call, self._origin)
+        try:
+            if (gate := run.held_back) is not None:
+                self._on_loop(gate.wait())
+            run.check()
+            self._slot = found if isinstance(found, Slot) else run.choose(found)
+            outcome, value = self._replay() or perform()
+        except Exception as error:
+            if run.is_recording:
+                run.observe(call, self._origin, error)
+            raise
+        finally:
+            run.end(call)
+        run.observe(call, self._origin, outcome)
+        return value
+
+    def _replay(self) -> tuple[bytes, Any] | None:
+        if self._slot.failure is not None and not self._slot.cancelled:
+            raise self._run.replayed_failure(self._call, self._slot)
+        if (recorded := self._run.history.outcome(self._slot)) is None:
+            return None
+        return recorded.entry.outcome, self._call.decode(recorded.entry.outcome)
+
+    def _invoke(self) -> Any:
+        with Scope(self._run, self._call, self._slot):
+            return self._call.invoke()
+
+    def _run_step(self) -> tuple[bytes, Any]:
+        try:
+            value = self._invoke()
+        except Exception as error:
+            self._failed(error)
+            raise
+        outcome = self._call.encode(value)
+        value = self._call.decode(outcome)
+        counts = self._record(JournalWrite(JournalState.STEP, self._slot.key, outcome))
+        return counts, value if counts == outcome else self._call.decode(counts)
+
+    def _run_effect(self, repeatable: bool) -> tuple[bytes, Any]:
+        effects = self._run.effects
+        try:
+            announced = self._on_loop(effects.begin(self._call, repeatable=repeatable))
+            if isinstance(announced, bytes):
+                return announced, self._call.decode(announced)
+            value = self._act(announced)
+        except Exception as error:
+            self._failed(error)
+            raise
+        outcome, value = effects.outcome_of(self._call, value)
+        if announced.intent is not None:
+            self._on_loop(effects.finish_in_ledger(announced.intent, outcome))
+        else:
+            self._record(*effects.ending(announced, self._slot, outcome))
+        return outcome, value
+
+    def _act(self, announced: Announced) -> Any:
+        run = self._run
+        try:
+            if not run.held.is_cancelled:
+                return self._invoke()
+        except SideEffectNotDoneError:
+            self._on_loop(run.effects.abandon(announced))
+            raise
+        self._on_loop(run.effects.abandon(announced))
+        raise run.held.cancellation()
+
+    def _record(self, *items: JournalWrite) -> bytes:
+        """Record an outcome, and return the one that counts."""
+        recorded = self._on_loop(self._run.journal.write(*items)).recorded
+        if self._call.named:
+            self._run.history.outcomes[self._call.kind, self._slot.key] = recorded
+        outcome: bytes = recorded.entry.outcome
+        return outcome
+
+    def _failed(self, error: Exception) -> None:
+        run = self._run
+        if isinstance(error, TaskCancelledError) or not run.is_recording:
+            return
+        item = run.failure(self._slot, Note.FAILED, record_of(error))
+        try:
+            self._on_loop(self._note(item))
+        except Exception as refusal:
+            if not is_without_journal(refusal):
+                raise
+        run.raising(self._slot, error)
+
+    async def _note(self, item: JournalWrite) -> None:
+        self._run.learn(await self._run.journal.write(item))

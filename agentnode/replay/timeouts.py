@@ -1,0 +1,76 @@
+"""The asyncio timeouts that enclose a durable call.
+
+They live in the worker's memory. A task must not suspend while one is pending, because the timeout
+would never fire. And on replay, a timeout that cancelled a call has to fire at the same point in
+the order of events, without the handler waiting for it again.
+
+asyncio offers no list of a task's timeouts, so they are looked up in its suspended coroutines."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections.abc import Iterator
+from types import MethodType
+from typing import Any, Final
+
+from agentnode.replay.branches import Branch, Branches
+
+# `asyncio.wait`, and `asyncio.wait_for` of Python 3.11, end when their local `waiter` is done.
+_WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
+
+Timer = asyncio.Timeout | asyncio.Future[Any]
+
+
+def enclosing(branch: Branch) -> dict[str, Timer]:
+    """Return the timeouts of a branch and its ancestors, by names that the next run will share.
+    None of these tasks may be running."""
+    return {
+        f"{depth}.{number}": timer
+        for depth, one in enumerate(branch.lineage())
+        for number, timer in enumerate(_timers_of(one.work))
+    }
+
+
+def has_expired(timer: Timer) -> bool:
+    """Return whether the timeout has fired."""
+    if isinstance(timer, asyncio.Timeout):
+        return timer.expired()
+    return timer.done() and not timer.cancelled()
+
+
+def expire(timer: Timer) -> None:
+    """Fire the timeout now."""
+    if isinstance(timer, asyncio.Timeout):
+        if not timer.expired():
+            timer.reschedule(asyncio.get_running_loop().time())
+    elif not timer.done():
+        timer.set_result(None)
+
+
+def has_sleeping_task(branches: Branches) -> bool:
+    """Return whether a task is nothing but an `asyncio.sleep`, as the timer of a race is."""
+    return any(getattr(one.work, "cr_code", None) is asyncio.sleep.__code__ for one in branches)
+
+
+def _timers_of(work: Any) -> Iterator[Timer]:
+    while (frame := getattr(work, "cr_frame", None)) is not None:
+        if frame.f_code.co_name in _WAITING_FUNCTIONS and frame.f_globals is vars(asyncio.tasks):
+            names = frame.f_locals
+            if names["timeout"] is not None and "waiter" in names:
+                yield names["waiter"]
+        yield from _entered_by(work)
+        work = work.cr_await
+
+
+def _entered_by(work: object) -> Iterator[asyncio.Timeout]:
+    """Yield the timeouts of the `async with` blocks that a coroutine or generator is in. Each block
+    keeps a bound `__aexit__` on the frame's stack."""
+    for one in gc.get_referents(work):
+        if type(one) is MethodType and getattr(one, "__name__", "") == "__aexit__":
+            manager = one.__self__
+            if isinstance(manager, asyncio.Timeout):
+                if manager.when() is not None:
+                    yield manager
+            elif type(manager).__module__ == "contextlib":
+                yield from _entered_by(getattr(manager, "gen", None))

@@ -1,0 +1,355 @@
+"""The pending waits of one run: how they end, and when the task suspends.
+
+A wait that is alone suspends the task under its own key, and the cluster ends it. Waits that
+overlap other calls are ended by the worker. It notes their deadlines in the journal and polls for
+signals while steps run. Then it suspends the task until any signal or the first deadline."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple, Protocol
+
+import structlog
+
+from agentnode.held import HeldTask
+from agentnode.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
+from agentnode.replay.calls import Kind
+from agentnode.replay.history import History
+from agentnode.replay.journal import Journal, insist
+from agentnode.replay.matching import WAITS_LEVEL
+from agentnode.replay.slots import Note, Recorded, Slot
+from coord import clock
+
+_NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
+_MAX_NAMES: Final = 16
+_POLL_S: Final = (0.05, 2.0)  # a tenth of the time waited so far, within these bounds
+
+
+class Suspension(NamedTuple):
+    """A request to the cluster: the arguments of `Tasks.suspend`."""
+
+    key: str
+    signals: Sequence[str]
+    wait_ms: int | None
+    keep_concurrency: bool = False
+    journal_length: int | None = None
+
+
+async def suspend(held: HeldTask, api: WaitsApi, request: Suspension) -> JournalEntry | None:
+    """Return how a wait has ended, or None if the task is now suspended and no longer held. This
+    makes one request, and raises its CoordError."""
+    call = partial(
+        api.suspend,
+        held.claim,
+        request.key,
+        request.signals,
+        wait_ms=request.wait_ms,
+        keep_concurrency=request.keep_concurrency,
+        journal_length=request.journal_length,
+    )
+    if request.wait_ms == 0:
+        return await call()
+    held.settling = True  # the end of the lease is what this asks for
+    try:
+        entry = await call()
+    finally:
+        held.settling = False
+    if entry is None:
+        held.lost = True
+        held.cancel_detail = "the task waits already, but its handler went on"
+    return entry
+
+
+@dataclass(slots=True, eq=False)
+class Pending:
+    """A wait that has not ended. `has_timeout` says whether an asyncio timeout encloses it."""
+
+    slot: Slot
+    signals: Sequence[str]
+    deadline_ms: float | None
+    keep_concurrency: bool
+    on_end: Callable[[Recorded | BaseException], None]
+    has_timeout: Callable[[], bool]
+
+
+class Handler(Protocol):
+    """What the waits need to know about the handler."""
+
+    async def drained(self) -> None:
+        """Return when it has reacted to all outcomes so far."""
+
+    def grace_left_s(self, pending: int) -> float | None:
+        """Return the time until it may be suspended, or None while other calls are running."""
+
+    def hold_calls(self, pending: int) -> bool:
+        """Keep new calls from starting. Return False if one has started already."""
+
+    def release_calls(self, suspended_for: str | None) -> None:
+        """Let calls start again, or unwind the handler if the task was suspended."""
+
+
+class Waits:
+    """The waits of one run. `flush` makes the last checkpoint durable."""
+
+    def __init__(
+        self,
+        held: HeldTask,
+        api: WaitsApi,
+        journal: Journal,
+        history: History,
+        handler: Handler,
+        flush: Callable[[], Awaitable[None]],
+    ) -> None:
+        self._held = held
+        self._api = api
+        self._journal = journal
+        self._history = history
+        self._handler = handler
+        self._flush = flush
+        self._pending: dict[Pending, None] = {}
+        self._driver: asyncio.Task[None] | None = None
+        self._changed = asyncio.Event()
+        self._polled_s = -math.inf
+        self._since_s = 0.0
+        self._warned: set[str] = set()
+        self.cancelling = 0  # waits whose cancellation is being recorded
+
+    def now_ms(self) -> float:
+        """Return an estimate of cluster time that is never ahead of it."""
+        return self._held.claim.cluster_time_ms + (clock.now_s() - self._held.arrived_s) * 1_000
+
+    def add(self, wait: Pending) -> None:
+        """Begin a wait."""
+        self._pending[wait] = None
+        self._since_s, self._polled_s = clock.now_s(), -math.inf
+        self._changed.set()
+        if self._driver is None:
+            self._driver = self._journal.start(self._drive())
+
+    def withdraw(self, wait: Pending) -> None:
+        """Forget a wait that was cancelled."""
+        self._pending.pop(wait, None)
+        self._changed.set()
+
+    def wake(self) -> None:
+        """Check again whether the task can suspend."""
+        self._changed.set()
+
+    def end_all(self, error: Callable[[], BaseException]) -> None:
+        """End every pending wait with an exception."""
+        for wait in list(self._pending):
+            self._end(wait, error())
+
+    def _end(self, wait: Pending, result: Recorded | BaseException) -> None:
+        if wait in self._pending:
+            self.withdraw(wait)
+            wait.on_end(result)
+
+    async def _drive(self) -> None:
+        try:
+            while self._pending:
+                self._changed.clear()
+                await self._handler.drained()
+                if self._pending:
+                    await self._advance()
+        except Exception as error:
+            self.end_all(lambda error=error: error)  # type: ignore[misc]
+        finally:
+            self._driver = None
+
+    async def _advance(self) -> None:
+        due = None if self.cancelling else self._first_due()
+        if due is not None:
+            await self._finish(*due)
+            return
+        grace_s = self._handler.grace_left_s(len(self._pending))
+        if grace_s is not None and any(wait.has_timeout() for wait in self._pending):
+            self._warn(
+                "an asyncio timeout around a wait keeps the task from suspending: pass timeout_ms"
+                " to the wait instead"
+            )
+            grace_s = None
+        if grace_s is None:
+            await self._note_deadlines()
+            await self._watch()
+        elif grace_s > 0:
+            await self._nap(grace_s)
+        else:
+            await self._suspend()
+
+    # ---- waits that can end
+
+    def _first_due(self) -> tuple[Pending, Recorded | JournalEntry | None] | None:
+        """Return the wait that was the first to end, and the signal that ends it, if any. Only one
+        wait ends at a time, because the handler may cancel the others."""
+        for spare in self._history.spare_signals():
+            for wait in self._pending:
+                if spare.entry.signal in wait.signals:
+                    return wait, spare
+        now_ms, due = self.now_ms(), []
+        for wait in self._pending:
+            signal = self._signal_for(wait)
+            if signal is not None:
+                due.append((self._arrival_ms(signal), signal.number, wait, signal))
+            elif wait.deadline_ms is not None and wait.deadline_ms <= now_ms:
+                due.append((wait.deadline_ms, 0, wait, None))  # type: ignore[arg-type]
+        return min(due, key=lambda one: one[:2])[2:] if due else None
+
+    def _signal_for(self, wait: Pending) -> JournalEntry | None:
+        """Return the oldest signal for a wait, unless it arrived after the deadline."""
+        unread = self._history.signals
+        found = [unread[name][0] for name in wait.signals if unread.get(name)]
+        signal = min(found, key=lambda entry: entry.number, default=None)
+        deadline_ms = wait.slot.deadline_ms
+        if signal is None or (deadline_ms is not None and self._arrival_ms(signal) > deadline_ms):
+            return None
+        return signal
+
+    def _arrival_ms(self, signal: JournalEntry) -> float:
+        claim = self._held.claim
+        return signal.written_unix_ms - claim.claimed_unix_ms + claim.cluster_time_ms
+
+    async def _finish(self, wait: Pending, signal: Recorded | JournalEntry | None) -> None:
+        if isinstance(signal, Recorded):
+            await self._pass_on(wait, signal)
+            return
+        if signal is None and len(self._pending) > 1 and await self._poll():
+            return  # the new signal may have come first
+        is_late = signal is None and any(self._history.signals.get(one) for one in wait.signals)
+        names = _NO_SIGNAL if is_late or not wait.signals else wait.signals
+        await self._ask(wait, Suspension(wait.slot.key, names, 0))
+
+    async def _pass_on(self, wait: Pending, spare: Recorded) -> None:
+        content = json.dumps([spare.entry.stored_key, wait.slot.key]).encode()
+        await self._note(wait.slot, Note.SIGNAL, content)
+        self._end(wait, self._history.outcomes[Kind.WAIT, wait.slot.key])
+
+    async def _ask(self, wait: Pending, request: Suspension) -> bool:
+        """Ask the cluster to end one wait. Return True if it has suspended the task instead."""
+        is_suspended = False
+
+        async def ask() -> JournalEntry | None:
+            nonlocal is_suspended
+            if wait not in self._pending:
+                return None
+            entry = await self._request(request)
+            is_suspended = entry is None
+            return entry
+
+        try:
+            await self._flush()
+            ended = await self._journal.in_order(ask)
+        except Exception as error:
+            self._end(wait, error)
+            return False
+        if ended is not None:
+            at = Kind.WAIT, wait.slot.key
+            unread = self._history.signals.get(ended.entry.signal)
+            if unread and at not in self._history.outcomes:
+                unread.popleft()
+            self._history.outcomes[at] = ended
+            for one in [one for one in self._pending if one.slot.key == wait.slot.key]:
+                self._end(one, ended)
+        return is_suspended
+
+    async def _request(self, request: Suspension) -> JournalEntry | None:
+        return await insist(self._held, partial(suspend, self._held, self._api, request))
+
+    # ---- while the task cannot suspend
+
+    async def _note_deadlines(self) -> None:
+        if self._held.claim.feature_level < WAITS_LEVEL:
+            return
+        notes = [
+            self._note(wait.slot, Note.DEADLINE, b"%d" % math.ceil(wait.deadline_ms))
+            for wait in self._pending
+            if wait.deadline_ms is not None and wait.slot.deadline_ms is None
+        ]
+        await asyncio.gather(*notes)
+
+    async def _note(self, slot: Slot, note: Note, content: bytes) -> None:
+        item = JournalWrite(JournalState.STEP, slot.address.key(note), content)
+        position, entry = (await self._journal.write_in_order(item)).recorded
+        self._history.learn(entry._replace(number=position))
+
+    async def _watch(self) -> None:
+        """Wait until something may have changed, and poll for signals meanwhile."""
+        least_s, most_s = _POLL_S
+        now_s = clock.now_s()
+        poll_in_s = self._polled_s + min(max((now_s - self._since_s) / 10, least_s), most_s) - now_s
+        if poll_in_s <= 0:
+            await self._poll()
+        else:
+            await self._nap(poll_in_s)
+
+    async def _poll(self) -> bool:
+        """Read the signals that have arrived. Return whether there are any."""
+        self._polled_s = clock.now_s()
+        if not any(wait.signals for wait in self._pending):
+            return False
+        return await self._read_signals()
+
+    async def _read_signals(self) -> bool:
+        signals = await self._journal.new_signals()
+        for entry in signals:
+            self._history.learn(entry)
+        return bool(signals)
+
+    async def _nap(self, most_s: float) -> None:
+        left_ms = None if self.cancelling else self._left_ms()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(max(0.001, min(most_s, (left_ms or math.inf) / 1_000))):
+                await self._changed.wait()
+
+    def _left_ms(self) -> int | None:
+        """Return the time until the first deadline, which is at least 1."""
+        deadlines = [wait.deadline_ms for wait in self._pending if wait.deadline_ms is not None]
+        return max(1, math.ceil(min(deadlines) - self.now_ms() - 1e-3)) if deadlines else None
+
+    # ---- suspension
+
+    async def _suspend(self) -> None:
+        waits = list(self._pending)
+        is_shared = len(waits) > 1 and self._held.claim.feature_level >= WAITS_LEVEL
+        if is_shared:
+            await self._note_deadlines()
+            await self._flush()
+            if await self._read_signals() or self._changed.is_set():
+                return
+        if not self._handler.hold_calls(len(waits)):
+            return
+        waits_for = None
+        try:
+            names = list(dict.fromkeys(name for wait in waits for name in wait.signals))
+            left_ms, keeps = self._left_ms(), any(wait.keep_concurrency for wait in waits)
+            if is_shared:
+                length = self._journal.length_read
+                request = Suspension("", names[:_MAX_NAMES], left_ms, keeps, length)
+                is_suspended = await self._request(request) is None
+            else:
+                wait = self._only_one(waits)
+                request = Suspension(wait.slot.key, wait.signals, left_ms, keeps)
+                is_suspended = await self._ask(wait, request)
+            if is_suspended:
+                waits_for = " or ".join(request.signals) or f"{left_ms} ms"
+        finally:
+            self._handler.release_calls(waits_for)
+
+    def _only_one(self, waits: list[Pending]) -> Pending:
+        if len(waits) > 1 and self._held.claim.task_id != "local":
+            self._warn(
+                f"below feature level {WAITS_LEVEL}, a suspended task resumes for only one of its"
+                " waits: run `coord cluster level raise`"
+            )
+        return min(waits, key=lambda one: math.inf if one.deadline_ms is None else one.deadline_ms)
+
+    def _warn(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            structlog.get_logger("agentnode.task").warning(text, task_id=self._held.claim.task_id)

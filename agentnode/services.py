@@ -1,0 +1,53 @@
+"""What the context of a handler needs from its worker."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
+
+from agentnode.held import HeldTask
+from agentnode.lending import LendSlot, keep_slot
+from agentnode.ports import AuthApi, FlowsApi, JournalApi, KvApi, LimitsApi, OutputApi, WaitsApi
+from coord.client import Client
+
+
+class LeaseKeeper(Protocol):
+    """The part of the heartbeats that a context talks to."""
+
+    def reported(self, held: HeldTask) -> None: ...
+
+    async def confirm(self, held: HeldTask) -> bool: ...
+
+
+class Observation(NamedTuple):
+    """What a durable call gave the handler: a stored value, or the name of an exception. `branch`
+    is empty for the handler's own task or thread. `cleanup`: an exception was being handled."""
+
+    call: str
+    outcome: bytes | str
+    branch: str
+    cleanup: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ContextServices:
+    """The services that the contexts of one worker share."""
+
+    auth: AuthApi
+    journal: JournalApi
+    kv: KvApi
+    limits: LimitsApi
+    output: OutputApi
+    waits: WaitsApi
+    leases: LeaseKeeper
+    flows: FlowsApi
+    loop: asyncio.AbstractEventLoop
+    draining: Callable[[], bool]
+    client: Callable[[], Client]
+    loop_thread: int = field(default_factory=threading.get_ident)
+    # `with lend_slot(held):` lets the worker run another task while the handler waits in the block.
+    lend_slot: LendSlot = keep_slot
+    observe: Callable[[Observation], None] | None = None
