@@ -8,20 +8,29 @@ import typing
 from collections.abc import Callable
 from typing import Any, Final
 
-import pydantic
-
 from agentnode.errors import PermanentError
 from agentnode.outcome import text_of
 from agentnode.ports import JournalEntry
-from agentnode.values import annotated, encode
+from agentnode.values import UNUSABLE, ValueType, annotated, encode
 
 _BYTES: Final = b"\0"  # precedes an outcome that is not JSON
 
 
 def encode_outcome(value: object, returns: Any, name: str) -> bytes:
-    """Return an outcome as it is stored. Raises PermanentError if it cannot be stored."""
-    data = encode(value, repr(name))
-    return _BYTES + data if isinstance(value, bytes) else data
+    """Return an outcome as it is stored. Raises PermanentError if it cannot be stored, or if it
+    would not be read back equal."""
+    if isinstance(value, bytes):
+        return _BYTES + encode(value, repr(name))
+    if returns is Any:
+        return encode(value, repr(name))
+    return encode(value, repr(name), functools.partial(_write, returns))
+
+
+def _write(returns: Any, value: object) -> bytes:
+    try:
+        return ValueType(returns, strict=False).write(value)
+    except ValueError as error:
+        raise ValueError(f"it does not fit its return annotation: {error}") from None
 
 
 def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
@@ -29,8 +38,8 @@ def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
     if returns is Any or data[:1] == _BYTES:
         return stored(data)
     try:
-        return _adapter(returns).validate_json(data or b"null")
-    except pydantic.ValidationError as error:
+        return ValueType(returns, strict=False).read(data)
+    except ValueError as error:
         raise PermanentError(
             f"the outcome of {name!r} does not fit its return annotation: {text_of(error)}"
         ) from None
@@ -44,11 +53,9 @@ def stored(data: bytes) -> Any:
 def signal_value(entry: JournalEntry, returns: Any) -> Any:
     """Return the value of a signal as the requested type. Raises PermanentError if it does not
     fit."""
-    if returns is bytes:
-        return entry.outcome
     try:
-        return pydantic.TypeAdapter(returns).validate_json(entry.outcome or b"null")
-    except pydantic.ValidationError as error:
+        return ValueType(returns, strict=False).receive(entry.outcome)
+    except ValueError as error:
         raise PermanentError(
             f"the value of signal {entry.signal!r} is not what the handler waits for:"
             f" {text_of(error)}"
@@ -64,14 +71,9 @@ def return_type(function: Callable[..., Any], name: str) -> Any:
         found = typing.get_type_hints(one)["return"]
         if found in (bytes, type(None)):
             return Any
-        _adapter(found)
-    except (NameError, TypeError, pydantic.errors.PydanticUserError) as error:
+        ValueType(found).check()
+    except UNUSABLE as error:
         raise PermanentError(
             f"the return annotation of {name!r} cannot be used: {text_of(error)}"
         ) from None
     return found
-
-
-@functools.lru_cache(1_024)
-def _adapter(returns: Any) -> pydantic.TypeAdapter[Any]:
-    return pydantic.TypeAdapter(returns)
