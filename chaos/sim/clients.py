@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Protocol
 
+from chaos.sim.children import Parenting
 from chaos.sim.clock import SimClock
 from chaos.sim.flows import Flowing
 from chaos.sim.journals import Journaling, journal_for
@@ -36,6 +37,7 @@ from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionOpened
 from coord.core.tasks.commands import Claimed, ItemOutcomes, Submitted
 from coord.core.waits.commands import Signalled, Waited
+from coord.core.workflows.commands import WorkflowStarted
 from coord.pb import etcd_rpc_pb2, journal_pb2, lock_pb2, session_pb2, task_pb2
 
 SESSION_MS = 3_000
@@ -91,6 +93,7 @@ class SimClient:
         self._journals = Journaling(plan, number, promises.deeds)
         self._waiting = Waiting(plan, number, promises.signals)
         self._flows = Flowing(plan, number, promises.flows)
+        self._parenting = Parenting(plan, number, promises.families)
         self._process = number
         self._made = 0
         self._target = self._rng.choice(plan.all_ids)
@@ -127,6 +130,8 @@ class SimClient:
             choices = [self._workflow]
         elif self._flows.works():
             choices = [self._complete if self._tasks else self._claim]
+        if self._parenting.acts():
+            choices = [self._cancel_parent]
         rng.choice(choices)()
 
     def _open_session(self) -> None:
@@ -211,12 +216,14 @@ class SimClient:
             ],
             gang=gang > 0,
         )
+        self._parenting.name_parent(raw, self._tasks)
 
         def finish(reply: Any) -> tuple[bool, Any]:
             if not isinstance(reply, Submitted):
                 return False, None
             made = [task_id for task_id, _, _ in reply.tasks]
             self._promises.submitted.update(zip(made, payloads, strict=True))
+            self._parenting.accepted(raw, [serial for _, serial, _ in reply.tasks])
             return True, made[0] if len(made) == 1 else made
 
         value = payloads[0].decode().rstrip()
@@ -274,13 +281,22 @@ class SimClient:
     def _workflow(self) -> None:
         """Start a workflow, or deal with one that runs."""
         kind, raw = self._flows.next_request(self._new_value())
+        self._parenting.name_parent(raw, self._tasks)
 
         def finish(reply: Any) -> tuple[bool, Any]:
+            if isinstance(reply, WorkflowStarted) and not reply.existed:
+                self._parenting.accepted(raw, [reply.revision])
             if not isinstance(reply, Rejected):
                 self._flows.done(raw)
             return not isinstance(reply, Rejected), None
 
         self._log(kind.name.lower(), getattr(raw, "id", None), None, kind, raw, finish)
+
+    def _cancel_parent(self) -> None:
+        raw, kind = self._parenting.next_cancellation(), TaskKind.CANCEL_TASK
+        self._log(
+            "cancel", raw.task_id, None, kind, raw, lambda r: (not isinstance(r, Rejected), 0)
+        )
 
     def _heartbeat(self) -> None:
         asked_at = self._clock.now

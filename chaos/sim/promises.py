@@ -17,6 +17,7 @@ from typing import Any
 from chaos.checkers.linearizable import Bounds, check
 from chaos.checkers.models import MODELS
 from chaos.histories.history import NEMESIS, EventType, HistoryEvent, operations
+from chaos.sim.children import Families
 from chaos.sim.flows import Flows
 from chaos.sim.invariants import Violation
 from chaos.sim.journals import Deeds
@@ -51,6 +52,7 @@ class Promises:
         self.deeds = Deeds()
         self.signals = Signals()
         self.flows = Flows()
+        self.families = Families()
         self.credentials = Credentials()
         self._grants: dict[tuple[str, str], _Grant] = {}
 
@@ -125,6 +127,7 @@ class Promises:
         self.deeds.check_state(state)
         self.signals.check_state(state)
         self.flows.check_state(state)
+        self.families.check_state(state)
         types = [task.type for task in tasks.values() if _is_first_of_its_type(task)]
         if len(set(types)) != len(types):
             twice = next(one for one in types if types.count(one) > 1)

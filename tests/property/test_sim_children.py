@@ -1,0 +1,32 @@
+"""The simulator's checks of parents and children catch planted bugs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from chaos.sim.plan import make_plan
+from chaos.sim.runner import run_one
+from coord.core.base.build import COMPILED
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.children import jobs
+
+pytestmark = pytest.mark.skipif(COMPILED, reason="the compiled core cannot be patched")
+
+
+def failure_of(seed):
+    return run_one(replace(make_plan(seed, profile="children"), level=HIGHEST_LEVEL)).failure
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("owner", "broken", "failure"),
+    [
+        (jobs, "signal_parent", "has missed the end of a child"),
+        (jobs, "_release", "a child is released"),
+    ],
+)
+def test_a_step_that_is_left_out_is_caught(monkeypatch, owner, broken, failure):
+    monkeypatch.setattr(owner, broken, lambda *_: None)
+    assert any(failure in (failure_of(seed) or "") for seed in range(5))
