@@ -3,6 +3,7 @@ once."""
 
 # This comes first: the way in which gRPC waits for the network has to be chosen before the import.
 import agentnode.command  # noqa: F401
+from agentnode.child_handles import BlockingChildHandle, ChildHandle
 from agentnode.config import WorkerConfig
 from agentnode.context import AsyncTaskContext, TaskContext
 from agentnode.durations import days, hours, minutes, permille, seconds
@@ -41,7 +42,9 @@ from coord.client import Rate
 __all__ = [
     "Agent",
     "AsyncTaskContext",
+    "BlockingChildHandle",
     "Budget",
+    "ChildHandle",
     "Concurrency",
     "Context",
     "Event",

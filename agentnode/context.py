@@ -23,11 +23,12 @@ from collections.abc import (
 )
 from contextlib import asynccontextmanager, contextmanager
 from functools import cached_property
-from typing import Any, TypeVar, Unpack, overload
+from typing import Any, ParamSpec, TypeVar, Unpack, overload
 
 import structlog
 
-from agentnode import limit_use
+from agentnode import child_handles, limit_use
+from agentnode.child_handles import BlockingChildHandle, Callee, ChildHandle
 from agentnode.children import Children
 from agentnode.durations import Duration
 from agentnode.errors import ServiceFault, TaskCancelledError
@@ -51,6 +52,7 @@ from coord.pb.workflow_pb2 import Commit
 
 MAX_CHECKPOINT_BYTES = 1_048_576
 
+_P = ParamSpec("_P")
 _T = TypeVar("_T")
 
 
@@ -332,6 +334,22 @@ class TaskContext(BaseContext):
         origin = self._run.origin()
         return self._on_loop(waiting.next_event(self._run, origin, signals, returns, options))
 
+    def call(self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Run a task or a workflow as a child, and return its result: `ctx.call(pay, order)`.
+
+        The child is created once, however often the handler restarts. This task suspends while it
+        waits, as in `wait`, and the child is cancelled if this task is. Raises TaskFailedError or
+        WorkflowFailedError if the child ends without a result."""
+        return self.start(function, *args, **kwargs).result()
+
+    def start(
+        self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> BlockingChildHandle[_T]:
+        """Start a child as `call` does, and return its handle without waiting for it."""
+        self._check_process()
+        kind = child_handles.kind_of(function, args, kwargs)
+        return child_handles.start_blocking(self._run, kind, self._on_loop)
+
     @contextmanager
     def limit(self, name: str, cost: int = 1) -> Iterator[None]:
         """Hold a named limit while the block runs: `with ctx.limit("model-api"): ...`. Blocks until
@@ -468,6 +486,23 @@ class AsyncTaskContext(BaseContext):
         """Do the same as `TaskContext.sleep`. For less than a few seconds, `asyncio.sleep` is
         cheaper."""
         return waiting.sleep(self._run, self._run.origin(), {**options, "timeout_ms": duration_ms})
+
+    @returns_coroutine
+    def call(
+        self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> Coroutine[Any, Any, _T]:
+        """Do the same as `TaskContext.call`. If the handler cancels the call, as that of the loser
+        of a race, the child is cancelled too."""
+        kind = child_handles.kind_of(function, args, kwargs)
+        return child_handles.call(self._run, self._run.origin(), kind)
+
+    @returns_coroutine
+    def start(
+        self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> Coroutine[Any, Any, ChildHandle[_T]]:
+        """Do the same as `TaskContext.start`."""
+        kind = child_handles.kind_of(function, args, kwargs)
+        return child_handles.start(self._run, self._run.origin(), kind)
 
     @asynccontextmanager
     async def limit(self, name: str, cost: int = 1) -> AsyncIterator[None]:

@@ -10,6 +10,7 @@ reads the answers, a line of JSON each, from its standard input, behind the line
 `once` in place of `step` is for an effect, and `{"once": KEY, "undone": true}` says that it
 certainly did not happen. `{"wait": [SIGNAL, ...]}` is answered with `signal` and `value`, or with
 `timed_out`; `{"sleep_ms": N}` with `timed_out`. While a wait goes on, the command is ended.
+`{"call": TYPE, "payload": ...}` runs a task as a child, and is answered with its `result`.
 `{"credential": [ROLE, ...]}` is answered with a `token` that is valid only while this attempt has
 the task. An answer with `error` says what is wrong with a request, and `reason` names the kind of
 error."""
@@ -19,8 +20,9 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Callable, Coroutine, Mapping
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
+from agentnode.child_kinds import ChildKind, ChildTask
 from agentnode.context import AsyncTaskContext
 from agentnode.errors import (
     PermanentError,
@@ -30,12 +32,15 @@ from agentnode.errors import (
     TaskSuspended,
     UnfinishedSideEffectError,
     WaitTimeoutError,
+    check_retry_ms,
 )
 from agentnode.outcome import text_of
 from agentnode.ports import CoordError
+from coord.client import TaskSpec
 
 MAX_REQUESTS: Final = 64
-_VERBS: Final = ("step", "once", "wait", "sleep_ms", "credential")
+_CALL_FIELDS: Final = {"call", "id", "payload", "queue", "max_attempts", "hedge_after_ms"}
+_VERBS: Final = ("step", "once", "wait", "sleep_ms", "call", "credential")
 
 
 class ReportedError(Exception):
@@ -104,6 +109,7 @@ class Dialogue:
             "once": self._once,
             "wait": self._wait,
             "sleep_ms": self._sleep,
+            "call": self._call,
             "credential": self._credential,
         }
         try:
@@ -115,7 +121,8 @@ class Dialogue:
             return  # the command is told by a signal
         except Exception as error:  # the command waits for an answer, whatever it is
             answer = {"error": text_of(error), "reason": _reason_of(error)}
-        self._say({verb: subject, **answer})
+        echo = {"id": request["id"]} if verb == "call" and "id" in request else {}
+        self._say({verb: subject, **echo, **answer})
 
     async def _step(self, key: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         run = self._runner("step", request)
@@ -145,6 +152,11 @@ class Dialogue:
         await self._context.sleep(duration_ms, key=request.get("key"))
         return {"timed_out": True}
 
+    async def _call(self, kind: Any, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Run a child. The command cannot cancel a request, so its own end leaves the child."""
+        child = await self._context.start(_JsonTask(_text(kind), self._context.queue), request)
+        return {"result": await child.result()}
+
     async def _credential(self, roles: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         if not isinstance(roles, list):
             raise TypeError("a credential takes a list of roles; [] is for all that the worker has")
@@ -165,6 +177,36 @@ class Dialogue:
             return await outcome
 
         return run
+
+
+class _JsonTask(NamedTuple):
+    """A type of task whose payload and result are JSON. `queue` is its default queue."""
+
+    type: str
+    queue: str
+
+    def as_child(self, request: Mapping[str, Any]) -> ChildKind[Any]:
+        if unknown := request.keys() - _CALL_FIELDS:
+            raise TypeError(f"a call has no field {min(unknown)!r}")
+        payload, queue = request.get("payload"), _text(request.get("queue", self.queue))
+        data = json.dumps(payload).encode() if "payload" in request else b""
+        spec = TaskSpec(queue, data, type=self.type, max_attempts=request.get("max_attempts", 0))
+        hedge_after_ms = check_retry_ms("hedge_after_ms", request.get("hedge_after_ms", 0))
+        identity = [payload, request.get("id")]
+        return ChildTask(
+            spec, identity, _json_or_text, _needs_cluster, hedge_after_ms=hedge_after_ms
+        )
+
+
+def _json_or_text(task_id: str, result: bytes) -> Any:
+    try:
+        return json.loads(result or b"null")
+    except ValueError:
+        return result.decode(errors="replace")
+
+
+def _needs_cluster() -> None:
+    raise RuntimeError("a command can call a task only in a worker")
 
 
 def _settle(running: asyncio.Future[Any], request: Mapping[str, Any]) -> None:

@@ -65,6 +65,8 @@ class Effects:
             item = JournalWrite(JournalState.EFFECT_BEGUN, key, repeatable=repeatable)
             (_, entry), known = await self._write(item)
         except CoordError as error:
+            if error.metadata.get("field") == "hedged":
+                raise PermanentError(error.message) from None
             if not is_without_journal(error):
                 raise
             self._uses_ledger = True

@@ -7,15 +7,16 @@ import functools
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
+from agentnode.child_kinds import ChildKind, ChildTask
 from agentnode.durations import Share
 from agentnode.parenthood import in_handler, submit_as_child
 from agentnode.prerequisites import Prerequisites, limits_defined
 from agentnode.results import Result, Results
 from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
-from agentnode.sdk.handles import Handle
+from agentnode.sdk.handles import Handle, task_result
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
-from agentnode.sdk.options import FunctionOptions, rates_of, resolved, spec_of
+from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import groups, spec_message
@@ -138,6 +139,18 @@ class TaskFunction(Generic[P, R]):
             return spec_of(self._options, self._signature.payload(given), given)
         except TypeError as error:
             raise TypeError(f"{self.name}: {error}") from None
+
+    def as_child(self, *args: P.args, **kwargs: P.kwargs) -> ChildKind[R]:
+        """Return the task with these arguments as `ctx.call` and `ctx.start` run it."""
+        run_here = cast("Callable[..., Any]", self)
+        return ChildTask(
+            self.options(hedge_after_ms=0).spec(*args, **kwargs),
+            dict(self._signature.names_of(args, kwargs)),
+            functools.partial(task_result, self._signature.result_type),
+            functools.partial(run_here, *args, **kwargs),
+            Prerequisites(rates=rates_of(self._options)),
+            self._options.get(HEDGE, 0),
+        )
 
     def node_options(self) -> Mapping[str, Any]:
         """Return the options of the tasks, as a node of a workflow has them."""

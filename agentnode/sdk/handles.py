@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing, contextmanager
-from typing import Any, Generic, Literal, TypeVar, overload
+from typing import Any, Generic, Literal, TypeVar, cast, overload
 
+from agentnode.child_handles import ChildHandle, in_order_of_ending
 from agentnode.durations import Duration, to_ms
 from agentnode.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
@@ -15,6 +16,7 @@ from coord.client.tasks.convert import result_of
 from coord.terminal.progress import progress_bar
 
 R = TypeVar("R")
+H = TypeVar("H", bound="Handle[Any] | ChildHandle[Any]")
 
 
 class Handle(Generic[R]):
@@ -49,13 +51,7 @@ class Handle(Generic[R]):
         assert end is not None
         if end.state is not TaskState.COMPLETED:
             self._end = None  # somebody may retry the task, so the next call asks again
-        data = result_of(end)
-        try:
-            result: R = self._result_type.read(data)
-        except ValueError as error:
-            raise ValueError(
-                f"the result of task {self.task_id} has another type: {error}"
-            ) from None
+        result: R = task_result(self._result_type, self.task_id, result_of(end))
         return result
 
     async def status(self) -> TaskState:
@@ -89,23 +85,31 @@ class Handle(Generic[R]):
         return await client.tasks.cancel(self.task_id, reason)
 
 
+def task_result(kind: ValueType, task_id: str, data: bytes) -> Any:
+    """Return the result of a task as its annotation says."""
+    try:
+        return kind.read(data)
+    except ValueError as error:
+        raise ValueError(f"the result of task {task_id} has another type: {error}") from None
+
+
 @overload
 async def gather(
-    *handles: Handle[R], return_exceptions: Literal[False] = False, progress: str = ""
+    *handles: Handle[R] | ChildHandle[R],
+    return_exceptions: Literal[False] = False,
+    progress: str = "",
 ) -> list[R]: ...
 @overload
 async def gather(
-    *handles: Handle[R], return_exceptions: Literal[True], progress: str = ""
+    *handles: Handle[R] | ChildHandle[R], return_exceptions: Literal[True], progress: str = ""
 ) -> list[R | Exception]: ...
-async def gather(
-    *handles: Handle[Any], return_exceptions: bool = False, progress: str = ""
-) -> list[Any]:
+async def gather(*handles: Any, return_exceptions: bool = False, progress: str = "") -> list[Any]:
     """Wait for several tasks, and return their results in the order of the handles.
 
     The first task that fails ends the wait with its TaskFailedError; the others go on. With
     `return_exceptions`, the errors are among the results instead. `progress` is the text of a
     progress bar, which is shown on a terminal."""
-    results: dict[Handle[Any], Any] = {}
+    results: dict[object, Any] = {}
     async with aclosing(as_completed(handles, progress=progress)) as ended:
         async for handle in ended:
             try:
@@ -118,27 +122,45 @@ async def gather(
 
 
 async def as_completed(
-    handles: Iterable[Handle[R]], *, timeout_ms: Duration | None = None, progress: str = ""
-) -> AsyncGenerator[Handle[R]]:
+    handles: Iterable[H], *, timeout_ms: Duration | None = None, progress: str = ""
+) -> AsyncGenerator[H]:
     """Yield each handle once its task has ended, so that `result` returns at once. Raises
     DeadlineError when they have not all ended within `timeout_ms` (default: any time). `progress`
     is the text of a progress bar, which is shown on a terminal."""
-    waiting: dict[str, list[Handle[R]]] = {}
-    for handle in dict.fromkeys(handles):
-        waiting.setdefault(handle.task_id, []).append(handle)
-    if not waiting:
+    distinct: list[Any] = [*dict.fromkeys(handles)]
+    if not distinct:
         return
-    client = await handle._connections.client()
-    ends = client.tasks.as_completed([*waiting], wait_ms=to_ms(timeout_ms), omit_payload=True)
-    with _bar(progress, len(waiting)) as show:
-        async with aclosing(ends) as tasks:
-            while waiting:
-                with slot_lent():
-                    task = await anext(tasks)
-                for handle in waiting.pop(task.task_id):
-                    handle._end = task
-                    yield handle
-                show(len(waiting))
+    are_children = {isinstance(one, ChildHandle) for one in distinct}
+    if len(are_children) > 1:
+        raise TypeError(
+            "handles of ctx.start suspend the task, and those of submit do not: wait for each kind"
+            " separately"
+        )
+    in_order = in_order_of_ending if True in are_children else _in_order_of_ending
+    left = len(distinct)
+    with _bar(progress, left) as show:
+        async with aclosing(in_order(distinct, to_ms(timeout_ms))) as ended:
+            async for handle in ended:
+                yield cast("H", handle)
+                left -= 1
+                show(left)
+
+
+async def _in_order_of_ending(
+    handles: Sequence[Handle[R]], timeout_ms: int | None
+) -> AsyncGenerator[Handle[R]]:
+    waiting: dict[str, list[Handle[R]]] = {}
+    for handle in handles:
+        waiting.setdefault(handle.task_id, []).append(handle)
+    client = await handles[-1]._connections.client()
+    ends = client.tasks.as_completed([*waiting], wait_ms=timeout_ms, omit_payload=True)
+    async with aclosing(ends) as tasks:
+        while waiting:
+            with slot_lent():
+                task = await anext(tasks)
+            for handle in waiting.pop(task.task_id):
+                handle._end = task
+                yield handle
 
 
 @contextmanager

@@ -12,7 +12,7 @@ from typing import Any, Final, TypeVar
 
 import pydantic
 
-from agentnode.durations import Duration, Share
+from agentnode.durations import Duration, Share, to_ms
 from agentnode.sdk.keys import Key, checked_key, key_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
@@ -25,6 +25,8 @@ _NOT_HERE: Final = {
     "timeout_ms": "write attempt_timeout_ms= or total_timeout_ms=",
     "retries": "write retry=Retry(max_attempts)",
 }
+HEDGE: Final = "hedge_after_ms"
+_NO_FIELDS: Final = frozenset({"rate", HEDGE})  # of `TaskSpec`
 _KEYS: Final = frozenset({"concurrency_key", "fairness_key", "affinity_key"})
 # What a task without the key cannot have.
 _WITH_KEY: Final = {
@@ -73,6 +75,7 @@ class FunctionOptions(TaskOptions, total=False):
     rate: Rate  # at which tasks of the function begin
     fairness: Key
     affinity: Key
+    hedge_after_ms: Duration  # for `ctx.call` and `ctx.start`: when a second copy starts; 0: never
 
 
 def resolved(options: FunctionOptions, task_name: str, arguments: Sequence[str]) -> dict[str, Any]:
@@ -88,14 +91,20 @@ def resolved(options: FunctionOptions, task_name: str, arguments: Sequence[str])
     for name in {"fairness", "affinity"} & plain.keys():
         found[f"{name}_key"] = _not_fixed(plain.pop(name))
     rate = {"rate": _instance("rate", plain.pop("rate"), Rate)} if "rate" in plain else {}
+    hedge = {HEDGE: _hedge_ms(plain.pop(HEDGE))} if HEDGE in plain else {}
     if twice := plain.keys() & found.keys():
         raise TypeError(f"{min(twice)} is given twice")
     fields = {name: _checked(name, value, arguments) for name, value in {**found, **plain}.items()}
-    return fields | rate
+    return fields | rate | hedge
 
 
 def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, Any]) -> TaskSpec:
     """Return the task with these resolved options. Raises TypeError for a key that is none."""
+    if options.get(HEDGE):
+        raise TypeError(
+            f"{HEDGE} needs a parent that starts the second copy: run the task with ctx.call or"
+            f" ctx.start, or use options({HEDGE}=0)"
+        )
     found: dict[str, Any] = {
         name: key_of(options[name], arguments) for name in _KEYS & options.keys()
     }
@@ -104,7 +113,7 @@ def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, 
             found |= dict.fromkeys(dependent, 0)
     if "rate" in options:
         found["limits"] = {**(options.get("limits") or {}), _rate_limit(options): 1}
-    fields = {name: value for name, value in {**options, **found}.items() if name != "rate"}
+    fields = {name: one for name, one in {**options, **found}.items() if name not in _NO_FIELDS}
     return TaskSpec(payload=payload, **fields)
 
 
@@ -128,6 +137,13 @@ def _concurrency(value: object, task_name: str) -> dict[str, Any]:
         "concurrency_limit": rule.limit,
         "concurrency_strategy": rule.strategy,
     }
+
+
+def _hedge_ms(value: Any) -> int:
+    after_ms: object = to_ms(value)
+    if not isinstance(after_ms, int) or isinstance(after_ms, bool) or after_ms < 0:
+        raise TypeError(f"{HEDGE} is a timedelta or whole milliseconds, 0 or more, not {value!r}")
+    return after_ms
 
 
 def _check_limit(limit: int) -> None:

@@ -6,6 +6,7 @@ import functools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Generic, ParamSpec, TypedDict, TypeVar, cast
 
+from agentnode.child_kinds import ChildKind, ChildWorkflow
 from agentnode.draft import Draft, current, drawing
 from agentnode.durations import Duration, Share, to_ms
 from agentnode.parenthood import submit_as_child
@@ -15,7 +16,7 @@ from agentnode.sdk.budgets import Budget
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.nodes import Node, give_input
 from agentnode.sdk.signature import TaskSignature
-from agentnode.sdk.workflow_handle import WorkflowHandle
+from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
 from agentnode.values import ValueType
 from coord.workflow.bundle import Bundle
 from coord.workflow.expressions import Input, Items
@@ -91,11 +92,7 @@ class WorkflowFunction(Generic[P, R]):
         The same start again, under the same `id`, returns the workflow that runs. `attributes` are
         for `client.workflows.list`. The workflow and its results are kept for `retention_ms` after
         its end (0: a day). Raises TypeError if the function does not take the arguments."""
-        try:
-            payload = self._signature.payload(self._signature.given(args, kwargs))
-        except TypeError as error:
-            raise TypeError(f"{self.name}: {error}") from None
-        bundle = self.definition
+        payload, bundle = self._payload(args, kwargs), self.definition
         client = await self._connections.client()
         async with limits_defined(client, self._drawn[0].prerequisites):
             start = functools.partial(
@@ -110,6 +107,23 @@ class WorkflowFunction(Generic[P, R]):
         return WorkflowHandle(
             started.workflow_id, self._connections, self.result_type, existed=started.existed
         )
+
+    def as_child(self, *args: Any, **kwargs: Any) -> ChildKind[R]:
+        """Return the workflow with these arguments as `ctx.call` and `ctx.start` run it."""
+        return ChildWorkflow(
+            self.name,
+            self.definition,
+            self._payload(args, kwargs),
+            dict(self._signature.names_of(args, kwargs)),
+            functools.partial(workflow_result, self.result_type),
+            self._drawn[0].prerequisites,
+        )
+
+    def _payload(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
+        try:
+            return self._signature.payload(self._signature.given(args, kwargs))
+        except TypeError as error:
+            raise TypeError(f"{self.name}: {error}") from None
 
     def handle(self, workflow_id: str) -> WorkflowHandle[R]:
         """Return the handle of a workflow that was started before, perhaps by another process."""

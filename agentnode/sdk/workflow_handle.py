@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, Generic, TypeVar
 
+from agentnode.child_kinds import result_data
 from agentnode.durations import Duration, to_ms
 from agentnode.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
@@ -21,7 +22,6 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
-from coord.client.workflows.ending import check_completed
 from coord.client.workflows.workflows import Workflows
 from coord.workflow.problems import did_you_mean
 
@@ -58,19 +58,8 @@ class WorkflowHandle(Generic[R]):
         async with progress_shown(progress, workflows.watch(self.workflow_id)):
             with slot_lent():
                 end = await workflows.wait(self.workflow_id, wait_ms=to_ms(timeout_ms))
-        check_completed(end)
-        data = end.result
-        if end.has_results:
-            found = await workflows.results(self.workflow_id)
-            data = b"[%b]" % b",".join(one or b"null" for one in found)
-        try:
-            result: R = self._result_type.read(data)
-        except ValueError as error:
-            if not data:
-                raise _without_result(end) from None
-            raise ValueError(
-                f"the result of workflow {self.workflow_id} has another type: {error}"
-            ) from None
+        data = await result_data(workflows, end)
+        result: R = workflow_result(self._result_type, self.workflow_id, data)
         return result
 
     async def status(self) -> WorkflowState:
@@ -194,11 +183,19 @@ def _node_or_adder(workflow: Workflow, name: str) -> WorkflowNode:
     return nodes[part]
 
 
-def _without_result(end: Workflow) -> WorkflowFailedError:
-    return WorkflowFailedError(
-        f"workflow {end.workflow_id} is completed without a result: the node that gives it was "
+def workflow_result(kind: ValueType, workflow_id: str, data: bytes) -> Any:
+    """Return the result of a completed workflow as its annotation says."""
+    try:
+        return kind.read(data)
+    except ValueError as error:
+        if data:
+            raise ValueError(
+                f"the result of workflow {workflow_id} has another type: {error}"
+            ) from None
+    raise WorkflowFailedError(
+        f"workflow {workflow_id} is completed without a result: the node that gives it was "
         "skipped, or returned nothing",
-        workflow_id=end.workflow_id,
-        state=end.state.name,
+        workflow_id=workflow_id,
+        state=WorkflowState.COMPLETED.name,
         last_error="",
     )

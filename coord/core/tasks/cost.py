@@ -23,6 +23,7 @@ from coord.core.tasks.spending import Charges
 from coord.core.tasks.strategies import MAX_REPLACED
 
 _TASK_US: Final = 12
+_CHILD_US: Final = 6  # its link to its parent
 _OPTIONS_US: Final = 6
 _LABEL_US: Final = 3
 _NEEDS_US: Final = 12  # a concurrency key of its own, say
@@ -48,6 +49,7 @@ def _submit(state: State, namespace: str, command: SubmitTasks) -> int:
     special = sum([spec.max_attempts != 0 or spec.delay_ms != 0 for spec in command.tasks])
     queue = state.queues.get((namespace, command.tasks[0].queue)) if command.tasks else None
     each = _TASK_US if queue is None else _TASK_US + len(queue.ready.views) * _VIEW_US
+    each += _CHILD_US if command.parent is not None else 0
     looks = _LOOKS_US if command.refuse_infeasible else 0
     options = special * _OPTIONS_US + labels * _LABEL_US + needs * _NEEDS_US
     known = len(command.tasks) * each + options + looks
