@@ -25,7 +25,7 @@ from agentnode.executors import RegistryRunner
 from agentnode.handler_process import HandlerProcess
 from agentnode.held import HeldTask
 from agentnode.outcome import Failed, Outcome, Stopped
-from agentnode.ports import CoordError
+from agentnode.ports import Charges, CoordError
 from agentnode.registry import Registry
 from agentnode.replay.waits import Suspension, suspend
 from coord.client.tasks.emitted import Encoded
@@ -126,8 +126,9 @@ class _Apart:
     def _take(self, message: dict[str, Any]) -> None:
         if "outcome" in message:
             self._outcome = wire.outcome_from_json(message["outcome"])
-            for limit, amount in message["charges"].items():
-                self._held.charge(limit, amount)
+        elif "charges" in message:
+            self._held.spending.adopt(Charges(**message["charges"]))
+            self._services.leases.reported(self._held)
         elif message.get("lend"):
             self._lending.enter_context(self._services.lend_slot(self._held, process=True))
         elif "lend" in message:
@@ -192,9 +193,11 @@ class _Apart:
         limits = self._services.limits
         return await limits.take(self._held.claim, name, cost, use=use, wait_ms=wait_ms)
 
-    async def _give_limit_back(self, name: str, use: int, succeeded: bool | None) -> None:
+    async def _give_limit_back(
+        self, name: str, use: int, succeeded: bool | None, charge: int | None
+    ) -> None:
         limits = self._services.limits
-        await limits.give_back(self._held.claim, name, use=use, succeeded=succeeded)
+        await limits.give_back(self._held.claim, name, use=use, succeeded=succeeded, charge=charge)
 
     async def _suspend(self, *request: Any) -> dict[str, Any] | None:
         entry = await suspend(self._held, self._services.waits, Suspension(*request))

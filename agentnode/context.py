@@ -21,17 +21,18 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import cached_property
 from typing import Any, ParamSpec, TypeVar, Unpack, overload
 
 import structlog
 
 from agentnode import child_handles, limit_use
+from agentnode.charging import warn_uncounted
 from agentnode.child_handles import BlockingChildHandle, Callee, ChildHandle
 from agentnode.children import Children
 from agentnode.durations import Duration
-from agentnode.errors import ServiceFault, TaskCancelledError
+from agentnode.errors import TaskCancelledError
 from agentnode.held import HeldTask
 from agentnode.ports import Gang, Handover
 from agentnode.prerequisites import Prerequisites
@@ -41,9 +42,11 @@ from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.coroutines import DurableCall, returns_coroutine
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
 from agentnode.replay.run import Run, confirm
+from agentnode.replay.scope import current_step
 from agentnode.replay.threads import BlockingCall
 from agentnode.services import ContextServices as ContextServices  # noqa: PLC0414
 from agentnode.shared_client import SharedBlockingClient, SharedClient
+from agentnode.spending import knows_its_step
 from coord import clock
 from coord.client import Client
 from coord.client.shielding import shielded
@@ -65,6 +68,7 @@ class BaseContext:
         self._services = services
         self._process = os.getpid()
         self._run = run or Run(held, services)
+        knows_its_step.set(True)
         self._children = Children(claim.workflow)
         self.task_id: str = claim.task_id
         # The workflow that this task is a node of; None outside workflows.
@@ -154,15 +158,25 @@ class BaseContext:
         return self._children.prerequisites
 
     def charge(self, limit: str, amount: int) -> None:
-        """Say that this attempt has spent so much of the budget of a limit that the task names. The
-        amounts add up, and are charged when the attempt ends. Without any, the budget is charged
-        the cost that the task was submitted with."""
+        """Charge the budget of a limit for something that the handler has spent. The call returns
+        immediately, and the charge counts however the task ends.
+
+        A charge inside a step counts each time the step runs. One outside steps counts once for
+        each attempt, although the handler may restart. Charges replace the cost that the task was
+        submitted with, or that of an enclosing `limit` block. If no such budget applies, the worker
+        logs a warning."""
         if isinstance(amount, bool) or not isinstance(amount, int):
             raise TypeError(f"amount must be an integer, not {type(amount).__name__}")
         if amount < 0:
             raise ValueError(f"amount must be 0 or more, not {amount}")
         self._check_process()
-        self._held.charge(limit, amount)
+        in_step = current_step() is not None or (self._run.has_calls and not knows_its_step.get())
+        if not self._held.spending.add(limit, amount, in_step=in_step):
+            warn_uncounted(self._held, str(limit))
+            return
+        limit_use.note_charge(self._held, limit)
+        with suppress(TaskCancelledError):
+            self._tell()
 
     @property
     def draining(self) -> bool:
@@ -353,23 +367,19 @@ class TaskContext(BaseContext):
     @contextmanager
     def limit(self, name: str, cost: int = 1) -> Iterator[None]:
         """Hold a named limit while the block runs: `with ctx.limit("model-api"): ...`. Blocks until
-        it has room, and takes `cost` of it.
+        it has room, and takes `cost` of it. A `charge` inside the block replaces that cost.
 
         A ServiceFault that leaves the block counts for the limit's breaker. Limits that the task
         was submitted with are its own already, and take nothing more here. Raises
         TaskCancelledError if the attempt is given up meanwhile."""
         self.check_cancelled()
-        held, limits, use = self._held, self._services.limits, self._held.new_use()
-        succeeded: bool | None = None
+        use = limit_use.Use(self._services.limits, self._held, name, cost)
         try:
-            self._on_loop(limit_use.take(limits, held, name, cost, use))
-            yield
-            succeeded = True
-        except ServiceFault:
-            succeeded = False
-            raise
+            self._on_loop(use.take())
+            with use.block():
+                yield
         finally:
-            self._on_loop(limit_use.give_back(limits, held, name, use, succeeded))
+            self._on_loop(use.give_back())
 
     def _on_loop(self, work: Coroutine[Any, Any, _T]) -> _T:
         """Run `work` on the worker's event loop and wait for it here."""
@@ -508,17 +518,13 @@ class AsyncTaskContext(BaseContext):
     async def limit(self, name: str, cost: int = 1) -> AsyncIterator[None]:
         """Do the same as `TaskContext.limit`, for `async with`."""
         self.check_cancelled()
-        held, limits, use = self._held, self._services.limits, self._held.new_use()
-        succeeded: bool | None = None
+        use = limit_use.Use(self._services.limits, self._held, name, cost)
         try:
-            await limit_use.take(limits, held, name, cost, use)
-            yield
-            succeeded = True
-        except ServiceFault:
-            succeeded = False
-            raise
+            await use.take()
+            with use.block():
+                yield
         finally:
-            await shielded(limit_use.give_back(limits, held, name, use, succeeded))
+            await shielded(use.give_back())
 
     async def _step(
         self,

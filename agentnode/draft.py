@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final
 
-from agentnode.held import BUDGET
 from agentnode.prerequisites import Prerequisites
+from agentnode.spending import BUDGET
 from coord.client import Rate
 from coord.workflow.builder import WorkflowBuilder
 

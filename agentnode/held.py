@@ -14,10 +14,8 @@ from enum import StrEnum
 
 from agentnode.errors import TaskCancelledError
 from agentnode.ports import ClaimedTask
+from agentnode.spending import Spending
 from coord import clock
-
-BUDGET = "/budget"
-"""The end of the name of a limit that holds the budget of a workflow."""
 
 _MAX_MARGIN_S = 1.0
 
@@ -53,6 +51,7 @@ class HeldTask:
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim
         self.lease_start = lease_start
+        self.spending = Spending(claim)
         self.arrived_s = clock.now_s()
         self.cancelled = threading.Event()
         self.cancel_reason: CancelReason | None = None
@@ -72,7 +71,6 @@ class HeldTask:
         self._progress_permille: int | None = None
         self._reports = 0
         self._confirmed = 0
-        self._charges: dict[str, int] = {}
         self._uses = 0
 
     @property
@@ -162,25 +160,6 @@ class HeldTask:
         with self._lock:
             self._uses += 1
             return self._uses
-
-    def charge(self, limit: str, amount: int) -> None:
-        """Add to what this attempt has spent of a budget. Any thread may call this."""
-        with self._lock:
-            self._charges[limit] = self._charges.get(limit, 0) + amount
-
-    @property
-    def charges(self) -> dict[str, int] | None:
-        """The amounts that this attempt has spent, by limit; None if the handler did not say. What
-        it has spent of the budget of its workflow counts for the workflows around that, too, unless
-        these were charged by name."""
-        with self._lock:
-            found = dict(self._charges)
-        place = self.claim.workflow
-        around = [] if place is None else [*place.limits_around]
-        spent = [found[name] for name in found if name.endswith(BUDGET) and name not in around]
-        for name in around if spent else ():
-            found.setdefault(name, sum(spent))
-        return found or None
 
     def report(self, *, checkpoint: bytes | None = None, progress: int | None = None) -> None:
         """Leave a report for the next heartbeat. It replaces an older one. Any thread may call

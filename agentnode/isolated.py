@@ -18,7 +18,7 @@ import os
 import socket
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any
 
 from agentnode import identity, logs, wire
@@ -59,6 +59,7 @@ class _Worker:
         self._answers: dict[int, asyncio.Future[Any]] = {}
         self._last_number = 0
         self._held = {held.key}  # nothing once the attempt has ended
+        self._spending = held.spending
         self._output = Emitter(lambda: self._held, self._send_output)
         self._output.leader(1)  # the worker takes output at any time
 
@@ -93,9 +94,9 @@ class _Worker:
         return bool(await self._ask("take", name, cost, use, wait_ms))
 
     async def give_back(
-        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None
+        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None
     ) -> None:
-        await self._ask("give_back", name, use, succeeded)
+        await self._ask("give_back", name, use, succeeded, charge)
 
     async def suspend(
         self,
@@ -127,7 +128,7 @@ class _Worker:
         """Hand over the outcome. The worker hears nothing more of this attempt, even if the handler
         has left threads behind: the next message is about the next task."""
         await self._output.flush(self._held, _FLUSH_S)
-        self.say({"outcome": wire.outcome_to_json(outcome), "charges": held.charges or {}})
+        self.say({"outcome": wire.outcome_to_json(outcome)})
         self._held.clear()
         await self._output.close()
         with contextlib.suppress(OSError):
@@ -139,6 +140,7 @@ class _Worker:
         return [ItemResult() for _ in items]
 
     def reported(self, held: HeldTask) -> None:
+        self._send_charges()
         report = held.pending()
         held.confirm(report)
         if report.checkpoint is not None or report.progress_permille is not None:
@@ -159,6 +161,15 @@ class _Worker:
             waiting.set_result(message["value"])
 
     def say(self, message: dict[str, Any]) -> None:
+        self._send_charges()  # first, because the worker adds them to what follows
+        self._send(message)
+
+    def _send_charges(self) -> None:
+        if self._spending.is_unreported:
+            self._spending.reported = self._spending.version
+            self._send({"charges": asdict(self._spending.own())})
+
+    def _send(self, message: dict[str, Any]) -> None:
         if self._held:
             self._writer.write(json.dumps(message).encode() + b"\n")
 

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 from coord.client import (
     Breaker,
     Budget,
+    Charges,
     ClaimedTask,
     CoordError,
     DefiniteError,
@@ -34,6 +35,8 @@ from coord.pb.workflow_pb2 import Commit, WorkflowDefinition
 
 __all__ = [
     "AuthApi",
+    "Charges",
+    "ChargesApi",
     "ClaimedTask",
     "CoordError",
     "DefiniteError",
@@ -209,8 +212,14 @@ class LimitsApi(Protocol):
     ) -> bool: ...
 
     async def give_back(
-        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None
+        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None
     ) -> object: ...
+
+
+class ChargesApi(Protocol):
+    """The call that reports what a handler has spent."""
+
+    async def charge(self, task: ClaimedTask, charges: Charges) -> Sequence[str]: ...
 
 
 class NamedLimitsApi(Protocol):
@@ -230,7 +239,7 @@ class NamedLimitsApi(Protocol):
     ) -> object: ...
 
 
-class WorkerLimitsApi(LimitsApi, NamedLimitsApi, Protocol):
+class WorkerLimitsApi(LimitsApi, ChargesApi, NamedLimitsApi, Protocol):
     """The part of `Client.limits` that a worker uses."""
 
 

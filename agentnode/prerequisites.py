@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
-from agentnode.held import BUDGET
 from agentnode.ports import CoordError, DefinitionsApi, NamedLimitsApi
+from agentnode.spending import BUDGET
 from coord.client import Budget, NotFoundError, Rate
 from coord.pb.workflow_pb2 import WorkflowDefinition
 

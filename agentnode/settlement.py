@@ -110,7 +110,7 @@ class Settlement:
 
     async def _commit(self, held: HeldTask, outcome: Done) -> Ending:
         complete = partial(self._complete, held, outcome)
-        refusal = await _deliver_with(held, complete, charges=held.charges)
+        refusal = await _deliver_with(held, complete, charges=held.spending.with_outcome())
         if refusal is None or held.lost or refusal.reason in LOST_REASONS:
             return _refused(refusal) or Ending("task committed")
         # The result itself is refused, for example as too large. Another attempt would produce the
@@ -133,7 +133,7 @@ class Settlement:
             retryable=failed.retryable,
             retry_after_ms=failed.retry_after_ms,
         )
-        given: dict[str, object] = {"charges": held.charges, "fault": failed.fault}
+        given: dict[str, object] = {"charges": held.spending.with_outcome(), "fault": failed.fault}
         if failed.overloaded:
             given["error_class"] = ErrorClass.OVERLOAD
         refusal = await _deliver_with(held, fail, **given)

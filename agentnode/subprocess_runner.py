@@ -31,6 +31,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import contextlib
+import contextvars
 import json
 import os
 import signal
@@ -304,7 +305,8 @@ class _StderrLines:
             if "emit" in report:
                 self._context.emit(report["emit"])
             for limit, amount in dict(report.get("charge", {})).items():
-                self._context.charge(limit, amount)
+                # Without context variables, the charge belongs to a step if one is running.
+                contextvars.Context().run(self._context.charge, limit, amount)
             if "overloaded" in report:
                 self.overload = _overload_of(report["overloaded"])
             self.facts |= dict(report.get("facts", {}))

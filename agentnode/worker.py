@@ -21,6 +21,7 @@ from typing import Any, Protocol, cast
 
 import structlog
 
+from agentnode.charging import Reporter
 from agentnode.config import WorkerConfig
 from agentnode.context import ContextServices
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
@@ -107,6 +108,7 @@ class Worker:
         self._attempts: set[asyncio.Task[None]] = set()
         self._handlers: set[asyncio.Task[Outcome]] = set()
         self._unsettled: dict[tuple[str, int], HeldTask] = {}
+        self._charges = Reporter(client.limits, self._unsettled)
         self._all_settled = asyncio.Event()
         self._all_settled.set()
         self._stuck: dict[tuple[str, int], str] = {}  # tasks whose handlers do not end
@@ -156,8 +158,9 @@ class Worker:
         offering = asyncio.create_task(self._offer.run())
         try:
             await self._first_offer(offering)
-            await self._serve(services, offering)
+            await self._serve(self._charges.serving(services), offering)
         finally:
+            self._charges.close()
             await _end(offering)
 
     async def _first_offer(self, offering: asyncio.Task[None]) -> None:
@@ -258,6 +261,7 @@ class Worker:
             handler = await self._run_and_settle(held, services)
             if handler is not None and not handler.done():
                 await self._wait_for_stuck(held, handler)
+                await self._charges.report(held)
         finally:
             self._offer.handler_ended(held)
             self._work.free_slot(held.claim)
@@ -329,6 +333,7 @@ class Worker:
                 self._all_settled.set()
 
     async def _settle(self, held: HeldTask, outcome: Outcome) -> Ending:
+        await self._charges.report(held)
         try:
             return await self._settlement.settle(held, outcome)
         except Exception as error:

@@ -19,6 +19,7 @@ from agentnode.errors import (
     TaskSuspended,
 )
 from agentnode.held import CancelReason, HeldTask
+from agentnode.limit_use import note_step
 from agentnode.outcome import Done, Failed, Outcome, Suspended, from_exception, give_up_locks
 from agentnode.ports import JournalState, JournalWrite
 from agentnode.replay import failures, timeouts
@@ -212,8 +213,15 @@ class Run:
             if is_exclusive:
                 self._exclusive.add((call.kind, call.identity))
             self._open += 1
+        if call.kind is not Kind.WAIT:
+            note_step(runs=False)
         self.order.activity()
         return found
+
+    @property
+    def has_calls(self) -> bool:
+        """True while a call is open."""
+        return self._open > 0
 
     def choose(self, request: Request) -> Slot:
         """See `Matcher.choose`."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextvars import ContextVar, Token
 
+from agentnode.limit_use import note_step
 from agentnode.replay.calls import Call
 from agentnode.replay.slots import Slot
 
@@ -22,6 +23,7 @@ class Scope:
 
     def __enter__(self) -> Scope:
         self.running = True
+        note_step(runs=True)
         self._token: Token[Scope | None] = _current.set(self)
         return self
 

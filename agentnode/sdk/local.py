@@ -109,7 +109,7 @@ class _Worker:
         return True
 
     async def give_back(
-        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None
+        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None
     ) -> None:
         return
 

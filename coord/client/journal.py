@@ -8,6 +8,7 @@ from typing import cast
 
 from coord.client.context import ClientContext
 from coord.client.journal_types import JournalEntry, JournalResult, JournalState, JournalWrite
+from coord.client.limits import charges_message
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import item_error, journal_entry, size_of
 from coord.client.transport.channel import ClientMethod
@@ -130,6 +131,7 @@ class Journal:
                 key=item.key,
                 outcome=item.outcome,
                 repeatable=item.repeatable,
+                charges=None if item.charges is None else charges_message(item.charges),
             )
             for item in items
         ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final, NamedTuple
 
+from coord.client.scheduling_types import Charges
 from coord.client.transport.errors import CoordError
 
 HINT_MARK: Final = "\x1f"
@@ -75,6 +76,7 @@ class JournalWrite(NamedTuple):
     key: str
     outcome: bytes = b""
     repeatable: bool = False
+    charges: Charges | None = None  # reported with the entry, as by `Limits.charge`
 
 
 class JournalResult(NamedTuple):

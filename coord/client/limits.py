@@ -179,7 +179,7 @@ class Limits:
                 header=header,
                 task_id=task.task_id,
                 fencing_token=task.fencing_token,
-                charges=pb.Charges(new=charges.new, replayed=charges.replayed),
+                charges=charges_message(charges),
             )
 
         return tuple((await self._core.write(CHARGE, build, timeout_ms)).uncounted)
@@ -278,3 +278,8 @@ def _key(info: pb.LimitKeyInfo) -> LimitKey:
     return LimitKey(
         info.key, info.in_use, info.spent, info.breaker_state, info.paused_ms, info.opens_in_ms
     )
+
+
+def charges_message(charges: Charges) -> pb.Charges:
+    """Return a report of charges as a message."""
+    return pb.Charges(new=charges.new, replayed=charges.replayed)

@@ -26,7 +26,7 @@ class Rate:
         _set_fields(self, count=count, period_ms=to_ms(period_ms), burst=burst)
 
 
-@dataclass(frozen=True, slots=True, init=False)
+@dataclass(frozen=True, slots=True)
 class Charges:
     """The running totals of one lease, by the names of limits. `new` is what no other run of the
     handler repeats, such as charges inside steps. `replayed` is what the handler charges again
@@ -36,7 +36,7 @@ class Charges:
     replayed: Mapping[str, int]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, init=False)
 class Budget:
     """An amount that may be spent in every period of wall time, in whole units of your choice. 0 as
     the period means that the amount is for ever."""

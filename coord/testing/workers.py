@@ -132,7 +132,8 @@ class _ExposedClient:
     def __init__(self, client: Client, pass_point: Callable[[str], Any]) -> None:
         self.tasks = ExposedTasks(client.tasks, pass_point)
         self.journal = Exposed(client.journal, pass_point)
-        self.workers, self.kv, self.limits = client.workers, client.kv, client.limits
+        self.limits = Exposed(client.limits, pass_point)
+        self.workers, self.kv = client.workers, client.kv
         self.workflows, self.report_stuck = client.workflows, client.report_stuck
         self.auth = client.auth
 

@@ -17,6 +17,7 @@ import pytest
 
 from agentnode import Rate, as_completed, gather
 from coord.client import (
+    Budget,
     Client,
     DeadlineError,
     NotFoundError,
@@ -104,6 +105,17 @@ def leave_a_thread(ctx: TaskContext) -> int:
     return os.getpid()
 
 
+@agent.task(process=True, retry=Retry(1))
+def spend(ctx: TaskContext, limit: str) -> None:
+    with ctx.limit(limit, cost=50):
+        ctx.step(lambda: ctx.charge(limit, 100))
+    ctx.charge(limit, 10)
+    ctx.sleep(1)
+    ctx.charge(limit, 1)
+    ctx.client.kv.put(limit, "spent")
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
 @agent.task()
 async def wait(ctx: Context) -> None:
     ctx.report_progress(0.5)
@@ -154,6 +166,17 @@ async def test_results_come_back_as_the_annotations_say(
         assert sorted(page.words for page in found) == [*range(200)]
         assert await gather() == []
     assert "queues=['web', 'llm', 'default']" in worker.log
+
+
+async def test_a_handler_process_has_a_client_and_its_charges_outlive_it(
+    node: LocalNode, app: Any, worker: AgentProcess
+) -> None:
+    async with app.agent.connect(node.address) as client:
+        await client.limits.set("usd", budget=Budget(1_000))
+        with pytest.raises(TaskFailedError, match="SIGKILL"):
+            await (await app.spend.submit("usd")).result()
+        assert await client.kv.get("usd") is not None
+        assert (await client.limits.get("usd")).spent == 111
 
 
 async def test_a_handler_submits_tasks_to_the_cluster_that_it_serves(

@@ -423,7 +423,7 @@ class FakeLimits:
         return True
 
     async def give_back(
-        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None
+        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None
     ) -> None:
         await asyncio.sleep(0)
         if self.taken.pop((task.task_id, use), None) is not None:
