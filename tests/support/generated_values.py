@@ -46,7 +46,7 @@ _LEAVES = [
     Kind(timedelta, st.timedeltas(timedelta(days=-9), timedelta(days=999))),
     Kind(Decimal, st.decimals(-99, 99, places=3)),
     Kind(Path, _TEXTS.map(Path)),
-    Kind(SecretStr, _TEXTS.map(SecretStr)),
+    Kind(str | date, _TEXTS | st.dates(), lossy=True),
 ]
 _FIELDS = [
     lambda name: Field(),
@@ -83,12 +83,13 @@ def _records(draw, inner):
             "tuple": lambda: NamedTuple("Named", [*plain.items()]),
         }[style]()
         made = values.map(lambda given: cls(**given))
-    if style in {"model", "dataclass"} and draw(st.integers(0, 7)) == 7:
+    if style in {"model", "dataclass"} and draw(st.sampled_from([False, False, True])):
         sub = type("Sub", (cls,), {})
         build = (
             (lambda given: _model(sub, given)) if style == "model" else lambda given: sub(**given)
         )
-        return Kind(cls, values.map(build), lossy=True)
+        # Alone, the base class drops the subclass. In a union, both have the same JSON.
+        return Kind(draw(st.sampled_from([cls, cls | sub])), values.map(build), lossy=True)
     return Kind(cls, made, lossy)
 
 
@@ -126,7 +127,8 @@ def _containers(inner):
     )
 
 
-_KINDS = st.recursive(st.sampled_from(_LEAVES), _containers, max_leaves=5)
+_SECRETS = st.just(Kind(SecretStr, _TEXTS.map(SecretStr)))
+_KINDS = st.recursive(st.sampled_from(_LEAVES) | _SECRETS, _containers, max_leaves=5)
 CASES = _KINDS.flatmap(lambda kind: st.tuples(st.just(kind), kind.values))
 """A kind and one of its values."""
 
