@@ -14,6 +14,8 @@ import pytest
 from agentnode import Agent, Context, PermanentError, Retry, TaskContext, as_completed, gather
 from coord.client import DeadlineError, TaskFailedError, TaskState, WorkflowFailedError
 from coord.testing import LocalCluster, crash_everywhere
+from tests.support.agentnode import FakeClient, running_worker
+from tests.support.waiting import eventually
 
 agent = Agent()
 log = []
@@ -389,3 +391,11 @@ async def test_the_examples_of_the_guide_work():
             assert await run(names[parent], ["a b", "c"]) == 3
         assert await run(names["report"], ["a b"]) is None
         assert await run(names["count_quickly"], "a b") == 2
+
+
+async def test_below_level_8_a_call_names_the_remedy():
+    client = FakeClient()
+    task = client.tasks.add(type="both")
+    async with running_worker(client, agent.registry, lease_ttl_ms=60_000):
+        await eventually(lambda: task.state == "dead")
+    assert "coord cluster level raise" in task.errors[0]
