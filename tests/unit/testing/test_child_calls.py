@@ -398,4 +398,4 @@ async def test_below_level_8_a_call_names_the_remedy():
     task = client.tasks.add(type="both")
     async with running_worker(client, agent.registry, lease_ttl_ms=60_000):
         await eventually(lambda: task.state == "dead")
-    assert "coord cluster level raise" in task.errors[0]
+    assert "coord cluster level raise" in str(task.errors[0])
