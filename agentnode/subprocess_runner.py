@@ -2,7 +2,8 @@
 
 Standard input: one JSON object with `task_id`, `queue`, `type`, `attempt`, `max_attempts`,
 `priority`, `fencing_token`, `labels`, the payload as `payload` if it is JSON (null if empty) or
-else `payload_base64`, and in the same way `checkpoint` or `checkpoint_base64` (null if none).
+else `payload_base64`, and in the same way `checkpoint` or `checkpoint_base64` (null if none). A
+task of a workflow also has `workflow_id`.
 
 Standard output: the result, one JSON value; empty means null. Standard error goes to the log line
 by line, except lines that start with `@agentnode `: the JSON object behind that may have `progress`
@@ -348,6 +349,8 @@ def task_as_json(claim: ClaimedTask) -> bytes:
         "fencing_token": claim.fencing_token,
         "labels": dict(claim.labels),
     }
+    if claim.workflow is not None:
+        task["workflow_id"] = claim.workflow.workflow_id
     if claim.gang is not None:
         task["gang"] = asdict(claim.gang)
     for name, data in (("payload", claim.payload), ("checkpoint", claim.checkpoint)):

@@ -203,6 +203,11 @@ def alive(pid: int) -> bool:
         return False
 
 
+async def test_a_command_knows_its_workflow() -> None:
+    task = await run_one(shell("cat"), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
+    assert json.loads(task.results[0])["workflow_id"] == "w"
+
+
 async def test_a_command_leaves_facts_and_items_to_its_workflow() -> None:
     say = (
         """echo '@agentnode {"facts": {"n": 2}, "items": ["a"]}' >&2;"""

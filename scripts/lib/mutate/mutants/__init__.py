@@ -7,6 +7,7 @@ from typing import Final
 from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
     calls,
+    charges,
     core,
     identity,
     journal,
@@ -23,6 +24,7 @@ from scripts.lib.mutate.mutants import (
 MUTANTS: Final[tuple[Mutant, ...]] = (
     *core.MUTANTS,
     *scheduling.MUTANTS,
+    *charges.MUTANTS,
     *ordering.MUTANTS,
     *keys.MUTANTS,
     *journal.MUTANTS,

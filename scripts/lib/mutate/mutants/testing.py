@@ -26,7 +26,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "clock-runs-ahead-of-threads",
         "coord/testing/virtual_time.py",
-        "if self._threads:",
+        "if self._threads > 0:",
         "if False:",
         f"{_CLUSTER}::test_time_stands_still_while_threads_compute",
     ),
