@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 
@@ -69,3 +70,24 @@ def test_the_checks_catch_a_child_that_is_released_early():
     scenario.machine.state.task_tables.family.links[4].kept = False
     with pytest.raises(InvariantViolation, match="a child is kept"):
         check_state(scenario.machine.state)
+
+
+def test_a_reader_is_told_only_of_relatives_that_it_may_read():
+    scenario = with_parent()
+    scenario.run("submit queue=c parent=t2:3 ; submit queue=secret parent=t2:3")
+    scenario.run("define name=w nodes=a ; start name=w parent=t2:3")
+    reader = SimpleNamespace(may=lambda verb, thing, name: name == ("", "c"))
+    state = scenario.machine.state
+    assert [child.id for child in relatives_of(state, 2, reader).children] == ["t4"]
+    assert relatives_of(state, 4, reader).parent_task_id == ""
+    assert relatives_of(state, 4).parent_task_id == "t2"
+
+
+def test_the_workflow_of_a_hedged_task_cannot_begin_effects():
+    scenario = with_parent()
+    scenario.run("define name=in nodes=a ; define name=out nodes=c/child=in")
+    scenario.run("start name=out parent=t2:3:hedged")
+    scenario.run("claim a queue=q")
+    task = [*scenario.machine.state.tasks.values()][-1]
+    refused = scenario.run(f"begin task={task.task_id} token={task.token} key=pay")
+    assert refused == ["rejected INVALID_ARGUMENT field=hedged"]
