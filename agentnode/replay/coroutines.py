@@ -61,6 +61,7 @@ class DurableCall:
         self._is_replayed = False
         self._outcome = b""
         self._pending: Pending | None = None
+        self._timeouts_at_start: dict[str, timeouts.Timer] = {}
 
     async def step(self) -> Any:
         """Return the outcome of a step."""
@@ -91,6 +92,9 @@ class DurableCall:
         self._task = task = asyncio.current_task()
         self._cancels = 0 if task is None else task.cancelling()
         self._branch = run.branches.current() if run.order.is_open else None
+        if self._branch is not None and self._branch.parent is not None:
+            # A parent may leave the block of its timeout before this call learns of it.
+            self._timeouts_at_start = self._timeouts()
         found = run.begin(self._call, self._origin)
         try:
             if isinstance(found, Slot):
@@ -306,7 +310,7 @@ class DurableCall:
         looked = Turn()
 
         def look() -> None:  # the task must be suspended for this
-            expired.extend(at for at, one in self._timeouts().items() if timeouts.has_expired(one))
+            expired.extend(at for at, one in self._timeouts().items() if one.expired())
             looked.finish()
 
         if is_wait:
@@ -321,7 +325,8 @@ class DurableCall:
                         " timeout the same duration in every run"
                     )
                 )
-            content = {"timeouts": expired, "after_ms": run.elapsed_ms}
+            expired += [at for at, one in self._timeouts_at_start.items() if one.expired()]
+            content = {"timeouts": sorted(set(expired)), "after_ms": run.elapsed_ms}
             item = run.failure(self._slot, Note.CANCELLED, content)
             await self._hold(self._submit([item], run.learn))
         finally:

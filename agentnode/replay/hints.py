@@ -26,7 +26,7 @@ import pydantic
 
 _CODE_CHARS: Final = 4
 _FRAME_CHARS: Final = _CODE_CHARS + 3
-_MAX_FRAMES: Final = 6
+_MAX_FRAMES: Final = 12
 _MAX_ITEMS: Final = 16
 _MAX_TEXT: Final = 256
 _MAX_CACHED: Final = 4_096

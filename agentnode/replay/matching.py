@@ -99,7 +99,7 @@ class Matcher:
                     continue
                 if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
                     conflict = conflict or self._must_be_replayed(slot)
-                elif not _is_of_another_function(slot, request):
+                elif self._may_be_own(slot, request):
                     return self._take(call, slot)
         if conflict:
             raise ReplayError(
@@ -111,6 +111,16 @@ class Matcher:
 
     def _is_of_another_branch(self, slot: Slot, hints: Hints) -> bool:
         return slot.address.hints.branch != hints.branch and self._is_branch(slot.address.hints)
+
+    def _may_be_own(self, slot: Slot, request: Request) -> bool:
+        recorded, own = slot.address.hints, request.address.hints
+        if recorded.function != own.function and any(
+            recorded.function in code.inner_functions for code in request.callers
+        ):
+            return False  # it belongs to a lambda that still exists next to this one
+        # Order says nothing about what a failed attempt did on its way out.
+        is_similar = recorded.site == own.site or recorded[1:4] == own[1:4]
+        return is_similar or not self._observed_at(slot) or self._must_be_replayed(slot)
 
     def _observed_at(self, slot: Slot) -> int:
         found = slot.failure or self._history.outcome(slot)
@@ -166,11 +176,3 @@ class Matcher:
 
 def _plain_key(identity: str, count: int) -> str:
     return identity if count == 1 else f"{identity}#{count}"
-
-
-def _is_of_another_function(slot: Slot, request: Request) -> bool:
-    """Return whether an entry is that of a lambda which still exists next to the one called."""
-    recorded = slot.address.hints.function
-    return recorded != request.address.hints.function and any(
-        recorded in code.inner_functions for code in request.callers
-    )

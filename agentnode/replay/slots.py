@@ -17,7 +17,7 @@ from agentnode.replay.calls import Kind
 from agentnode.replay.hints import Hints, digest
 from coord.client.journal_types import HINT_MARK
 
-_MAX_IDENTITY_CHARS: Final = 210  # leaves space for the hints, even in four-byte characters
+_MAX_IDENTITY_CHARS: Final = 180  # leaves space for the hints, even in four-byte characters
 
 
 class Note(StrEnum):

@@ -12,19 +12,36 @@ import asyncio
 import gc
 from collections.abc import Iterator
 from types import MethodType
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from agentnode.replay.branches import Branch, Branches
 
 # `asyncio.wait`, and `asyncio.wait_for` of Python 3.11, end when their local `waiter` is done.
 _WAITING_FUNCTIONS: Final = ("_wait", "wait_for")
+_CLOCK_RESOLUTION_S: Final = 0.001
 
-Timer = asyncio.Timeout | asyncio.Future[Any]
+
+class _Waiter(NamedTuple):
+    """The timeout of one of these functions, with the methods of an `asyncio.Timeout`."""
+
+    future: asyncio.Future[None]
+    handle: asyncio.TimerHandle
+
+    def expired(self) -> bool:
+        is_due = self.handle.when() <= self.future.get_loop().time() + _CLOCK_RESOLUTION_S
+        return is_due and self.future.done() and not self.future.cancelled()
+
+    def reschedule(self, when: float) -> None:
+        if not self.future.done():
+            self.future.set_result(None)
+
+
+Timer = asyncio.Timeout | _Waiter
 
 
 def enclosing(branch: Branch) -> dict[str, Timer]:
     """Return the timeouts of a branch and its ancestors, by names that the next run will share.
-    None of these tasks may be running."""
+    Those of a task that is running are not found."""
     return {
         f"{depth}.{number}": timer
         for depth, one in enumerate(branch.lineage())
@@ -32,20 +49,10 @@ def enclosing(branch: Branch) -> dict[str, Timer]:
     }
 
 
-def has_expired(timer: Timer) -> bool:
-    """Return whether the timeout has fired."""
-    if isinstance(timer, asyncio.Timeout):
-        return timer.expired()
-    return timer.done() and not timer.cancelled()
-
-
 def expire(timer: Timer) -> None:
     """Fire the timeout now."""
-    if isinstance(timer, asyncio.Timeout):
-        if not timer.expired():
-            timer.reschedule(asyncio.get_running_loop().time())
-    elif not timer.done():
-        timer.set_result(None)
+    if not timer.expired():
+        timer.reschedule(asyncio.get_running_loop().time())
 
 
 def has_sleeping_task(branches: Branches) -> bool:
@@ -54,11 +61,11 @@ def has_sleeping_task(branches: Branches) -> bool:
 
 
 def _timers_of(work: Any) -> Iterator[Timer]:
-    while (frame := getattr(work, "cr_frame", None)) is not None:
+    while (frame := getattr(work, "cr_frame", None)) is not None and not work.cr_running:
         if frame.f_code.co_name in _WAITING_FUNCTIONS and frame.f_globals is vars(asyncio.tasks):
             names = frame.f_locals
-            if names["timeout"] is not None and "waiter" in names:
-                yield names["waiter"]
+            if names.get("timeout_handle") is not None:
+                yield _Waiter(names["waiter"], names["timeout_handle"])
         yield from _entered_by(work)
         work = work.cr_await
 

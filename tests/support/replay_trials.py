@@ -1,0 +1,227 @@
+"""Runs generated handlers on a cluster in memory, interrupts them, and checks the law of replay.
+
+    python -m tests.support.replay_trials FIRST:LAST    one interrupted trial for each seed
+"""
+
+import asyncio
+import contextlib
+import logging
+import random
+import sys
+from collections import Counter
+
+import structlog
+
+from agentnode import Agent, Context, Retry
+from coord.client import Budget, TaskFailedError
+from coord.testing import LocalCluster
+from tests.support.handler_programs import LIMIT, SIGNALS, Run, World, draw
+
+INTERRUPTIONS = ("crash", "drain", "retry")
+WITHOUT = ("child",)
+
+
+class Trial:
+    """One task. `plan` maps the numbers of points to the interruption that happens there."""
+
+    def __init__(self, bench, program, seed, plan=None, sleep_after=None):
+        self.program, self.plan = program, plan or {}
+        self.world = World(seed, self._tick)
+        self.world.sleep_after = sleep_after
+        self.points = []
+        self.runs = []
+        self.crashed = False
+        self._bench = bench
+        self._expected = []
+        self._problems = []
+        self._about = f"seed {seed}, plan {plan}, sleep after {sleep_after}, program {program}"
+
+    async def _tick(self, where, path=None):
+        interruption = self.plan.get(len(self.points))
+        self.points.append(where)
+        if interruption == "crash":
+            self.crashed = True
+            await self._bench.cluster.crash()
+        elif interruption == "drain":
+            self._bench.drain()
+        elif interruption == "retry" and where == "seen" and not self._has_seen(path):
+            self.world.fails_at = self.world.fails_at or path
+
+    def _has_seen(self, path):
+        """Return whether an earlier run got past this path, so that failing is no repetition."""
+        return any(one.path == path for run in self.runs[:-1] for one in run.seen)
+
+    async def handle(self, ctx):
+        self._compare()
+        run = Run(ctx, self.world, self._bench.child)
+        self.runs.append(run)
+        self._check = len(self.runs)
+        try:
+            return repr(await run.run(self.program, "p"))
+        except Exception as error:
+            if not ctx.is_cancelled:
+                self._failed(run, error)
+            raise
+        finally:
+            run.is_over = True
+
+    def _failed(self, run, error):
+        """Expect only what came before the first failure that the retry repeats."""
+        self._compare()
+        self.world.failed_attempts += 1
+        self.world.fails_at = None
+        escaped = {id(one) for one in _chain(error)}
+        last = max((at for at, one in enumerate(run.seen) if one.kind == "value"), default=-1)
+        self._expected = []
+        for at, one in enumerate(run.seen):
+            if one.kind == "failure" and (at > last or id(one.error) in escaped):
+                break
+            if one.after_interruption:
+                break
+            self._expected.append(one)
+        self._check = 0
+
+    def _compare(self):
+        """Check the last run against the longest one before it."""
+        if not self.runs or not self._check:
+            return
+        seen, expected = self.runs[-1].seen, self._expected
+        if seen[: len(expected)] != expected[: len(seen)]:
+            self._problems.append(f"run {len(self.runs)} saw\n  {seen}\nafter\n  {expected}")
+        self._expected = max(seen, expected, key=len)
+
+    def verify(self, ending, spent):
+        self._compare()
+        world, problems = self.world, self._problems
+        if "ReplayError" in ending or "Permanent" in ending or "StepRunning" in ending:
+            problems.append(f"the task died: {ending}")
+        if self._check and len(self.runs[-1].seen) < len(self._expected):
+            problems.append(f"the last run saw only\n  {self.runs[-1].seen}\nof\n  {self._expected}")
+        problems += [
+            f"{path} ran {times} times"
+            for path, times in Counter(world.effects + world.children).items()
+            if times > 1
+        ]
+        assert not problems, f"{problems[0]}\n{self._about}"
+
+
+def _chain(error):
+    found, todo = [], [error]
+    while todo:
+        one = todo.pop()
+        if one is not None and not any(one is other for other in found):
+            found.append(one)
+            todo += [one.__cause__, one.__context__, *getattr(one, "exceptions", ())]
+    return found
+
+
+class Bench:
+    """A cluster that runs one trial after the other."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self._agent = agent = Agent()
+        self._leaving = []
+        self._trials = 0
+
+        @agent.task(retry=Retry(3, backoff_initial_ms=1), limits={LIMIT: 1})
+        async def program(ctx: Context) -> str:
+            return await self._trial.handle(ctx)
+
+        @agent.task()
+        async def child(path: str) -> str:
+            self._trial.world.children.append(path)
+            return f"child {path}"
+
+        self._program, self.child = program, child
+        self._start_worker()
+
+    def _start_worker(self):
+        self._workers = self.cluster.work(self._agent, lease_ttl_ms=3_000)
+
+    def drain(self):
+        """Stop the worker twice, which cancels its handlers, and start another one."""
+        self._drain.set()
+
+    async def _replace_workers(self):
+        while True:
+            await self._drain.wait()
+            self._drain.clear()
+            old = self._workers
+            self._start_worker()
+            self._leaving += [asyncio.ensure_future(old.stop()) for _ in range(2)]
+
+    async def _send_signals(self, handle, rng):
+        for number in range(200):
+            await asyncio.sleep(rng.choice([0, 0.01, 0.025, 0.1, 0.35, 2]))
+            with contextlib.suppress(Exception):  # the task has ended
+                await handle.signal(rng.choice(SIGNALS), f"s{number}")
+
+    async def run(self, program, seed, plan=None, sleep_after=None):
+        """Run a program to its end, and check it."""
+        trial = self._trial = Trial(self, program, seed, plan, sleep_after)
+        self._drain = asyncio.Event()
+        before = (await self.cluster.client.limits.get(LIMIT)).spent
+        handle = await self._program.submit()
+        trial.task_id = handle.task_id
+        helpers = [
+            asyncio.create_task(self._send_signals(handle, random.Random(seed))),
+            asyncio.create_task(self._replace_workers()),
+        ]
+        try:
+            ending = await handle.result(timeout_ms=600_000)
+        except TaskFailedError as error:
+            ending = str(error)
+        finally:
+            for one in helpers:
+                one.cancel()
+        await asyncio.gather(*self._leaving)
+        self._leaving.clear()
+        await self.cluster.advance(0.2)  # for branches that the program has left behind
+        trial.verify(ending, (await self.cluster.client.limits.get(LIMIT)).spent - before)
+        return trial
+
+    async def interrupt_everywhere(self, program, seed):
+        """Run a program once for each point and each way of interrupting it there."""
+        plain = await self.run(program, seed)
+        for number, where in enumerate(plain.points):
+            for interruption in ("retry",) if where == "seen" else ("crash", "drain"):
+                await self.run(program, seed, {number: interruption})
+        for path in dict.fromkeys(one.path for run in plain.runs for one in run.seen):
+            await self.run(program, seed, sleep_after=path)
+
+    async def interrupt_at_random(self, seed):
+        """Run the program of a seed once, with a few interruptions."""
+        rng = random.Random(seed)
+        program = draw(rng, rng.choice([4, 8, 12]), without=WITHOUT)
+        plan = {rng.randrange(30): rng.choice(INTERRUPTIONS) for _ in range(4)}
+        await self.run(("sequence", program, ("sleep", 100)), seed, plan)
+
+
+@contextlib.asynccontextmanager
+async def bench():
+    async with LocalCluster() as cluster:
+        await cluster.client.limits.set(LIMIT, budget=Budget(10**12))
+        yield Bench(cluster)
+
+
+async def _main(seeds):
+    failed = 0
+    for first in seeds[::50]:
+        async with bench() as one:
+            for seed in range(first, min(first + 50, seeds.stop)):
+                try:
+                    await one.interrupt_at_random(seed)
+                except Exception as error:
+                    failed += 1
+                    print(f"seed {seed}: {type(error).__name__}: {error}\n", flush=True)
+        if (first - seeds.start) % 1_000 == 950:
+            print(f"{first + 50 - seeds.start} programs, {failed} failed", flush=True)
+    print(f"{len(seeds)} programs, {failed} failed")
+    return failed
+
+
+if __name__ == "__main__":
+    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
+    logging.getLogger("asyncio").setLevel(logging.CRITICAL)
+    sys.exit(bool(asyncio.run(_main(range(*map(int, sys.argv[1].split(":")))))))
