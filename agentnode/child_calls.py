@@ -27,8 +27,9 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, step_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import WaitOptions
-from agentnode.replay.run import Run, confirm
+from agentnode.replay.run import Run
 from agentnode.replay.threads import BlockingCall, OnLoop
+from agentnode.services import confirm
 from coord.client import Client, CoordError, DeadlineError, Parent, TaskFailedError
 
 R = TypeVar("R")

@@ -41,10 +41,11 @@ from agentnode.replay.branches import Origin
 from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.coroutines import DurableCall, returns_coroutine
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
-from agentnode.replay.run import Run, confirm
+from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from agentnode.replay.threads import BlockingCall
 from agentnode.services import ContextServices as ContextServices  # noqa: PLC0414
+from agentnode.services import confirm
 from agentnode.shared_client import SharedBlockingClient, SharedClient
 from agentnode.spending import knows_its_step
 from coord import clock

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
+from agentnode.errors import TaskCancelledError
 from agentnode.held import HeldTask
 from agentnode.lending import LendSlot, keep_slot
 from agentnode.ports import AuthApi, FlowsApi, JournalApi, KvApi, LimitsApi, OutputApi, WaitsApi
@@ -51,3 +52,12 @@ class ContextServices:
     # `with lend_slot(held):` lets the worker run another task while the handler waits in the block.
     lend_slot: LendSlot = keep_slot
     observe: Callable[[Observation], None] | None = None
+
+
+async def confirm(held: HeldTask, services: ContextServices) -> None:
+    """Return when the handler's reports are durable. A cancelled handler may do this too while the
+    lease holds, because its last checkpoint is worth keeping."""
+    while not await services.leases.confirm(held):
+        if held.lost or held.cancelled.is_set():
+            raise TaskCancelledError("the checkpoint could not be stored")
+        await asyncio.sleep(0.1)

@@ -150,7 +150,12 @@ class Branches:
             self.hint(call_site()[0])
         code, hint = code_of(frame.f_code, frame.f_globals), parent.hint
         if not code.is_library:
-            arguments = self._describer.values(frame.f_locals.values())
+            shared = frame.f_code.co_freevars  # objects among these are those of all branches
+            arguments = self._describer.values(
+                value
+                for name, value in frame.f_locals.items()
+                if name not in shared or isinstance(value, str | int)
+            )
             hint = digest(f"{hint}{frame.f_code.co_name}{arguments}")
             self._seen.add((hint, code.layout))
         self._add(task, Branch(hint, parent, work))

@@ -138,7 +138,8 @@ class DurableCall:
         recorded = run.history.outcome(slot)
         if recorded is None:
             return await perform()
-        self._is_replayed = not slot.dropped and recorded.position <= run.journal.inherited
+        is_of_this_attempt = run.history.last_failed_attempt < recorded.position
+        self._is_replayed = is_of_this_attempt and recorded.position <= run.journal.inherited
         await self._await_turn(recorded.position)
         self._outcome = recorded.entry.outcome
         return read(recorded.entry)
@@ -273,7 +274,7 @@ class DurableCall:
         return ended[0]
 
     def _has_timeout(self) -> bool:
-        return bool(self._timeouts())
+        return bool(self._timeouts()) or timeouts.has_sleeping_task(self._run.branches)
 
     # ---- cancellation
 
@@ -353,11 +354,13 @@ class DurableCall:
 
         def is_next() -> None:
             timers = self._timeouts()
-            for name in record["timeouts"]:
-                if name in timers:
-                    timeouts.expire(timers[name])
-            if not timers or may_run:
-                patience_s = _PATIENCE_S + (0 if may_run else 1.5 * record["after_ms"] / 1_000)
+            fired = [timers[name] for name in record["timeouts"] if name in timers]
+            for timer in fired:
+                timeouts.expire(timer)
+            if may_run and not fired and not timeouts.has_sleeping_task(run.branches):
+                turn.finish()
+            elif not timers:
+                patience_s = _PATIENCE_S + 1.5 * record["after_ms"] / 1_000
                 overdue.append(asyncio.get_running_loop().call_later(patience_s, turn.finish))
 
         if run.order.is_open:

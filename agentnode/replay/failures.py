@@ -11,6 +11,9 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NoReturn
 
+import pydantic
+import pydantic_core
+
 from agentnode.errors import StepFailedError
 from agentnode.outcome import text_of
 
@@ -60,6 +63,10 @@ def _record(error: BaseException, left: list[int]) -> dict[str, Any]:
     if isinstance(error, BaseExceptionGroup):
         found["message"] = error.message
         found["members"] = [_record(one, left) for one in error.exceptions[: max(1, left[0])]]
+    if isinstance(error, pydantic.ValidationError):
+        with contextlib.suppress(Exception):  # its input may be any object
+            problems = json.loads(error.json(include_url=False))
+            found["validation"] = {"title": error.title, "problems": problems}
     if error.__cause__ is not None and left[0] > 0:
         found["cause"] = _record(error.__cause__, left)
     return found
@@ -95,10 +102,28 @@ def _exact(record: dict[str, Any], call: str, lost: Lost) -> BaseException | Non
         if "members" in record and issubclass(kind, BaseExceptionGroup):
             members = [rebuild(one, call, lost) for one in record["members"]]
             return BaseExceptionGroup.__new__(kind, record["message"], members)
+        if "validation" in record:
+            return _validation_error(**record["validation"])
         error = _instance(kind, record)
         if not record["lost"] and record["args"] and text_of(error) == record["message"]:
             return error
     return None
+
+
+def _validation_error(title: str, problems: list[dict[str, Any]]) -> BaseException:
+    """Rebuild pydantic's error, which agents often catch and which only its own factory makes."""
+    details: list[Any] = []
+    for one in problems:
+        detail = {**one, "loc": tuple(one["loc"])}
+        try:
+            alone = pydantic.ValidationError.from_exception_data(title, [detail])  # type: ignore[list-item]
+            is_built_in = alone.errors()[0]["msg"] == one["msg"]
+        except (KeyError, TypeError):
+            is_built_in = False
+        if not is_built_in:
+            detail["type"] = pydantic_core.PydanticCustomError(one["type"], one["msg"])
+        details.append(detail)
+    return pydantic.ValidationError.from_exception_data(title, details)
 
 
 def _stand_in(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
@@ -158,6 +183,11 @@ def _subclasses(kind: type[BaseException]) -> Iterator[type[BaseException]]:
     yield kind
     for one in type.__subclasses__(kind):
         yield from _subclasses(one)
+
+
+def type_name(error: BaseException) -> str:
+    """Return the name of an exception's class, or of the class that it stands in for."""
+    return (isinstance(error, StepFailedError) and error.type_name) or type(error).__name__
 
 
 def chain_of(error: BaseException) -> Iterator[BaseException]:

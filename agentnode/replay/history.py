@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 from agentnode.ports import JournalEntry, JournalState
@@ -85,17 +85,15 @@ class History:
         retry may take another path than the one that led there."""
         return any(position in span for span in self._abandoned)
 
-    def spare_signals(self) -> list[Recorded]:
-        """Return the signals that waits took at the moment they were cancelled."""
-        waits = [one for one in self.failures.values() if one.address.kind is Kind.WAIT]
-        return [found for one in waits if (found := self.spare_signal(one)) is not None]
-
-    def spare_signal(self, slot: Slot) -> Recorded | None:
-        """Return the signal of a cancelled wait. A wait with a key keeps it for its next call."""
-        found = self.outcome(slot)
-        if found is None or slot.address.named or slot.key in self._passed_on:
-            return None
-        return found if found.entry.state is JournalState.WAITED else None
+    def spare_signals(self) -> Iterator[tuple[Slot, str]]:
+        """Yield the waits that took a signal at the moment they were cancelled, with its name. A
+        wait with a key keeps the signal for its next call."""
+        for slot in self.failures.values():
+            address = slot.address
+            if address.kind is Kind.WAIT and not address.named and slot.key not in self._passed_on:
+                found = self.outcome(slot)
+                if found is not None and found.entry.state is JournalState.WAITED:
+                    yield slot, found.entry.signal
 
     def _note(self, slot: Slot, note: Note, entry: JournalEntry) -> None:
         if note is Note.DEADLINE:

@@ -22,7 +22,7 @@ from agentnode.held import CancelReason, HeldTask
 from agentnode.limit_use import note_step
 from agentnode.outcome import Done, Failed, Outcome, Suspended, from_exception, give_up_locks
 from agentnode.ports import JournalState, JournalWrite
-from agentnode.replay import failures, timeouts
+from agentnode.replay import failures
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.effects import Effects
@@ -82,7 +82,7 @@ class Run:
 
     @cached_property
     def waits(self) -> Waits:
-        waits = Waits(self.held, self.services.waits, self.journal, self.history, self, self._flush)
+        waits = Waits(self.held, self.services, self.journal, self.history, self)
         if self.in_threads:
             self.held.on_cancel(lambda: waits.end_all(self.held.cancellation))
         return waits
@@ -248,7 +248,7 @@ class Run:
     def observe(self, call: Call, origin: Origin, outcome: bytes | BaseException) -> None:
         """Report what the handler gets from a call to whoever checks the replay."""
         if self.services.observe is not None and origin.scope is None:
-            seen = outcome if isinstance(outcome, bytes) else type(outcome).__name__
+            seen = outcome if isinstance(outcome, bytes) else failures.type_name(outcome)
             name = f"{call.kind} {call.identity!r}"
             self.services.observe(Observation(name, seen, origin.branch, origin.cleanup))
 
@@ -317,7 +317,7 @@ class Run:
         await self.order.drained()
 
     def grace_left_s(self, pending: int) -> float | None:
-        if self._open > pending or timeouts.has_sleeping_task(self.branches):
+        if self._open > pending:
             return None
         if self.branches.alone or not (self.order.is_open or self.in_threads):
             return 0
@@ -352,16 +352,3 @@ class Run:
     def suspension(self) -> TaskSuspended:
         """Return the exception that unwinds the handler."""
         return (TaskSuspended if self.in_threads else _Unwinding)(self._suspended_for)
-
-    async def _flush(self) -> None:
-        if self.held.has_checkpoint:
-            await confirm(self.held, self.services)
-
-
-async def confirm(held: HeldTask, services: ContextServices) -> None:
-    """Return when the handler's reports are durable. A cancelled handler may do this too while the
-    lease holds, because its last checkpoint is worth keeping."""
-    while not await services.leases.confirm(held):
-        if held.lost or held.cancelled.is_set():
-            raise TaskCancelledError("the checkpoint could not be stored")
-        await asyncio.sleep(0.1)

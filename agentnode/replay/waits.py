@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import json
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Protocol
@@ -24,6 +24,7 @@ from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, insist
 from agentnode.replay.matching import WAITS_LEVEL
 from agentnode.replay.slots import Note, Recorded, Slot
+from agentnode.services import ContextServices, confirm
 from coord import clock
 
 _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
@@ -95,23 +96,22 @@ class Handler(Protocol):
 
 
 class Waits:
-    """The waits of one run. `flush` makes the last checkpoint durable."""
+    """The waits of one run."""
 
     def __init__(
         self,
         held: HeldTask,
-        api: WaitsApi,
+        services: ContextServices,
         journal: Journal,
         history: History,
         handler: Handler,
-        flush: Callable[[], Awaitable[None]],
     ) -> None:
         self._held = held
-        self._api = api
+        self._services = services
         self._journal = journal
         self._history = history
         self._handler = handler
-        self._flush = flush
+        self._loan: contextlib.ExitStack | None = None
         self._pending: dict[Pending, None] = {}
         self._driver: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
@@ -162,6 +162,7 @@ class Waits:
             self.end_all(lambda error=error: error)  # type: ignore[misc]
         finally:
             self._driver = None
+            self._lend_slot(False)
 
     async def _advance(self) -> None:
         due = None if self.cancelling else self._first_due()
@@ -169,7 +170,9 @@ class Waits:
             await self._finish(*due)
             return
         grace_s = self._handler.grace_left_s(len(self._pending))
-        if grace_s is not None and any(wait.has_timeout() for wait in self._pending):
+        is_held_up = grace_s is not None and any(wait.has_timeout() for wait in self._pending)
+        self._lend_slot(is_held_up)
+        if is_held_up:
             self._warn(
                 "an asyncio timeout around a wait keeps the task from suspending: pass timeout_ms"
                 " to the wait instead"
@@ -185,12 +188,12 @@ class Waits:
 
     # ---- waits that can end
 
-    def _first_due(self) -> tuple[Pending, Recorded | JournalEntry | None] | None:
+    def _first_due(self) -> tuple[Pending, Slot | JournalEntry | None] | None:
         """Return the wait that was the first to end, and the signal that ends it, if any. Only one
         wait ends at a time, because the handler may cancel the others."""
-        for spare in self._history.spare_signals():
+        for spare, name in self._history.spare_signals():
             for wait in self._pending:
-                if spare.entry.signal in wait.signals:
+                if name in wait.signals:
                     return wait, spare
         now_ms, due = self.now_ms(), []
         for wait in self._pending:
@@ -215,8 +218,8 @@ class Waits:
         claim = self._held.claim
         return signal.written_unix_ms - claim.claimed_unix_ms + claim.cluster_time_ms
 
-    async def _finish(self, wait: Pending, signal: Recorded | JournalEntry | None) -> None:
-        if isinstance(signal, Recorded):
+    async def _finish(self, wait: Pending, signal: Slot | JournalEntry | None) -> None:
+        if isinstance(signal, Slot):
             await self._pass_on(wait, signal)
             return
         if signal is None and len(self._pending) > 1 and await self._poll():
@@ -225,8 +228,8 @@ class Waits:
         names = _NO_SIGNAL if is_late or not wait.signals else wait.signals
         await self._ask(wait, Suspension(wait.slot.key, names, 0))
 
-    async def _pass_on(self, wait: Pending, spare: Recorded) -> None:
-        content = json.dumps([spare.entry.stored_key, wait.slot.key]).encode()
+    async def _pass_on(self, wait: Pending, spare: Slot) -> None:
+        content = json.dumps([spare.key, wait.slot.key]).encode()
         await self._note(wait.slot, Note.SIGNAL, content)
         self._end(wait, self._history.outcomes[Kind.WAIT, wait.slot.key])
 
@@ -258,10 +261,22 @@ class Waits:
                 self._end(one, ended)
         return is_suspended
 
+    async def _flush(self) -> None:
+        if self._held.has_checkpoint:
+            await confirm(self._held, self._services)
+
     async def _request(self, request: Suspension) -> JournalEntry | None:
-        return await insist(self._held, partial(suspend, self._held, self._api, request))
+        return await insist(self._held, partial(suspend, self._held, self._services.waits, request))
 
     # ---- while the task cannot suspend
+
+    def _lend_slot(self, lends: bool) -> None:
+        if lends and self._loan is None:
+            self._loan = contextlib.ExitStack()
+            self._loan.enter_context(self._services.lend_slot(self._held))
+        elif not lends and self._loan is not None:
+            self._loan.close()
+            self._loan = None
 
     async def _note_deadlines(self) -> None:
         if self._held.claim.feature_level < WAITS_LEVEL:
@@ -342,7 +357,7 @@ class Waits:
             self._handler.release_calls(waits_for)
 
     def _only_one(self, waits: list[Pending]) -> Pending:
-        if len(waits) > 1 and self._held.claim.task_id != "local":
+        if len(waits) > 1:
             self._warn(
                 f"below feature level {WAITS_LEVEL}, a suspended task resumes for only one of its"
                 " waits: run `coord cluster level raise`"

@@ -29,6 +29,7 @@ from coord.runtime.cluster_clock import ClusterClock
 from coord.security.tokens import TokenKind, new_token
 from coord.testing import lives
 from coord.testing.crashes import Crashes
+from coord.testing.replays import Replays
 from coord.testing.threads import ThreadChannel, ThreadLoop
 from coord.testing.transport import InMemoryChannel
 from coord.testing.virtual_time import VirtualTime
@@ -71,6 +72,7 @@ class LocalCluster:
     ) -> None:
         self.seed = seed
         self._crashes = Crashes(seed, to_permille(crash_permille), crash_at)
+        self._replays = Replays()
         self._start = start
         self._roles = tuple(roles)
         self._worker_token = ""
@@ -134,6 +136,7 @@ class LocalCluster:
             connect=self._connect,
             time=self._time,
             crashes=self._crashes,
+            replays=self._replays,
             end_session=self._client.sessions.close,
             credentials=Credentials(self._worker_token),
         )
@@ -169,6 +172,11 @@ class LocalCluster:
         self._crashes.happened.append("where the handler has asked for it")
         fleet.crash(process)
         await asyncio.get_running_loop().create_future()
+
+    def check_replays(self) -> None:
+        """Raise AssertionError if a handler that was restarted has made other durable calls than
+        before, or has observed other outcomes. `crash_everywhere` calls this."""
+        self._replays.check()
 
     async def lose_leader(self, seconds: float = 1) -> None:
         """Let the cluster be without a leader for some time, as when a node dies."""

@@ -25,6 +25,7 @@ from coord.channels import served_in_process
 from coord.client import Client, CoordError, Credentials
 from coord.testing import lives
 from coord.testing.crashes import Crashes, Exposed, ExposedTasks
+from coord.testing.replays import Replays
 from coord.testing.threads import ThreadLoop
 from coord.testing.transport import InMemoryChannel
 from coord.testing.virtual_time import VirtualTime
@@ -42,16 +43,20 @@ Connect = Callable[[str], InMemoryChannel]
 class _Runner(RegistryRunner):
     """A runner whose handlers end with the life of their worker."""
 
-    def __init__(
-        self, registry: Registry, life: lives.Life, time: VirtualTime, client: Client
-    ) -> None:
-        super().__init__(registry)
-        self._life, self._time, self._client = life, time, client
+    def __init__(self, fleet: Fleet, life: lives.Life, client: Client) -> None:
+        super().__init__(fleet.registry)
+        self._life, self._time, self._client = life, fleet.time, client
+        self._replays = fleet.replays
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         """See `Runner.run`."""
         lives.current.set(self._life)
-        services = replace(services, client=lambda: self._client)
+        run = self._replays.begin(held.claim)
+        services = replace(services, client=lambda: self._client, observe=run.observe)
+        run.outcome = await self._run(held, services)
+        return run.outcome
+
+    async def _run(self, held: HeldTask, services: ContextServices) -> Outcome:
         handler = self.handler_of(held)
         if handler is None or handler.is_async:
             return await in_task(super().run(held, services))  # a task that has this life
@@ -105,7 +110,7 @@ class Process:
                 slots=config.slots,
             ) as self.client:
                 await self.client.open_session()
-                runner = _Runner(self._fleet.registry, self.life, self._fleet.time, self.client)
+                runner = _Runner(self._fleet, self.life, self.client)
                 self._worker = Worker(self._exposed(self.client), runner, config)
                 await self._worker.run()
 
@@ -150,12 +155,13 @@ class Fleet:
         connect: Connect,
         time: VirtualTime,
         crashes: Crashes,
+        replays: Replays,
         end_session: Callable[[int], Coroutine[Any, Any, None]],
         credentials: Credentials,
     ) -> None:
         self.registry, self.config = registry, config
         self.connect, self.time, self.crashes = connect, time, crashes
-        self.credentials = credentials
+        self.credentials, self.replays = credentials, replays
         self._end_session = end_session
         self._context = contextvars.copy_context()
         self._stopping = False

@@ -150,7 +150,9 @@ class Run:
         except (Exception, asyncio.CancelledError) as error:
             is_wait = isinstance(error, WaitTimeoutError)
             text = "" if isinstance(error, asyncio.CancelledError) else str(error)
-            self._see(path, f"{type(error).__name__} {text}", "timeout" if is_wait else "failure", error)
+            self._see(
+                path, f"{type(error).__name__} {text}", "timeout" if is_wait else "failure", error
+            )
             raise
         if "(" not in path:
             await self._world.tick("recorded")

@@ -1,6 +1,6 @@
 """Runs generated handlers on a cluster in memory, interrupts them, and checks the law of replay.
 
-    python -m tests.support.replay_trials FIRST:LAST    one interrupted trial for each seed
+python -m tests.support.replay_trials FIRST:LAST    one interrupted trial for each seed
 """
 
 import asyncio
@@ -18,7 +18,6 @@ from coord.testing import LocalCluster
 from tests.support.handler_programs import LIMIT, SIGNALS, Run, World, draw
 
 INTERRUPTIONS = ("crash", "drain", "retry")
-WITHOUT = ("child",)
 
 
 class Trial:
@@ -96,12 +95,23 @@ class Trial:
         if "ReplayError" in ending or "Permanent" in ending or "StepRunning" in ending:
             problems.append(f"the task died: {ending}")
         if self._check and len(self.runs[-1].seen) < len(self._expected):
-            problems.append(f"the last run saw only\n  {self.runs[-1].seen}\nof\n  {self._expected}")
+            problems.append(
+                f"the last run saw only\n  {self.runs[-1].seen}\nof\n  {self._expected}"
+            )
         problems += [
             f"{path} ran {times} times"
             for path, times in Counter(world.effects + world.children).items()
             if times > 1
         ]
+        for run in self.runs:
+            signals = [one.outcome for one in run.seen if one.outcome.startswith("'s")]
+            if len(set(signals)) < len(signals):
+                problems.append(f"a signal was received twice: {run.seen}")
+        outside, inside = divmod(spent, 1_000)
+        if not self.crashed and (outside, inside) != (len(world.charged_outside), world.charged_in_steps):
+            problems.append(f"{spent} counted of {world.charged_outside}, {world.charged_in_steps}")
+        if outside > len(world.charged_outside) or inside > world.charged_in_steps:
+            problems.append(f"{spent} counted of {world.charged_outside}, {world.charged_in_steps}")
         assert not problems, f"{problems[0]}\n{self._about}"
 
 
@@ -193,7 +203,7 @@ class Bench:
     async def interrupt_at_random(self, seed):
         """Run the program of a seed once, with a few interruptions."""
         rng = random.Random(seed)
-        program = draw(rng, rng.choice([4, 8, 12]), without=WITHOUT)
+        program = draw(rng, rng.choice([4, 8, 12]))
         plan = {rng.randrange(30): rng.choice(INTERRUPTIONS) for _ in range(4)}
         await self.run(("sequence", program, ("sleep", 100)), seed, plan)
 

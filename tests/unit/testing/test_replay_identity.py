@@ -1,0 +1,228 @@
+"""After a restart, every step gets its own outcome, also if the code has changed meanwhile."""
+
+import asyncio
+import itertools
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import field, make_dataclass
+from unittest import mock
+
+import pytest
+
+from agentnode import Agent, Context, Retry, StepRunningError, TaskContext
+from coord.client import TaskFailedError
+from coord.testing import crash_everywhere
+
+_numbers = itertools.count()
+
+
+def fresh(*_, **__) -> int:
+    return next(_numbers)
+
+
+class Account:
+    def __init__(self, owner):
+        self.owner = owner
+
+    async def balance(self) -> str:
+        await asyncio.sleep(len(self.owner))
+        return f"{self.owner} {fresh()}"
+
+
+async def twice(cluster, first, second=None):
+    """Return what a handler observes before a sleep, and what it or its successor does after."""
+    agent, seen = Agent(), []
+
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context) -> None:
+        seen.append(await (second if second and seen else first)(ctx))
+        await ctx.sleep(1_000, key="restart")
+
+    cluster.work(agent)
+    await (await work.submit()).result()
+    assert len(seen) == 2
+    return seen
+
+
+async def test_bound_objects_choose_their_entries_in_any_order(cluster):
+    owners = ["ann", "bob", "carl"]
+
+    async def body(ctx):
+        owners.reverse()
+        return {one: await ctx.step(Account(one).balance) for one in owners}
+
+    before, after = await twice(cluster, body)
+    assert before == after
+
+
+async def test_captured_values_that_change_leave_it_to_the_order(cluster):
+    async def body(ctx):
+        now = time.perf_counter_ns()
+        return [await ctx.step(lambda: fresh(now)) for _ in range(3)]
+
+    before, after = await twice(cluster, body)
+    assert before == after
+
+
+async def test_the_changing_state_of_one_object_does_not_reorder_its_calls(cluster):
+    class RoundRobin:
+        turn = 0
+
+        def ask(self) -> int:
+            self.turn = 1 - self.turn
+            return fresh()
+
+    shared = RoundRobin()
+
+    async def body(ctx):
+        return [await ctx.step(shared.ask) for _ in range(3)]
+
+    before, after = await twice(cluster, body)
+    assert before == after
+
+
+async def test_nested_steps_have_their_own_count(cluster):
+    async def body(ctx):
+        async def outer() -> int:
+            return await ctx.step(fresh)
+
+        return [await ctx.step(outer), await ctx.step(outer), await ctx.step(fresh)]
+
+    before, after = await twice(cluster, body)
+    assert before == after
+    assert len(set(before)) == 3
+
+
+async def test_branches_that_await_other_things_keep_their_outcomes(cluster):
+    delays = [1, 2, 3]
+
+    async def body(ctx):
+        async def branch(number):
+            await asyncio.sleep(delays[number])
+            return await ctx.step(fresh)
+
+        delays.reverse()
+        return await asyncio.gather(*map(branch, range(3)))
+
+    before, after = await twice(cluster, body)
+    assert before == after
+
+
+async def test_keyword_arguments_are_part_of_the_identity(cluster):
+    async def old(ctx):
+        return [await ctx.step(fresh, a=1, b=2), await ctx.step(fresh, a=2)]
+
+    async def new(ctx):
+        return [await ctx.step(fresh, a=2), await ctx.step(fresh, b=2, a=1)]
+
+    before, after = await twice(cluster, old, new)
+    assert before == after[::-1]
+
+
+async def test_a_deployment_adds_a_lambda_before_another(cluster):
+    async def old(ctx):
+        return [await ctx.step(lambda: f"price {fresh()}")]
+
+    async def new(ctx):
+        return [await ctx.step(lambda: "coupon"), await ctx.step(lambda: f"price {fresh()}")]
+
+    before, after = await twice(cluster, old, new)
+    assert after == ["coupon", *before]
+
+
+async def test_a_deployment_moves_steps_into_branches(cluster):
+    async def old(ctx):
+        return [await ctx.step(fresh, number) for number in range(2)]
+
+    async def new(ctx):
+        async def branch(number):
+            return await ctx.step(fresh, number)
+
+        return await asyncio.gather(branch(0), branch(1))
+
+    before, after = await twice(cluster, old, new)
+    assert before == after
+
+
+async def test_a_deployment_adds_fields_with_defaults(cluster):
+    added = [("temperature", float, 1.0), ("stops", list, field(default_factory=list))]
+
+    def body(fields):
+        prompt = make_dataclass("Prompt", [("text", str), *fields])
+        return lambda ctx: ctx.step(fresh, prompt("news"))
+
+    before, after = await twice(cluster, body([]), body(added))
+    assert before == after
+
+
+async def test_another_path_through_the_same_code_is_an_error_even_if_it_is_caught(cluster):
+    coin = iter([True, False])
+
+    async def body(ctx):
+        try:
+            if next(coin):
+                return await ctx.step(lambda: "heads")
+            return await ctx.step(lambda: "tails")
+        except Exception:
+            return "swallowed"
+
+    with pytest.raises(TaskFailedError, match=r"ReplayError: step '<lambda>' .* another line"):
+        await twice(cluster, body)
+
+
+async def test_an_outcome_that_went_to_another_object_is_an_error(cluster):
+    runs = iter([["ann"], ["bob", "ann"]])
+
+    async def body(ctx):
+        return [await ctx.step(Account(one).balance) for one in next(runs)]
+
+    with pytest.raises(TaskFailedError, match=r"ReplayError: .* step 'balance' went to another"):
+        await twice(cluster, body)
+
+
+async def test_an_iterator_is_refused_before_it_is_consumed(cluster):
+    numbers = iter([1, 2])
+    with pytest.raises(TaskFailedError, match=r"arguments of 'sum'.*give the call a key"):
+        await twice(cluster, lambda ctx: ctx.step(sum, numbers))
+    assert list(numbers) == [1, 2]
+
+
+async def test_identical_concurrent_steps_in_threads_raise(cluster):
+    agent = Agent()
+
+    @agent.task()
+    def work(ctx: TaskContext) -> str:
+        def outer():
+            inner = pool.submit(ctx.step, outer)
+            return type(inner.exception()).__name__
+
+        with ThreadPoolExecutor(1) as pool:
+            return ctx.step(outer)
+
+    cluster.work(agent)
+    assert await (await work.submit()).result() == StepRunningError.__name__
+
+
+def test_mocks_of_the_context_can_be_awaited():
+    context = mock.create_autospec(Context, instance=True)
+    assert isinstance(context.step, mock.AsyncMock)
+    assert isinstance(context.sleep, mock.AsyncMock)
+
+
+@pytest.mark.parametrize("in_branch", [False, True])
+async def test_crash_everywhere_finds_a_handler_that_is_not_deterministic(in_branch):
+    agent = Agent()
+
+    @agent.task()
+    async def careless(ctx: Context) -> None:
+        async def branch():
+            await ctx.step(str, fresh())
+
+        await (asyncio.create_task(branch()) if in_branch else branch())
+
+    async def test(cluster):
+        cluster.work(agent)
+        await (await careless.submit()).result()
+
+    with pytest.raises(AssertionError, match=r"task t\d+ \(careless\).*step 'str:.*not determin"):
+        await crash_everywhere(test)

@@ -1,0 +1,209 @@
+"""Waits alongside steps and other waits: when the task suspends, and what ends each wait."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+
+from agentnode import Agent, Context, Retry, TaskContext, WaitTimeoutError
+from coord.client import TaskFailedError, TaskState
+from coord.testing import LocalCluster, crash_everywhere
+
+
+async def started(cluster, body, **options):
+    agent = Agent()
+
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context):
+        return await body(ctx)
+
+    cluster.work(agent, **options)
+    return await work.submit()
+
+
+async def race(*calls):
+    tasks = [asyncio.ensure_future(call) for call in calls]
+    done, pending = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    for task in pending:
+        task.cancel()
+    return done.pop().result()
+
+
+async def test_the_task_suspends_once_its_steps_have_ended():
+    async def test(cluster):
+        def body(ctx):
+            calls = ctx.wait("a"), ctx.step(asyncio.sleep, 5, "step"), ctx.wait("a")
+            return asyncio.gather(*calls, ctx.sleep(timedelta(hours=1)), return_exceptions=True)
+
+        handle = await started(cluster, body)
+        await cluster.advance(60)
+        assert await handle.status() is TaskState.SUSPENDED
+        await handle.signal("a", 1)
+        await cluster.advance(minutes=30)
+        await handle.signal("a", 2)
+        await cluster.advance(minutes=28)
+        assert await handle.status() is TaskState.SUSPENDED
+        await cluster.advance(minutes=2)  # the restarts have not moved the deadline
+        assert await handle.status() is TaskState.COMPLETED
+        assert await handle.result() == [1, "step", 2, None]
+
+    await crash_everywhere(test)
+
+
+async def test_more_waits_than_one_request_can_name(cluster):
+    handle = await started(cluster, lambda ctx: race(*(ctx.wait(f"s{n}") for n in range(40))))
+    await cluster.advance(1)
+    await handle.signal("s39", "last")
+    assert await handle.result() == "last"
+
+
+async def test_a_signal_ends_a_race_with_a_running_step(cluster):
+    handle = await started(
+        cluster, lambda ctx: race(ctx.step(asyncio.sleep, 1_000), ctx.wait("stop"))
+    )
+    await cluster.advance(30)
+    await handle.signal("stop", "stopped")
+    assert await handle.result(timeout_ms=3_000) == "stopped"
+
+
+async def test_the_loser_of_a_race_leaves_its_signal_to_the_next_wait(cluster):
+    async def body(ctx):
+        first = await race(ctx.wait("a"), ctx.wait("b"))
+        await ctx.sleep(10)
+        return [first, await ctx.wait("a")]
+
+    handle = await started(cluster, body)
+    await handle.signal("b", "b")
+    await handle.signal("a", "a")
+    assert await handle.result() == ["b", "a"]
+
+
+@pytest.mark.parametrize("delay_ms", [1, 50, 100])
+async def test_no_signal_is_lost_to_a_wait_that_is_cancelled_as_it_ends(cluster, delay_ms):
+    async def body(ctx):
+        got = []
+        while len(got) < 5:
+            step = ctx.step(asyncio.sleep, delay_ms / 1_000)
+            got += filter(None, [await race(step, ctx.wait("message"))])
+        await ctx.sleep(10)
+        return got
+
+    handle = await started(cluster, body)
+    for number in range(1, 6):
+        await handle.signal("message", number)
+        await cluster.advance(delay_ms / 1_000)
+    assert await handle.result(timeout_ms=10_000) == [1, 2, 3, 4, 5]
+
+
+async def test_a_signal_after_the_deadline_does_not_win_while_no_worker_is_there(cluster):
+    agent = Agent()
+
+    @agent.task()
+    async def work(ctx: Context) -> list[str]:
+        calls = ctx.wait("late", timeout_ms=5_000), ctx.wait("early", timeout_ms=5_000)
+        found = await asyncio.gather(*calls, return_exceptions=True)
+        return [*(type(one).__name__ for one in found), await ctx.wait("late")]
+
+    handle = await work.submit()
+    async with cluster.work(agent):
+        await cluster.advance(1)
+    await handle.signal("early", "in time")
+    await cluster.advance(10)
+    await handle.signal("late", "kept")
+    cluster.work(agent)
+    assert await handle.result() == ["WaitTimeoutError", "str", "kept"]
+
+
+@pytest.mark.parametrize("sent", [False, True])
+async def test_an_asyncio_timeout_around_a_wait_works_and_lends_the_slot(cluster, sent):
+    agent = Agent()
+
+    @agent.task()
+    async def other() -> str:
+        return "ran"
+
+    @agent.task()
+    async def work(ctx: Context) -> str:
+        try:
+            answer = await asyncio.wait_for(ctx.wait("answer"), 20)
+        except TimeoutError:
+            answer = "none"
+        await ctx.sleep(10)
+        return answer
+
+    cluster.work(agent, slots=1)
+    handle = await work.submit()
+    assert await (await other.submit()).result(timeout_ms=1_000) == "ran"
+    if sent:
+        await handle.signal("answer", "yes")
+    assert await handle.result(timeout_ms=21_000) == ("yes" if sent else "none")
+
+
+async def test_durable_calls_do_not_run_while_the_handler_is_unwound(cluster):
+    ran = []
+
+    async def body(ctx):
+        try:
+            await ctx.wait("go")
+        finally:
+            await ctx.step(ran.append, "cleanup")
+
+    handle = await started(cluster, body)
+    await cluster.advance(1)
+    assert (await handle.status(), ran) == (TaskState.SUSPENDED, [])
+    await handle.signal("go")
+    await handle.result()
+    assert ran == ["cleanup"]
+
+
+async def test_a_wait_inside_a_step_is_refused(cluster):
+    handle = await started(cluster, lambda ctx: ctx.step(lambda: ctx.wait("go")))
+    with pytest.raises(TaskFailedError, match="step '<lambda>' is still running"):
+        await handle.result()
+
+
+async def test_durations_up_to_a_point_in_time(cluster):
+    due = cluster.now + timedelta(hours=1)
+
+    async def body(ctx):
+        await ctx.sleep(due - cluster.now)
+        with pytest.raises(WaitTimeoutError):
+            await ctx.wait("paid", timeout_ms=due - cluster.now - timedelta(seconds=1))
+        await ctx.sleep(0)
+        await ctx.sleep(2_000)
+
+    await (await started(cluster, body)).result()
+    assert 2 <= (cluster.now - due).total_seconds() < 3
+
+
+async def test_a_thread_waits_until_the_step_of_another_has_ended(cluster):
+    agent, ran = Agent(), []
+
+    @agent.task(retry=Retry(1))
+    def work(ctx: TaskContext) -> list[str]:
+        with ThreadPoolExecutor(2) as pool:
+            step = pool.submit(ctx.step, lambda: ran.append(1) or "asked")
+            return [ctx.wait("answer"), step.result()]
+
+    cluster.work(agent)
+    handle = await work.submit()
+    await cluster.advance(1)
+    await handle.signal("answer", "yes")
+    assert (await handle.result(), ran) == (["yes", "asked"], [1])
+
+
+async def test_below_level_8_the_waits_of_a_gather_end_one_after_the_other(monkeypatch):
+    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 7)
+    async with LocalCluster() as cluster:
+
+        async def body(ctx):
+            await ctx.sleep(-1)
+            calls = ctx.wait("a"), ctx.step(str, 1), ctx.sleep(5_000), ctx.wait("b")
+            return [*await asyncio.gather(*calls), ctx._held.claim.feature_level]
+
+        handle = await started(cluster, body)
+        await cluster.advance(10)
+        await handle.signal("b", "b")
+        await handle.signal("a", "a")
+        assert await handle.result() == ["a", "1", None, "b", 0]
