@@ -147,7 +147,24 @@ class DurableCall:
     async def _await_turn(self, position: int) -> None:
         self._turn = Turn()
         self._run.order.add(self._turn, position)
+        for _ in range(self._slot.absorbs):
+            try:
+                await self._turn.wait()
+            except asyncio.CancelledError:
+                if not self._run.is_recording:
+                    raise
         await self._turn.wait()
+
+    def _submit_outcome(
+        self, items: Sequence[JournalWrite], on_written: Callable[[Written], object]
+    ) -> Turn:
+        """Do the same as `_submit`, and note the cancellations that the function has absorbed."""
+        if self._was_cancelled and self._run.is_recording:
+            assert self._task is not None
+            key = self._slot.address.key(Note.ABSORBED, self._run.held.claim.fencing_token)
+            count = b"%d" % (self._task.cancelling() - self._cancels)
+            items = [JournalWrite(JournalState.STEP, key, count), *items]
+        return self._submit(items, on_written)
 
     def _submit(
         self, items: Sequence[JournalWrite], on_written: Callable[[Written], object]
@@ -184,7 +201,7 @@ class DurableCall:
         outcome = self._outcome = self._call.encode(value)
         value = self._call.decode(outcome)
         item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
-        await self._submit([item], self._succeeded).wait()
+        await self._submit_outcome([item], self._succeeded).wait()
         return value if self._outcome == outcome else self._call.decode(self._outcome)
 
     def _succeeded(self, written: Written) -> None:
@@ -209,7 +226,7 @@ class DurableCall:
             await shielded(effects.finish_in_ledger(announced.intent, self._outcome))
         else:
             items = effects.ending(announced, self._slot, self._outcome)
-            await self._submit(items, self._succeeded).wait()
+            await self._submit_outcome(items, self._succeeded).wait()
         return value
 
     async def _announce(self, repeatable: bool) -> bytes | Announced:
@@ -243,7 +260,7 @@ class DurableCall:
             return
         item = self._run.failure(self._slot, Note.FAILED, record_of(error))
         try:
-            await self._submit([item], self._run.learn).wait()
+            await self._submit_outcome([item], self._run.learn).wait()
         except Exception as refusal:
             if not is_without_journal(refusal):
                 raise

@@ -98,6 +98,8 @@ class History:
     def _note(self, slot: Slot, note: Note, entry: JournalEntry) -> None:
         if note is Note.DEADLINE:
             slot.deadline_ms = json.loads(entry.outcome)
+        elif note is Note.ABSORBED:
+            slot.absorbs = json.loads(entry.outcome)
         elif note is Note.ENDED:
             at = Kind.EFFECT, json.loads(entry.outcome)
             if at in self.outcomes:
@@ -135,3 +137,4 @@ class History:
         assert slot.failure is not None
         del self.failures[slot.failure.entry.stored_key]
         slot.failure, slot.cancelled, slot.dropped = None, False, True
+        slot.absorbs = 0 if self.outcome(slot) is None else slot.absorbs

@@ -26,6 +26,7 @@ class Note(StrEnum):
     NONE = ""
     FAILED = "failed"
     CANCELLED = "cancelled"
+    ABSORBED = "absorbed"  # the function was cancelled, but returned or raised something else
     DEADLINE = "deadline"  # of a wait that overlaps other calls
     ENDED = "ended"  # marks the moment at which an effect ended, if it overlapped other calls
     SIGNAL = "signal"  # the wait received the signal that a cancelled wait had taken
@@ -89,13 +90,23 @@ class Slot:
     """What is known about one call. `key` is that of its outcome. A `failure`, which may be a
     cancellation, takes precedence over the outcome."""
 
-    __slots__ = ("address", "cancelled", "deadline_ms", "dropped", "failure", "key", "taken")
+    __slots__ = (
+        "absorbs",
+        "address",
+        "cancelled",
+        "deadline_ms",
+        "dropped",
+        "failure",
+        "key",
+        "taken",
+    )
 
     def __init__(self, address: Address, key: str) -> None:
         self.address = address
         self.key = key
         self.failure: Recorded | None = None
         self.cancelled = False
+        self.absorbs = 0  # so many cancellations came before its outcome or failure
         self.dropped = False  # an earlier failure no longer counts
         self.deadline_ms: int | None = None  # of a wait, in cluster time
         self.taken = False  # by a call of this run

@@ -264,7 +264,8 @@ def _set_worker(a: Args) -> SetWorker:
 def _wait(a: Args) -> WaitTask:
     ((task_id, token),) = _items(a)
     timeout_ms = int(a["for"]) if "for" in a else None
-    return WaitTask(task_id, token, a["key"], tuple(listed(a, "signals")), timeout_ms, "keep" in a)
+    names, length = tuple(listed(a, "signals")), int(a["seen"]) if "seen" in a else None
+    return WaitTask(task_id, token, a.get("key", ""), names, timeout_ms, "keep" in a, length)
 
 
 BUILDERS: dict[str, Any] = {

@@ -6,6 +6,7 @@ python -m tests.support.replay_trials FIRST:LAST    one interrupted trial for ea
 import asyncio
 import contextlib
 import logging
+import operator
 import random
 import sys
 from collections import Counter
@@ -29,7 +30,9 @@ class Trial:
         self.world.sleep_after = sleep_after
         self.points = []
         self.runs = []
+        self.task_id = ""
         self.crashed = False
+        self._check = False  # the last run has yet to be compared
         self._bench = bench
         self._expected = []
         self._problems = []
@@ -54,7 +57,7 @@ class Trial:
         self._compare()
         run = Run(ctx, self.world, self._bench.child)
         self.runs.append(run)
-        self._check = len(self.runs)
+        self._check = True
         try:
             return repr(await run.run(self.program, "p"))
         except Exception as error:
@@ -78,7 +81,7 @@ class Trial:
             if one.after_interruption:
                 break
             self._expected.append(one)
-        self._check = 0
+        self._check = False
 
     def _compare(self):
         """Check the last run against the longest one before it."""
@@ -107,11 +110,11 @@ class Trial:
             signals = [one.outcome for one in run.seen if one.outcome.startswith("'s")]
             if len(set(signals)) < len(signals):
                 problems.append(f"a signal was received twice: {run.seen}")
-        outside, inside = divmod(spent, 1_000)
-        if not self.crashed and (outside, inside) != (len(world.charged_outside), world.charged_in_steps):
-            problems.append(f"{spent} counted of {world.charged_outside}, {world.charged_in_steps}")
-        if outside > len(world.charged_outside) or inside > world.charged_in_steps:
-            problems.append(f"{spent} counted of {world.charged_outside}, {world.charged_in_steps}")
+        counted = divmod(spent, 1_000)
+        charged = len(world.charged_outside), world.charged_in_steps
+        # A crash loses what was charged after the last write to the journal.
+        if any(map(operator.gt if self.crashed else operator.ne, counted, charged)):
+            problems.append(f"charged {charged} outside and inside steps, but counted {counted}")
         assert not problems, f"{problems[0]}\n{self._about}"
 
 
@@ -134,7 +137,7 @@ class Bench:
         self._leaving = []
         self._trials = 0
 
-        @agent.task(retry=Retry(3, backoff_initial_ms=1), limits={LIMIT: 1})
+        @agent.task(retry=Retry(3, backoff_initial_ms=1))
         async def program(ctx: Context) -> str:
             return await self._trial.handle(ctx)
 
@@ -187,7 +190,7 @@ class Bench:
                 one.cancel()
         await asyncio.gather(*self._leaving)
         self._leaving.clear()
-        await self.cluster.advance(0.2)  # for branches that the program has left behind
+        await self.cluster.advance(1.5)  # branches that were left behind end, and report charges
         trial.verify(ending, (await self.cluster.client.limits.get(LIMIT)).spent - before)
         return trial
 

@@ -221,6 +221,24 @@ async def test_a_timeout_is_replayed_without_waiting_for_it(cluster):
     assert await result(cluster, body) < 1
 
 
+async def test_a_step_that_answers_its_cancellation_with_a_value(cluster):
+    async def generate():
+        try:
+            await asyncio.sleep(100)
+        except asyncio.CancelledError:
+            return "partial text"
+
+    async def body(ctx):
+        step = asyncio.create_task(ctx.step(generate))
+        await ctx.step(asyncio.sleep, 1)
+        step.cancel()
+        text = await step
+        await ctx.sleep(10)
+        return text
+
+    assert await result(cluster, body) == "partial text"
+
+
 async def test_a_cancelled_step_that_is_now_awaited_is_an_error(cluster):
     limits = iter([1, None])
 

@@ -8,6 +8,7 @@ import pytest
 
 from agentnode import Agent, Context, Retry, TaskContext, WaitTimeoutError
 from coord.client import TaskFailedError, TaskState
+from coord.runtime.level_keeper import LevelKeeper
 from coord.testing import LocalCluster, crash_everywhere
 
 
@@ -193,8 +194,12 @@ async def test_a_thread_waits_until_the_step_of_another_has_ended(cluster):
     assert (await handle.result(), ran) == (["yes", "asked"], [1])
 
 
+def founding_at(level, init=LevelKeeper.__init__):
+    return lambda *args: init(*args[:-1], level)
+
+
 async def test_below_level_8_the_waits_of_a_gather_end_one_after_the_other(monkeypatch):
-    monkeypatch.setattr("coord.testing.cluster.HIGHEST_LEVEL", 7)
+    monkeypatch.setattr("coord.runtime.level_keeper.LevelKeeper.__init__", founding_at(7))
     async with LocalCluster() as cluster:
 
         async def body(ctx):

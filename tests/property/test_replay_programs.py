@@ -1,0 +1,49 @@
+"""Generated handlers observe after any interruption what they observed before it. No effect or
+child runs twice, and their charges add up."""
+
+import asyncio
+import random
+
+import pytest
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+
+from tests.support.handler_programs import draw
+from tests.support.replay_trials import bench
+
+STEP, OTHER = ("step", "lambda", 0), ("step", "method", 1)
+SEEDS = st.integers(0, 2**32)
+
+
+def programs(size):
+    return SEEDS.map(lambda seed: draw(random.Random(seed), size))
+
+
+async def everywhere(program, seed):
+    async with bench() as one:
+        await one.interrupt_everywhere(program, seed)
+
+
+async def at_random(seeds):
+    async with bench() as one:
+        for seed in seeds:
+            await one.interrupt_at_random(seed)
+
+
+@settings(max_examples=4, suppress_health_check=list(HealthCheck))
+@given(programs(4), SEEDS)
+@example(("try", ("timeout", 10, ("race", STEP, ("once",))), OTHER, STEP), 1)
+def test_small_programs_interrupted_at_every_point(program, seed):
+    asyncio.run(everywhere(program, seed))
+
+
+def test_programs_interrupted_at_random_points():
+    asyncio.run(at_random([*range(40), 504, 824]))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3_600)
+@settings(max_examples=100, suppress_health_check=list(HealthCheck))
+@given(programs(10), SEEDS)
+def test_larger_programs_interrupted_at_every_point(program, seed):
+    asyncio.run(everywhere(program, seed))
