@@ -136,5 +136,10 @@ class History:
         """Forget the failure of a call, so that it runs again."""
         assert slot.failure is not None
         del self.failures[slot.failure.entry.stored_key]
+        outcome = self.outcome(slot)
+        if outcome is None:
+            slot.absorbs = 0
+        elif outcome.position < slot.failure.position:  # it was cancelled before it was observed
+            at = slot.address.kind, slot.key
+            self.outcomes[at] = outcome._replace(position=slot.failure.position)
         slot.failure, slot.cancelled, slot.dropped = None, False, True
-        slot.absorbs = 0 if self.outcome(slot) is None else slot.absorbs
