@@ -214,7 +214,7 @@ class Invariants:
         self.results[index] = applied = self.machine.apply(batch)
         self._time(data)
         commands = [request.command for request in batch.requests]
-        wrong = self._revocations.check(batch.requests, applied.replies)
+        wrong = self._revocations.check(batch.requests, applied.replies, self.machine.state.level)
         wrong = wrong or self._admission.check(self.machine.state, commands)
         if wrong is not None:
             raise Violation(f"after entry {index}, {wrong}")

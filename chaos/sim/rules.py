@@ -30,10 +30,12 @@ from coord.core.auth.commands import (
     RevokeToken,
     TokenCreated,
 )
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Reply, Request
 from coord.core.tasks.commands import Matched
+from coord.core.tasks.levels import CALLER_FIRST_LEVEL
 from coord.pb import auth_pb2 as pb
 
 _LEVEL: Final = 5
@@ -173,13 +175,17 @@ class Revocations:
     users: dict[str, bool] = field(default_factory=dict)  # whether each is enabled
     tokens: dict[str, str] = field(default_factory=dict)  # id -> user
 
-    def check(self, requests: Iterable[Request], replies: Iterable[Reply]) -> str | None:
-        """Take in one entry. Return what is wrong with its replies, or None."""
+    def check(
+        self, requests: Iterable[Request], replies: Iterable[Reply], level: int = HIGHEST_LEVEL
+    ) -> str | None:
+        """Take in one entry, applied at this feature level. Return what is wrong with its replies,
+        or None."""
         for request, reply in zip(requests, replies, strict=True):
             wrong = self._judge(request.principal, reply) if self.holds else None
             if isinstance(reply, Matched) and self.holds:
                 for claim, answer in zip(request.command.claims, reply.replies, strict=True):
-                    wrong = wrong or self._judge(claim.principal, answer)
+                    if level >= CALLER_FIRST_LEVEL or not _is(answer, Reason.SESSION_NOT_FOUND):
+                        wrong = wrong or self._judge(claim.principal, answer)
             if wrong is not None:
                 return wrong
             if not isinstance(reply, Rejected):
@@ -187,7 +193,7 @@ class Revocations:
         return None
 
     def _judge(self, principal: Principal, reply: Reply) -> str | None:
-        refused = isinstance(reply, Rejected) and reply.reason is Reason.UNAUTHENTICATED
+        refused = _is(reply, Reason.UNAUTHENTICATED)
         if refused and self._is_known(principal):
             return f"{principal} is known, and was refused"
         if not refused and not self._is_known(principal):
@@ -211,3 +217,7 @@ class Revocations:
             self.tokens[reply.token_id] = command.user
         elif isinstance(command, RevokeToken):
             self.tokens.pop(command.token_id)
+
+
+def _is(reply: Reply, reason: Reason) -> bool:
+    return isinstance(reply, Rejected) and reply.reason is reason

@@ -19,6 +19,7 @@ from coord.core.tasks.commands import (
 SCHEDULING_LEVEL: Final = 3
 PLACEMENT_LEVEL: Final = 4
 WORKFLOW_LEVEL: Final = 6
+CALLER_FIRST_LEVEL: Final = 8  # from here on, a match checks a claim's caller before its session
 
 
 def _submit(command: SubmitTasks) -> None:

@@ -40,6 +40,7 @@ from coord.core.tasks.claiming import (
 from coord.core.tasks.commands import Claimed, ClaimTasks, Matched, MatchTasks, WaitingClaim
 from coord.core.tasks.halting import halt_at_claim, is_halted
 from coord.core.tasks.kinds import TASK
+from coord.core.tasks.levels import CALLER_FIRST_LEVEL
 from coord.core.tasks.records import Queue, serial_of_rank
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import is_overdue
@@ -98,16 +99,17 @@ def _enter_all(
 def _check_claim(
     ctx: Context, session: Session | None, claim: WaitingClaim, queue: Name
 ) -> Rejected | None:
-    """Return why a claim gets nothing: its session is gone, or its caller may not have tasks of the
-    queue any more."""
+    """Return why a claim gets nothing: its caller is revoked, its session is gone, or its caller
+    may not have tasks of the queue any more. The order is the same as for a single claim."""
     session_id, rules = claim.request_id.session_id, ctx.rules
+    caller = None if rules is None else rules.caller_of(claim.principal)
+    is_revoked = rules is not None and caller is None
+    if is_revoked and ctx.level >= CALLER_FIRST_LEVEL:
+        return unauthenticated()
     if session is None or session.expires_at_ms <= ctx.now_ms or session.namespace != ctx.namespace:
         return session_not_found(session_id)
-    if rules is None:
-        return None
-    caller = rules.caller_of(claim.principal)
     if caller is None:
-        return unauthenticated()
+        return unauthenticated() if is_revoked else None
     if not session.belongs_to(caller):
         return session_not_found(session_id)
     if not caller.may(Verb.WORK, Thing.QUEUE, queue):

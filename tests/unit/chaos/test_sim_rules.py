@@ -7,10 +7,12 @@ import pytest
 from chaos.sim.rules import Revocations
 from coord.core.auth.commands import Bootstrap, CreateToken, PutUser, RevokeToken, TokenCreated
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
-from coord.core.base.refusal import unauthenticated
-from coord.core.base.request import Done
+from coord.core.base.refusal import session_not_found, unauthenticated
+from coord.core.base.request import Done, RequestId
 from coord.core.batch import Command, Reply, Request
 from coord.core.kv.commands import KvCompact
+from coord.core.tasks.commands import Claimed, ClaimTasks, Matched, MatchTasks, WaitingClaim
+from coord.core.tasks.levels import CALLER_FIRST_LEVEL
 
 ANN, TOKEN = Principal("user", "ann"), Principal("token", "k5")
 DONE, PUT = Done(1), KvCompact(1)
@@ -53,3 +55,16 @@ def test_a_revocation_counts_within_its_entry(account: Revocations) -> None:
     requests = [Request(PUT, None, TOKEN), Request(RevokeToken("k5"), None, ANN)]
     assert account.check([*requests, requests[0]], [DONE, DONE, unauthenticated()]) is None
     assert "is revoked" in judged(account, TOKEN, DONE)
+
+
+def test_only_old_levels_may_report_a_lost_session_to_a_revoked_waiting_claim(
+    account: Revocations,
+) -> None:
+    account.check([Request(PutUser("ann", disabled=True), None, INTERNAL)], [DONE])
+    claim = WaitingClaim(RequestId(4, 1, 0), ClaimTasks(("q",), 1, 1_000), ANN)
+    match = [Request(MatchTasks("q", (claim,)), None, INTERNAL)]
+    gone, old = session_not_found(4), CALLER_FIRST_LEVEL - 1
+    assert "is revoked" in account.check(match, [Matched((gone,))], CALLER_FIRST_LEVEL)
+    assert account.check(match, [Matched((gone,))], old) is None
+    assert "is revoked" in account.check(match, [Matched((Claimed(()),))], old)
+    assert "is revoked" in account.check([Request(PUT, None, ANN)], [gone], old)

@@ -47,7 +47,7 @@ from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import REGISTRY, text_of
 from coord.core.kv.commands import KvPut
 from coord.core.machine import Machine
-from coord.core.sessions.commands import OpenSession
+from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands import (
     Claimed,
     ClaimTasks,
@@ -56,6 +56,7 @@ from coord.core.tasks.commands import (
     TaskSpec,
     WaitingClaim,
 )
+from coord.core.tasks.levels import CALLER_FIRST_LEVEL
 from tests.support.core_identity import hash_of
 
 MAX_CALL_US = 5.0
@@ -218,6 +219,27 @@ def test_a_waiting_claim_is_its_callers(machine: Machine) -> None:
     assert len(own.tasks) == 1
     assert reader.reason is Reason.PERMISSION_DENIED
     assert nobody.reason is Reason.UNAUTHENTICATED
+
+
+@pytest.mark.parametrize(
+    ("level", "reason"),
+    [
+        (CALLER_FIRST_LEVEL, Reason.UNAUTHENTICATED),
+        (CALLER_FIRST_LEVEL - 1, Reason.SESSION_NOT_FOUND),
+    ],
+)
+def test_a_waiting_claim_of_a_revoked_caller_whose_session_is_gone(
+    machine: Machine, level: int, reason: Reason
+) -> None:
+    machine.state.ctx.level = level
+    (opened,) = ask(machine, ANN, OpenSession(60_000, b"n"))
+    ask(machine, ANN, CloseSession(opened.session_id))
+    ask(machine, ADMIN, PutUser("ann", disabled=True))
+    (single,) = ask(machine, ANN, CLAIM, session=opened.session_id)
+    assert single.reason is Reason.UNAUTHENTICATED
+    claims = [WaitingClaim(RequestId(opened.session_id, 1, 0), CLAIM, who) for who in (ANN, BOB)]
+    (matched,) = ask(machine, INTERNAL, MatchTasks("q", tuple(claims)))
+    assert [reply.reason for reply in matched.replies] == [reason, Reason.SESSION_NOT_FOUND]
 
 
 def test_a_node_manages_the_cluster_and_no_more(machine: Machine) -> None:
