@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from chaos.commands.failing import fail
-from chaos.sim.plan import ENGINES, HARDENED, LEVELS, PROFILES, SimPlan, make_plan
+from chaos.sim.plan import ENGINES, HARDENED, MAX_LEVEL, PROFILES, SimPlan, make_plan
 from chaos.sim.runner import SeedReport, account, run_many, run_one, silent_nodes
 from chaos.sim.shrink import shrink
 from chaos.sim.world import simulate
@@ -44,9 +44,9 @@ def simulate_seeds(
         int | None,
         whole(
             "--level",
-            high=max(LEVELS),
+            high=MAX_LEVEL,
             help="Feature level.",
-            show_default="the seed chooses",
+            show_default="the highest for most seeds",
         ),
     ] = None,
     keep: Annotated[

@@ -119,14 +119,14 @@ class SimClient:
             choices = [self._bulk]
         if self._scheduling.changes():
             choices = [self._reschedule]
+        if self._flows.works():
+            choices = [self._complete if self._tasks else self._claim]
         if self._journals.acts(self._tasks):
             choices = [self._journal]
         if self._waiting.acts():
             choices = [self._wait if self._tasks and self._waiting.waits() else self._signal]
         if self._flows.acts():
             choices = [self._workflow]
-        elif self._flows.works():
-            choices = [self._complete if self._tasks else self._claim]
         rng.choice(choices)()
 
     def _open_session(self) -> None:

@@ -1,8 +1,8 @@
 """Workflows in simulated clusters.
 
 Clients start them, send signals, decide, pause, resume and cancel, and commit facts, items and
-nodes with the tasks that they get. This comes with feature level 6. All draws come from a separate
-stream, and a plan below that level draws nothing, so its history stays as it was.
+nodes with the tasks that they get. Some of these tasks compete with plain ones for limits and
+concurrency keys. All draws come from a separate stream. A plan below feature level 6 draws nothing.
 
 Checked, beside what the core counts anew while it runs (`coord.core.workflows.checks`): every
 acknowledged start and signal is there at the end, and the history of every workflow fits its graph
@@ -18,7 +18,7 @@ from typing import Any, Final
 from chaos.checkers.flow_history import SeenEvent, SeenNode, judge
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
-from chaos.sim.scheduling import QUEUE
+from chaos.sim.scheduling import KEYS, QUEUE
 from coord.codec.kinds import KIND_LEVEL
 from coord.codec.row import Kind
 from coord.codec.workflow_nodes import canonical
@@ -35,6 +35,7 @@ from coord.core.workflows.queries import (
 )
 from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
+from coord.pb.scheduling_pb2 import Needs
 
 _TURNS: Final = 0.25  # share of the operations of a client
 _FAILS: Final = 0.15  # share of the tasks of workflows that fail for good
@@ -46,7 +47,15 @@ _CONTROLS: Final = (
     pb.WORKFLOW_CONTROL_RESUME,
     pb.WORKFLOW_CONTROL_CANCEL,
 )
-_TASK: Final = pb.TaskNode(task=task_spec_pb2.TaskSpec(queue=QUEUE, max_attempts=1_000))
+
+
+def _task(needs: Needs | None = None) -> pb.TaskNode:
+    return pb.TaskNode(task=task_spec_pb2.TaskSpec(queue=QUEUE, max_attempts=1_000, needs=needs))
+
+
+_TASK: Final = _task()
+_LIMITED: Final = _task(Needs(limits={"api": 1}, fairness_key="a"))
+_KEYED: Final = _task(Needs(concurrency_key="two", concurrency_limit=KEYS["two"]))
 
 
 def _after(*names: str, on: pb.EdgeKind = pb.EDGE_KIND_SUCCESS) -> list[pb.Edge]:
@@ -64,13 +73,13 @@ _GRAPH: Final = pb.WorkflowDefinition(
     name="graph",
     nodes=[
         pb.NodeSpec(name="a", task=_TASK, compensate=_TASK),
-        pb.NodeSpec(name="b", task=_TASK, compensate=_TASK),
+        pb.NodeSpec(name="b", task=_LIMITED, compensate=_TASK),
         pb.NodeSpec(name="any", task=_TASK, after=_after("a", "b"), join=1),
         pb.NodeSpec(name="mend", task=_TASK, after=_after("b", on=pb.EDGE_KIND_FAILURE)),
         pb.NodeSpec(name="none", task=_TASK, after=_after("mend", on=pb.EDGE_KIND_SKIPPED)),
         pb.NodeSpec(
             name="map",
-            task=_TASK,
+            task=_KEYED,
             after=_after("a"),
             map=pb.MapSpec(over="a", window=2, tolerate_permille=500),
             compensate=_TASK,
@@ -104,7 +113,7 @@ _LOOP: Final = pb.WorkflowDefinition(
     nodes=[
         pb.NodeSpec(
             name="again",
-            task=_TASK,
+            task=_LIMITED,
             loop=pb.LoopSpec(until=_fact("again", "n", pb.FactValue(number=3)), max_iterations=4),
             compensate=_TASK,
         ),

@@ -10,6 +10,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from random import Random
 
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.tasks.levels import WORKFLOW_LEVEL
+
 HARDENED = "hardened"
 STOCK = "stock"
 ENGINES = (HARDENED, STOCK)
@@ -98,8 +101,8 @@ PROFILES: dict[str, Profile] = {
                 (1_000_000,), drift=False, clients=3, spares=2),
         Profile("sizes", EVERYTHING, (20_000, 300_000), late=0.1, calm_s=8.0, large=True,
                 chunk_bytes=64 * 1024),
-        Profile("workflows", (*KILLS, *LINKS, *MEMBERS, "transfer"), (600, 4_000), (40, 120),
-                late=0.1, think_s=0.05, storm_s=5.0, spares=2, workflows=0.8),
+        Profile("workflows", (*KILLS, *LINKS, *MEMBERS, *POWER, "transfer"), (600, 4_000),
+                (40, 120), late=0.1, think_s=0.05, storm_s=5.0, spares=2, workflows=0.8),
         Profile("leader-lease", (*TIMES, *TIMES, *LINKS, *KILLS, *MEMBERS, "isolate", "new_disk",
                 "transfer", "transfer"), (600, 4_000), think_s=0.1, calm_s=8.0, spares=2,
                 lease_s=0.6),
@@ -124,20 +127,18 @@ PROFILES: dict[str, Profile] = {
 }  # fmt: skip
 MEMBERS_SHARE = 0.15  # share of the seeds
 SIZES_SHARE = 0.04
+WORKFLOWS_SHARE = 0.15
+# In other profiles, each seed draws the share of the operations that claim and complete tasks.
+# Workflows rarely get beyond their first nodes without it.
+WORK_SHARES = (0.0, 0.5)
 PIPELINES = (3, 40)
 MAX_WAITING = (40, 1_000)
 MAX_PENDING = (4, 4_096)
-LEVELS = (
-    0,
-    1,
-    2,
-    3,
-    4,
-    5,
-    6,
-    7,
-)  # feature levels of the cluster; its first leader raises it to that level
-GUARDED_SHARE = 0.7  # share of the seeds at level 5 in which the rules of access hold
+MAX_LEVEL = HIGHEST_LEVEL
+RELEASED_LEVELS = (0, 7)  # the feature levels of clusters that have not been upgraded
+RELEASED_SHARE = 0.1  # share of the seeds that run at one of these instead of the highest level
+RULES_LEVEL = 5  # the first feature level with access rules
+GUARDED_SHARE = 0.7  # share of the seeds in which access rules are enforced, if the level has them
 MIXED = (
     "everything",
     "everything",
@@ -184,7 +185,7 @@ class SimPlan:
     workflows: float = 0.0
     chunk_bytes: int = 700
     lease_s: float = 0.0
-    level: int = 0
+    level: int = HIGHEST_LEVEL  # the first leader raises the cluster to this feature level
     guarded: bool = False  # whether the rules of access hold
     pipeline: int = 40  # entries in flight
     max_waiting: int = 1_000  # requests that wait for their entry
@@ -231,15 +232,15 @@ def make_plan(
     """Return the plan of a seed. Without a profile or a feature level, the seed chooses one."""
     rng = Random(f"plan/{seed}/{nodes}")
     mixed = rng.choice(MIXED)
+    if engine == HARDENED and Random(f"workflows/{seed}/{nodes}").random() < WORKFLOWS_SHARE:
+        mixed = "workflows"
     if engine == HARDENED and Random(f"sizes/{seed}/{nodes}").random() < SIZES_SHARE:
         mixed = "sizes"
     if engine == HARDENED and Random(f"members/{seed}/{nodes}").random() < MEMBERS_SHARE:
         mixed = "members"
     chosen = PROFILES[profile or mixed]
-    if level is None and chosen.workflows:
-        level = LEVELS[-1]
     if level is None:
-        level = _level_of(seed, nodes) if engine == HARDENED else 0
+        level = _level_of(seed, nodes, chosen) if engine == HARDENED else 0
     plan = SimPlan(
         seed=seed,
         engine=engine,
@@ -261,28 +262,27 @@ def make_plan(
         calm_s=chosen.calm_s,
         spares=chosen.spares,
         large=chosen.large,
-        workflows=chosen.workflows,
+        workflows=chosen.workflows or _work_share(seed, nodes, level),
         chunk_bytes=chosen.chunk_bytes,
         lease_s=chosen.lease_s,
         level=level,
-        guarded=level >= 5 and Random(f"rules/{seed}/{nodes}").random() < GUARDED_SHARE,
+        guarded=level >= RULES_LEVEL and Random(f"rules/{seed}/{nodes}").random() < GUARDED_SHARE,
     )
     if engine == HARDENED:
         plan = _with_bounds(plan)
     return replace(plan, faults=tuple(_FaultWriter(rng, chosen, plan).write()))
 
 
-def _level_of(seed: int, nodes: int) -> int:
-    """Draw a feature level. Each new one shares the seeds of the one before it, so that the others
-    stay as they were."""
-    level = Random(f"level/{seed}/{nodes}").choice(LEVELS[:4])
-    if level == 3:
-        level = Random(f"latest/{seed}/{nodes}").choice((3, 4))
-    if level == 4:
-        level = Random(f"level 5/{seed}/{nodes}").choice((4, 5, 5))
-    if level == 5:
-        level = Random(f"level 6/{seed}/{nodes}").choice((5, 6, 6))
-    return Random(f"level 7/{seed}/{nodes}").choice((6, 7, 7)) if level == 6 else level
+def _level_of(seed: int, nodes: int, profile: Profile) -> int:
+    """Draw a feature level: usually the highest, sometimes that of a release."""
+    rng = Random(f"level/{seed}/{nodes}")
+    if profile.workflows or rng.random() >= RELEASED_SHARE:
+        return HIGHEST_LEVEL
+    return rng.choice(RELEASED_LEVELS)
+
+
+def _work_share(seed: int, nodes: int, level: int) -> float:
+    return Random(f"work/{seed}/{nodes}").choice(WORK_SHARES) if level >= WORKFLOW_LEVEL else 0.0
 
 
 def _with_bounds(plan: SimPlan) -> SimPlan:

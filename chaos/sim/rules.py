@@ -2,7 +2,7 @@
 
 This comes with feature level 5, in most of its runs. A *warden* makes the rules hold, gives every
 client a user and some of them a token, and takes these away and gives them back until the faults
-end. Half of the clients may not change limits and queues.
+end. Half of the clients may not manage limits, queues and workflows.
 
 Checked, for every entry: what a caller asks for that is revoked at that place of the log has no
 effect, and nobody else is refused as unknown. The account of who is revoked is kept from the
@@ -17,7 +17,7 @@ from random import Random
 from typing import Any, Final, Protocol
 
 from chaos.sim.clock import SimClock
-from chaos.sim.plan import SimPlan
+from chaos.sim.plan import RULES_LEVEL, SimPlan
 from chaos.sim.service import Done, Outcome, Service, item_of
 from coord.codec.auth import AuthKind
 from coord.codec.envelope import EnvelopeItem
@@ -35,10 +35,9 @@ from coord.core.base.principal import INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Reply, Request
 from coord.core.tasks.commands import Matched
-from coord.core.tasks.levels import CALLER_FIRST_LEVEL
+from coord.core.tasks.levels import CALLER_FIRST_LEVEL, WORKFLOW_LEVEL
 from coord.pb import auth_pb2 as pb
 
-_LEVEL: Final = 5
 _AGAIN_S: Final = 0.05  # until a request of the warden is repeated
 _PAUSE_S: Final = (0.02, 0.4)  # between two changes
 _ADMIN: Final = "user:admin"
@@ -91,7 +90,8 @@ class Warden:
         rng, clients = self._rng, range(self._plan.clients)
         secret_hash = sha256(b"root").digest()
         yield "", AuthKind.BOOTSTRAP, pb.BootstrapRequest(secret_hash=secret_hash), None
-        rules = [pb.Rule(verb="manage", thing=thing) for thing in ("limit", "queue")]
+        things = ["limit", "queue", *(["workflow"] if self._plan.level >= WORKFLOW_LEVEL else [])]
+        rules = [pb.Rule(verb="manage", thing=thing) for thing in things]
         yield _ADMIN, AuthKind.PUT_ROLE, pb.PutRoleRequest(name=_MANAGER, rules=rules), None
         for number in clients:
             yield self._user(number, disabled=False)
@@ -136,7 +136,7 @@ class Warden:
         attempt = _Attempt()
 
         def write(service: Service, done: Done) -> None:
-            if service.host.inner.state.level < _LEVEL:
+            if service.host.inner.state.level < RULES_LEVEL:
                 done(Outcome("elsewhere"))
             else:
                 service.write(item, done, owner="warden")
