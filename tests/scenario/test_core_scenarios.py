@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from tests.support.core_scenario import CoreScenario
 from tests.support.scenario_files import Scenario, check, read_scenarios, rewrite
 
@@ -30,6 +31,15 @@ def test_scenario(scenario: Scenario, request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--rewrite"):
         pytest.skip("rewritten; run again without --rewrite")
     check(scenario, CoreScenario().run)
+
+
+def test_only_scenarios_about_old_rules_name_a_level() -> None:
+    named = [one for one in SCENARIOS if any(s.command.startswith("raise") for s in one.steps)]
+    assert len(named) <= 0.15 * len(SCENARIOS)
+    scenario = CoreScenario()
+    scenario.run("limits max_sessions=10")
+    scenario.run("open a")
+    assert scenario.machine.state.level == HIGHEST_LEVEL
 
 
 def test_there_are_scenarios_of_every_kind() -> None:

@@ -13,6 +13,9 @@
     strategy=replace                  that of the concurrency key
     affinity=user:500                 an affinity key, and how long its worker is waited for
 
+A scenario runs at the highest feature level, unless its first request is `raise level=N`. It then
+runs at level N, which may be 0.
+
 Lists are joined with commas, and items of a batch are built from parallel lists. After every
 command the invariants are checked, and a machine restored from a snapshot must have the same
 digest."""
@@ -69,6 +72,7 @@ from tests.support.core_identity import (
     show_users,
     who_has,
 )
+from tests.support.core_machine import new_machine
 from tests.support.core_time import FOREVER_MS
 from tests.support.core_workflows import (
     WORKFLOWS,
@@ -102,7 +106,8 @@ class CoreScenario:
     """One scenario: a machine, named sessions, and a clock that moves only when told."""
 
     def __init__(self) -> None:
-        self.machine = Machine()
+        self.machine = new_machine()
+        self._is_new = True  # until the first request
         self.sessions: dict[str, int] = {}
         self.now_ms = 0
         self.wall_ms = 1_000_000
@@ -115,8 +120,13 @@ class CoreScenario:
         before = mark(self.machine.state)
         if verb == "limits":
             changes = {key: int(value) for key, value in arguments_of(parts[0][1:])[1].items()}
-            self.machine = Machine(limits=replace(LIMITS, **changes))
+            self.machine = new_machine(replace(LIMITS, **changes), self.machine.state.level)
             return ["ok"]
+        if verb == "raise" and self._is_new:
+            self.machine, self._is_new = Machine(limits=self.machine.state.limits), False
+            before = mark(self.machine.state)
+            if "level=0" in parts[0]:
+                return ["ok level=0"]
         if verb in QUERIES:
             answer: list[str] = QUERIES[verb](self, arguments_of(parts[0][1:])[1])
             return answer
@@ -124,6 +134,7 @@ class CoreScenario:
             return self._finish(verb, *arguments_of(parts[0][1:]))
         requests = [request for words in parts if (request := self._request(words)) is not None]
         applied = self.machine.apply(Batch(self.now_ms, self.wall_ms, requests))
+        self._is_new = False
         self._note_sessions(applied)
         self._check(before)
         trace = [_event_text(event) for event in applied.events]
