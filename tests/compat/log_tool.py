@@ -140,9 +140,15 @@ def copy(path: str, out: str, at: int) -> None:
 
 
 def record(out: str, seed: int, count: int, level: int, snapshots: Sequence[int]) -> dict[str, Any]:
-    from varied_load import Load
+    machine = Machine()
+    if level:
+        from full_load import FullLoad
 
-    load, machine = Load(seed, level), Machine()
+        load = FullLoad(seed, level, machine.state)
+    else:
+        from varied_load import Load
+
+        load = Load(seed)
     entries: list[Entry] = [(NO_OP, 1, TERM)]
     for index in range(2, count + 2):
         data = encode_envelope(*load.next_entry())

@@ -50,7 +50,7 @@ async def under_load(nodes: MixedCluster) -> AsyncIterator[tuple[AcknowledgedLoa
     """Clients work meanwhile; afterwards nothing is lost, and all states are the same."""
     cluster = nodes.cluster
     load = AcknowledgedLoad(endpoints(cluster), submitters=1, workers=1, pause_s=0.02)
-    churn = Churn(cluster)
+    churn = Churn(cluster, nodes.level)
     load.start()
     churn.start()
     try:
@@ -112,7 +112,8 @@ async def test_a_rolling_upgrade_loses_nothing(nodes: MixedCluster, old: Build) 
         await asyncio.to_thread(nodes.kill, "n1")  # the new one, which leads two old ones
         await asyncio.to_thread(nodes.change, "n2", NEW)
         await lead(nodes.cluster, "n2")
-        await raise_refused(nodes.cluster, "n3", old)
+        if old.level < HIGHEST_LEVEL:
+            await raise_refused(nodes.cluster, "n3", old)
         await lead(nodes.cluster, "n3")
         await works(load, churn)
         await asyncio.to_thread(nodes.kill, "n3")  # the old one, which leads two new ones
@@ -123,7 +124,8 @@ async def test_a_rolling_upgrade_loses_nothing(nodes: MixedCluster, old: Build) 
         await works(load, churn)
     status = old.run("-m", "coord.cli", "--endpoints", endpoints(nodes.cluster), "status")
     assert all(node_id in status for node_id in nodes.cluster.node_ids), "an older client is served"
-    await refused_again(nodes, "n1", old)
+    if old.level < HIGHEST_LEVEL:
+        await refused_again(nodes, "n1", old)
 
 
 @pytest.mark.long

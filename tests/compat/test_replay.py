@@ -12,10 +12,14 @@ from pathlib import Path
 
 import pytest
 
+from coord.codec.kinds import KIND_LEVEL, CommandKind
+from coord.core.base.build import COMPILED
 from tests.support.old_build import NEW, Build
 
 TOOL = str(Path(__file__).with_name("log_tool.py"))
-HERE = Path(__file__).parent
+IMPORT_TOOL = f"import sys; sys.path.append({str(Path(__file__).parent)!r}); import log_tool"
+
+pytestmark = pytest.mark.slow
 
 Found = dict[str, dict[str, str]]
 
@@ -31,15 +35,14 @@ class Recording:
 
 
 def recorded(old: Build, folder: Path, seed: int, entries: int, *snapshots: int) -> Recording:
-    script = f"import sys; sys.path.append({str(HERE)!r}); import log_tool"
     at = ", ".join(map(repr, map(str, (folder, seed, entries, old.level, *snapshots))))
-    told = json.loads(old.run("-c", f"{script}; log_tool.main(iter(['record', {at}]))"))
+    told = json.loads(old.run("-c", f"{IMPORT_TOOL}; log_tool.main(iter(['record', {at}]))"))
     return Recording(folder, told["found"], told["counts"], snapshots)
 
 
 @pytest.fixture(scope="module")
 def recording(old: Build, tmp_path_factory: pytest.TempPathFactory) -> Recording:
-    return recorded(old, tmp_path_factory.mktemp("recorded"), 1, 370, 171, 300)
+    return recorded(old, tmp_path_factory.mktemp("recorded"), 1, 370, 231)
 
 
 def replayed(build: Build, *data: Path) -> list[Found]:
@@ -52,6 +55,11 @@ def same_from(index: int, found: Found, expected: Found) -> None:
     assert list(found) == list(wanted)
     first = next((at for at in wanted if found[at] != wanted[at]), None)
     assert first is None, f"entry {first}: {found[first or '']}, expected {wanted[first or '']}"
+
+
+def test_the_release_runs_its_own_code(old: Build) -> None:
+    script = "import coord.core.machine as machine; print(machine.__file__)"
+    assert old.run("-c", script).startswith(f"{old.root}/")
 
 
 def test_the_load_has_everything_in_it(recording: Recording, old: Build) -> None:
@@ -70,7 +78,12 @@ def test_the_load_has_everything_in_it(recording: Recording, old: Build) -> None
         *("REVISION_COMPACTED", "REVISION_IN_FUTURE", "LEASE_NOT_FOUND", "DUPLICATE_KEY"),
     } <= kinds
     if old.level:
-        assert {"SET_QUEUE", "DELETE_QUEUE", "RAISE_LEVEL"} <= kinds
+        for kind in CommandKind:
+            if KIND_LEVEL.get(kind, 0) <= old.level:
+                assert recording.counts.get(f"accepted {kind.name}"), kind.name
+        for state in ("COMPLETED", "FAILED", "CANCELLED", "COMPENSATING", "PAUSED", "TIMED_OUT"):
+            assert recording.counts.get(f"workflow {state}"), state
+        assert {"UNAUTHENTICATED", "PERMISSION_DENIED", "WORKFLOW_ENDED"} <= kinds
         assert {"QUOTA_EXCEEDED", "IDEMPOTENCY_CONFLICT", "QUEUE_NOT_EMPTY"} <= kinds
     assert sum("digest" in result for result in recording.found.values()) >= 12
 
@@ -80,6 +93,21 @@ def test_this_build_replays_a_log_of_the_old_one(recording: Recording) -> None:
     found = replayed(NEW, *(recording.folder / str(at) for at in starts))
     for at, results in zip(starts, found, strict=True):
         same_from(at, results, recording.found)
+
+
+def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, old: Build) -> None:
+    """Each release's level is given a rule of a later one."""
+    change = "import coord.core.tasks.transitions as rules; rules.HANDOVER_LEVEL = 0"
+    if old.level:
+        change = "import coord.core.tasks.matching as rules; rules.CALLER_FIRST_LEVEL = 0"
+    if COMPILED:
+        pytest.skip("the compiled core cannot be changed from outside")
+    start = recording.snapshots[0]
+    data = str(recording.folder / str(start))
+    script = f"{change}; {IMPORT_TOOL}; log_tool.main(iter(['replay', {data!r}]))"
+    (found,) = json.loads(NEW.run("-c", script))
+    with pytest.raises(AssertionError, match=r"entry \d+: "):
+        same_from(start, found, recording.found)
 
 
 def test_the_old_build_replays_a_log_of_this_one(

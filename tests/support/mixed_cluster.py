@@ -7,18 +7,23 @@ import itertools
 import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from coord.client import Client
-from coord.client.transport.errors import CoordError
+from coord.client.transport.errors import CoordError, FailedPreconditionError
+from coord.core.tasks.levels import WORKFLOW_LEVEL
 from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
+from coord.workflow.files import read_text
 from tests.support.faults import config_of, endpoints
 from tests.support.old_build import Build
 from tests.support.waiting import eventually
 
 PAUSE_S = 0.05  # nodes are to start beside this load
+WORKFLOW = read_text(
+    "name: churn\nnodes:\n  one: {queue: flows}\n  two: {queue: flows, after: [one]}"
+)
 
 
 @contextmanager
@@ -41,6 +46,7 @@ class MixedCluster:
 
     def __init__(self, cluster: LocalCluster, build: Build) -> None:
         self.cluster = cluster
+        self.level = build.level  # the feature level at which the cluster starts
         self.builds: dict[str, Build] = {}
         with _starting(build):
             cluster.up()
@@ -91,9 +97,11 @@ class MixedCluster:
 
 class Churn:
     """Until `stop`: locks that are waited for, leases that run out, dead letters and redrives,
-    transactions, deletes and compactions. What comes of it is for the digests to compare."""
+    transactions, deletes and compactions. If the feature level allows it, also workflows, limits,
+    steps and effects. The digests of the nodes are compared afterwards."""
 
-    def __init__(self, cluster: LocalCluster) -> None:
+    def __init__(self, cluster: LocalCluster, level: int) -> None:
+        self._has_workflows = level >= WORKFLOW_LEVEL
         self._endpoints = endpoints(cluster)
         self._stopping = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
@@ -117,6 +125,8 @@ class Churn:
             async with Client(self._endpoints, name=f"churn-{number}") as client:
                 try:
                     await self._round(client, number, turn)
+                    if self._has_workflows:
+                        await self._workflow_round(client, number, turn)
                     self.rounds += 1
                 except CoordError:
                     await asyncio.sleep(0.05)
@@ -139,3 +149,21 @@ class Churn:
         await client.kv.delete_prefix(f"churn/{(turn + 3) % 7}")
         if turn % 10 == 9:
             await client.kv.compact(revision)
+
+    async def _workflow_round(self, client: Client, number: int, turn: int) -> None:
+        """Start a workflow, and work on a task of this one or of an earlier one."""
+        await client.limits.set("model", slots=2 + turn % 3)
+        workflow_id = f"churn-{number}-{turn}"
+        await client.workflows.start(WORKFLOW, b"in", workflow_id=workflow_id)
+        for task in await client.tasks.claim(["flows"], max_tasks=2, lease_ttl_ms=5_000):
+            await client.limits.take(task, "model")
+            await client.journal.record(task, "step", b"outcome")
+            if await client.journal.begin(task, "effect") is None:
+                await client.journal.end(task, "effect", b"done")
+            if turn % 3:
+                await client.tasks.complete(task, b"out")
+            else:
+                await client.tasks.fail(task, "on purpose", retry_after_ms=50)
+        if turn % 4 == 3:
+            with suppress(FailedPreconditionError):  # it may have ended
+                await client.workflows.cancel(workflow_id)

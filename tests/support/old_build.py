@@ -13,8 +13,9 @@ from pathlib import Path
 from coord.core.base.levels import HIGHEST_LEVEL
 
 ROOT = Path(__file__).resolve().parents[2]
-# Builds, and the highest feature level that each of them supports.
-OLD_COMMITS = {"1568e01": 0, "e48a3d0": 1, "38c90a2": 3, "3d5da61": 4, "b6df465": 5}
+# The releases, and the highest feature level that each of them supports.
+OLD_COMMITS = {"1568e01": 0, "4f3888b9": 7}
+LAST_RELEASE = "4f3888b9"
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,10 +62,10 @@ def why_missing(commit: str) -> str:
     return ""
 
 
-def extract(commit: str, folder: Path) -> Build:
-    """The build of a commit in `folder`."""
+def extract(commit: str, folder: Path, *paths: str) -> Build:
+    """The build of a commit in `folder`, along with further paths of that commit."""
     ended = subprocess.run(
-        ["git", "-C", str(ROOT), "archive", commit, "coord", "agentnode"],
+        ["git", "-C", str(ROOT), "archive", commit, "coord", "agentnode", *paths],
         capture_output=True,
         check=True,
     )
