@@ -13,6 +13,7 @@ from typing import Any, Protocol
 
 from chaos.sim.clock import SimClock
 from chaos.sim.flows import Flowing
+from chaos.sim.invariants import Violation
 from chaos.sim.journals import Journaling, journal_for
 from chaos.sim.plan import SimPlan
 from chaos.sim.promises import Promises
@@ -312,7 +313,8 @@ class SimClient:
         raw = journal_pb2.WriteJournalRequest(items=[item])
 
         def finish(reply: Any) -> tuple[bool, Any]:
-            assert isinstance(reply, JournalWritten)
+            if not isinstance(reply, JournalWritten):
+                raise Violation(f"client {self.number} got the reply to another request: {reply}")
             (written,) = reply.items
             self._journals.written(item, written, value)
             if written.rejected is not None or self._journals.is_lost():

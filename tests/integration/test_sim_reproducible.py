@@ -9,6 +9,13 @@ from pathlib import Path
 
 import pytest
 
+MORE = [
+    ("--seeds", "3:4", "--profile", "everything"),
+    ("--seeds", "5:6", "--nodes", "5", "--profile", "snapshots"),
+    ("--seeds", "7:8", "--profile", "power"),
+    ("--seeds", "4:5", "--engine", "stock", "--profile", "only-delays", "--nodes", "5"),
+]
+
 
 def _history(path: Path, hash_seed: str, *arguments: str) -> bytes:
     ended = subprocess.run(
@@ -27,11 +34,9 @@ def _history(path: Path, hash_seed: str, *arguments: str) -> bytes:
 @pytest.mark.parametrize(
     "arguments",
     [
-        ("--seeds", "3:4", "--profile", "everything"),
-        ("--seeds", "5:6", "--nodes", "5", "--profile", "snapshots"),
-        ("--seeds", "7:8", "--profile", "power"),
+        ("--seeds", "6:7", "--profile", "workflows"),
         ("--seeds", "3:4", "--engine", "stock", "--profile", "only-torn"),
-        ("--seeds", "4:5", "--engine", "stock", "--profile", "only-delays", "--nodes", "5"),
+        *[pytest.param(arguments, marks=pytest.mark.long) for arguments in MORE],
     ],
     ids=" ".join,
 )

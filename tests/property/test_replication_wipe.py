@@ -12,6 +12,10 @@ from coord.journal import Admission
 from coord.replication.own_admission import OwnAdmission
 from tests.support.replication_wipe import WipingWorld
 
+pytestmark = pytest.mark.slow
+
+FULL = [(3, None, 10), (3, "kills", 6), (3, "links", 6), (3, "snapshots", 6), (5, None, 4)]
+
 
 def _plan(seed: int, nodes: int, profile: str | None) -> WipingWorld:
     plan = make_plan(seed, nodes=nodes, profile=profile)
@@ -22,7 +26,11 @@ def _plan(seed: int, nodes: int, profile: str | None) -> WipingWorld:
 
 @pytest.mark.parametrize(
     ("nodes", "profile", "seeds"),
-    [(3, None, 10), (3, "kills", 6), (3, "links", 6), (3, "snapshots", 6), (5, None, 4)],
+    [
+        (3, "kills", 1),
+        (5, None, 1),
+        *[pytest.param(*case, marks=pytest.mark.long) for case in FULL],
+    ],
 )
 def test_nodes_that_lose_their_disks_break_no_promise(
     nodes: int, profile: str | None, seeds: int
@@ -43,5 +51,4 @@ def test_votes_of_nodes_that_forgot_are_found(monkeypatch: pytest.MonkeyPatch) -
         self.stored, self.votes, self.follows = stored, True, True
 
     monkeypatch.setattr(OwnAdmission, "note", hasty)
-    failures = [_plan(seed, 3, "kills").run().failure for seed in range(12)]
-    assert any(failures)
+    assert any(_plan(seed, 3, "kills").run().failure for seed in range(40))

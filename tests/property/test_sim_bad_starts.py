@@ -3,14 +3,18 @@ disk does not have, so whatever a node starts from is written once more."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
 
 from chaos.sim.plan import Fault, SimPlan, make_plan
 from chaos.sim.runner import run_one
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.journal import FileSystem, io
 from coord.journal.io import cut_file, open_file, sync_file
+
+pytestmark = pytest.mark.slow
 
 NODE = "n1"
 AT_S = 2.0
@@ -25,16 +29,16 @@ def plan_of(changes: int) -> SimPlan:
         Fault(AT_S, "sync_fails", (NODE,)),
         Fault(AT_S, "kill_at_write", (NODE,), changes),
     )
-    plan = make_plan(0, profile="bad-starts", level=0)
+    plan = make_plan(0, profile="bad-starts", level=HIGHEST_LEVEL)
     return replace(plan, faults=faults, storm_s=4.0, calm_s=4.0)
 
 
-def failures() -> list[str | None]:
-    return [run_one(plan_of(changes)).failure for changes in range(6)]
+def failures() -> Iterator[str | None]:
+    return (run_one(plan_of(changes)).failure for changes in range(6))
 
 
 def test_a_disk_that_is_full_at_the_start_after_a_failed_sync() -> None:
-    assert failures() == [None] * 6
+    assert list(failures()) == [None] * 6
 
 
 def test_a_start_on_a_full_disk_that_only_syncs_is_found(monkeypatch: pytest.MonkeyPatch) -> None:

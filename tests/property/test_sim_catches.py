@@ -12,12 +12,13 @@ import pytest
 from chaos.sim.hardened import HardenedNode
 from chaos.sim.plan import make_plan
 from chaos.sim.scheduler import SimOutcome
-from chaos.sim.world import World, simulate
+from chaos.sim.world import World
 from coord.codec.envelope import BatchCache
 from coord.core import machine as core_machine
 from coord.core.auth.tables import AuthTables
 from coord.core.base.build import COMPILED
 from coord.core.base.context import Context
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import Name
 from coord.core.batch import Applied, Batch
 from coord.core.journal import handlers as journal
@@ -54,6 +55,7 @@ from coord.replication.storage.writes import StoreVote
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.proposer import Proposer
 from coord.runtime.state_machine import ReplicatedStateMachine
+from tests.support.sim import run_seed
 
 Patch = Callable[[pytest.MonkeyPatch], None]
 
@@ -476,7 +478,7 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
     "memory": (in_flight_without_bound, "in flight to", "busy"),
     "undone changes": (members_of_a_cut_log_stay, "", "changes"),
     "failed syncs": (starts_only_sync, "not durable", "bad-starts"),
-    "replies": (replies_to_others, "not linearizable", "busy"),
+    "replies": (replies_to_others, "reply to another request", "busy"),
     "own batches": (own_batches_differ, "differently", "busy"),
     "slots": (limits_leak, "limits count", "busy"),
     "limits": (limits_are_too_wide, "are allowed", "busy"),
@@ -493,52 +495,54 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
     "mailboxes": (signals_stay_in_the_mailbox, "has taken", "workflows"),
     "compensation": (first_commits_are_undone_first, "which has committed before", "workflows"),
 }
-LEVELS = {
-    "slots": 3,
-    "limits": 3,
-    "effects": 4,
-    "steps": 4,
-    "signals": 4,
-    "revocations": 5,
-    "waiting claims": 5,
-    "early joins": 6,
-    "late joins": 6,
-    "failures": 6,
-    "nodes": 6,
-    "ends": 6,
-    "mailboxes": 6,
+# The search for each bug begins at the seed that showed it last. If a change of the product alters
+# the histories, the search only takes longer.
+FIRST = {
+    "filter": 3, "sync": 1, "own copy": 2, "second vote": 6, "drift": 3, "promises": 1,
+    "deduplication": 14, "one member": 1, "learners": 1, "failed syncs": 24, "own batches": 2,
+    "effects": 6, "revocations": 1, "waiting claims": 1, "failures": 6, "nodes": 2,
     "compensation": 6,
-}
+}  # fmt: skip
+SEARCHED = 60
 
-# The first seeds that show them, where that takes long to find.
-FIRST = {"reads": 18, "undone changes": 30, "one change": 14, "second vote": 6}
+# These bugs of replication show under rare schedules only. Their seeds run at level 0, whose
+# histories do not change with new rules.
+RARE = {"reads": 18, "undone changes": 30, "one change": 14}
 
 # They change the core, whose compiled functions call each other without looking for another one.
-IN_THE_CORE = {"deduplication", "determinism", "tokens", *LEVELS}
+IN_THE_CORE = {
+    *("deduplication", "determinism", "tokens", "slots", "limits", "effects", "steps", "signals"),
+    *("revocations", "waiting claims"),
+    *[name for name, (_, _, profile) in BROKEN.items() if profile == "workflows"],
+}
+QUICK = {"vote file", "leases", "tokens", "ends"}  # the others are slow tests
 
 
-@pytest.mark.timeout(600)  # some take thirty seeds
-@pytest.mark.parametrize("name", BROKEN)
+@pytest.mark.timeout(600)  # a search may take many seeds
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.slow) for name in BROKEN]
+)
 def test_a_broken_promise_is_found(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     if COMPILED and name in IN_THE_CORE:
         pytest.skip("the compiled core cannot be changed from outside")
     breakage, words, profile = BROKEN[name]
     breakage(monkeypatch)
+    first, level = (RARE[name], 0) if name in RARE else (FIRST.get(name, 0), HIGHEST_LEVEL)
     seen = set()
-    for seed in range(FIRST.get(name, 0), 40):
-        # The seeds that show each were found before there were levels.
-        plan = make_plan(seed, profile=profile, level=LEVELS.get(name, 0))
-        failure = simulate(plan).failure
+    for seed in range(first, first + SEARCHED):
+        failure = run_seed(seed, profile=profile, level=level).failure
         if failure is not None and words in failure:
+            print(f"found with seed {seed}")
             return
         seen.add(failure)
     pytest.fail(f"not found; instead: {seen}")
 
 
+@pytest.mark.slow
 def test_damage_that_is_not_noticed_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """A node that starts over a damaged disk."""
     monkeypatch.setattr(HardenedNode, "rot", lambda self, where: True)
-    failures = [simulate(make_plan(seed, profile="power")).failure for seed in range(10)]
+    failures = (run_seed(seed, profile="power").failure for seed in range(SEARCHED))
     assert any(failure and "over a damaged disk" in failure for failure in failures)
 
 

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-import pytest
-from _pytest.mark.structures import ParameterSet
+from dataclasses import replace
+from typing import Any
 
-from chaos.sim.plan import PROFILES
+import pytest
+
+from chaos.sim.plan import PROFILES, make_plan
+from chaos.sim.world import World
+from coord.core.auth.queries import guarded
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.tasks.records import serial_of
+from tests.support.effort import seeds
 from tests.support.sim import run_seed, told
 
-SEEDS_IN_ONE = 10
 # Seeds that reach what was found once, at level 0: each fails when that defect is put back. They
 # must stay clean: (seed, nodes, profile).
 FOUND: list[tuple[int, int, str | None]] = [
@@ -22,46 +28,56 @@ FOUND: list[tuple[int, int, str | None]] = [
 ]
 
 
-def _firsts(until: int, all_until: int) -> list[ParameterSet]:
-    """Of the groups of seeds; those from `until` on only in the full-length form."""
-    full = pytest.mark.long
-    return [
-        pytest.param(first, marks=full if first >= until else ())
-        for first in range(0, all_until, SEEDS_IN_ONE)
-    ]
+def assert_clean(seed: int, **options: Any) -> None:
+    report = run_seed(seed, **options)
+    assert report.failure is None, told(report)
+    assert report.acknowledged > 20, report.plan.replay()
 
 
-@pytest.mark.parametrize("first", _firsts(60, 1_000))
-def test_seeds_of_three_nodes_are_clean(first: int) -> None:
-    for seed in range(first, first + SEEDS_IN_ONE):
-        report = run_seed(seed)
-        assert report.failure is None, told(report)
-        assert report.acknowledged > 20, report.plan.replay()
+@pytest.mark.parametrize("seed", seeds(1, 8, 8))
+def test_seeds_of_three_nodes_are_clean(seed: int) -> None:
+    assert_clean(seed)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("first", range(0, 1_000, 10))
+def test_a_thousand_seeds_are_clean(first: int) -> None:
+    for seed in range(first, first + 10):
+        assert_clean(seed)
+
+
+def test_one_task_meets_workflows_scheduling_steps_and_access_rules() -> None:
+    world = World(replace(make_plan(6, profile="workflows"), guarded=True, faults=()))
+    assert world.run().failure is None
+    state = world.invariants.machine.state
+    assert state.level == HIGHEST_LEVEL
+    assert guarded(state)
+    with_steps = [state.tasks[serial_of(task_id)] for task_id, _ in world.promises.deeds.recorded]
+    assert any(task.flow is not None and task.needs is not None for task in with_steps)
+    succeeded = {event.f for event in world.promises.events if event.type == "ok"}
+    assert {"start_workflow", "signal_workflow", "control_workflow", "set_limit"} <= succeeded
+
+
+@pytest.mark.parametrize("seed", seeds(0, 1, 4))
 @pytest.mark.parametrize("nodes", [4, 5, 7])
+def test_seeds_of_larger_clusters_are_clean(nodes: int, seed: int) -> None:
+    assert_clean(seed, nodes=nodes)
+
+
+@pytest.mark.parametrize("seed", seeds(0, 1, 3))
+@pytest.mark.parametrize("profile", [name for name in PROFILES if not name.startswith("only-")])
+def test_every_profile_is_clean(profile: str, seed: int) -> None:
+    """`test_sim_stock` runs the profiles that aim at the published engine."""
+    assert_clean(1_000 + seed, profile=profile)
+
+
 @pytest.mark.slow
-def test_seeds_of_larger_clusters_are_clean(nodes: int) -> None:
-    for seed in range(4):
-        report = run_seed(seed, nodes=nodes)
-        assert report.failure is None, told(report)
-
-
-@pytest.mark.parametrize("profile", sorted(PROFILES))
-@pytest.mark.slow
-def test_every_profile_is_clean(profile: str) -> None:
-    """Also those under which the published engine fails."""
-    for seed in range(3):
-        report = run_seed(1_000 + seed, profile=profile)
-        assert report.failure is None, told(report)
-
-
 @pytest.mark.parametrize(("seed", "nodes", "profile"), FOUND)
 def test_seeds_found_once_stay_clean(seed: int, nodes: int, profile: str | None) -> None:
     report = run_seed(seed, nodes=nodes, profile=profile, level=0)
     assert report.failure is None, told(report)
 
 
+@pytest.mark.slow
 def test_a_gang_before_its_feature_level_is_not_taken_for_a_repeated_submit() -> None:
-    report = run_seed(21, profile="leader-lease")
-    assert report.failure is None, told(report)
+    assert_clean(21, profile="leader-lease", level=4)

@@ -13,6 +13,7 @@ from chaos.sim.invariants import Violation
 from chaos.sim.plan import make_plan
 from chaos.sim.world import World
 from coord.replication.errors import DivergenceError
+from tests.support.effort import seeds
 
 CORRUPTED_AT_S = 2.0
 FOUND_WITHIN_S = 4.0
@@ -55,7 +56,7 @@ class Unwatched(World):
         service.host.inner.state.ctx.next_revision()
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(1, 1, 3))
 @pytest.mark.parametrize("victim", ["leader", "follower"])
 def test_a_corrupted_node_stops_itself_and_the_others_go_on(seed: int, victim: str) -> None:
     world = Unwatched(seed)
@@ -79,6 +80,7 @@ def test_a_corrupted_node_stops_itself_and_the_others_go_on(seed: int, victim: s
     assert min(after.values()) > max(before.values())
 
 
+@pytest.mark.slow
 def test_two_of_five_stop() -> None:
     world = Unwatched(1, nodes=5)
     world.run_for(CORRUPTED_AT_S)
@@ -109,6 +111,7 @@ def test_without_a_majority_nobody_stops_and_both_complain() -> None:
     assert list(world.stopped) == [hurt]
 
 
+@pytest.mark.slow
 def test_nodes_compare_in_stormy_runs_too() -> None:
     world = World(make_plan(5, profile="everything"))
     assert world.run().failure is None

@@ -27,6 +27,7 @@ RECORDED: dict[str, tuple[str, int, tuple[int, ...]]] = {
 
 
 @pytest.mark.parametrize("defect", RECORDED)
+@pytest.mark.slow
 def test_a_defect_of_the_published_engine_is_found(defect: str) -> None:
     profile, nodes, seeds = RECORDED[defect]
     seen = []
@@ -40,10 +41,11 @@ def test_a_defect_of_the_published_engine_is_found(defect: str) -> None:
 
 
 @pytest.mark.parametrize("defect", RECORDED)
+@pytest.mark.parametrize("every", [False, pytest.param(True, marks=pytest.mark.long)])
 @pytest.mark.slow
-def test_the_same_seeds_are_clean_with_the_mends(defect: str) -> None:
+def test_the_same_seeds_are_clean_with_the_mends(defect: str, every: bool) -> None:
     profile, nodes, seeds = RECORDED[defect]
-    for seed in seeds:
+    for seed in seeds if every else seeds[:1]:
         report = run_seed(seed, nodes=nodes, profile=profile)
         assert report.failure is None, told(report)
 
@@ -55,6 +57,7 @@ def test_a_vote_is_told_before_it_is_durable() -> None:
     assert "has told of its vote" in report.failure
 
 
+@pytest.mark.slow
 def test_conflicts_back_off_one_entry_a_round() -> None:
     """C2: long after everything is healed, a node with a long conflicting tail is still away."""
     for seed in (15, 1, 17, 22):

@@ -13,6 +13,7 @@ from chaos.sim.service import Done, Outcome, Service, SimBuild
 from chaos.sim.world import World
 from coord.codec.envelope import EnvelopeItem
 from coord.core.domains import DOMAINS
+from tests.support.effort import seeds
 from tests.support.toy_domain import (
     COUNTERS,
     WITH_COUNTERS,
@@ -70,7 +71,7 @@ class Counting:
         self.counted += isinstance(outcome.reply, Counted)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", seeds(0, 1, 3))
 def test_nodes_agree_on_it_through_crashes_and_snapshots(seed: int) -> None:
     world = World(make_plan(seed, profile="snapshots"), BUILD)
     counting = Counting(world)
@@ -87,13 +88,17 @@ def test_nodes_agree_on_it_through_crashes_and_snapshots(seed: int) -> None:
     assert counting.counted <= counters["kept"].value <= counting.counted + counting.unknown
 
 
+@pytest.mark.slow
 def test_a_restored_node_that_forgets_its_timers_is_found() -> None:
     forgetful = replace(COUNTERS, rebuild=lambda ctx, counters: None)
     build = SimBuild((*DOMAINS, forgetful), decode_with_counters)
     failures = []
-    for seed in range(3):
+    for seed in range(10):
         world = World(make_plan(seed, profile="snapshots"), build)
         Counting(world).begin()
         with silent_nodes():
-            failures.append(world.run().failure)
-    assert any(failure and "answered entry" in failure for failure in failures), failures
+            failure = world.run().failure
+        if failure and "answered entry" in failure:
+            return
+        failures.append(failure)
+    pytest.fail(f"not found; instead: {failures}")

@@ -7,6 +7,7 @@ import pytest
 from chaos.sim.invariants import Violation
 from chaos.sim.journals import Deeds, Journaling, compare
 from chaos.sim.plan import make_plan
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.journal.commands import EntryState, Written
 from coord.core.journal.records import Entry
 
@@ -46,7 +47,7 @@ def test_a_journal_keeps_what_was_recorded() -> None:
 
 def test_a_holder_reads_the_journal_first_and_then_does_what_is_left() -> None:
     deeds = Deeds()
-    journals = Journaling(make_plan(1, level=4), 0, deeds)
+    journals = Journaling(make_plan(1, level=HIGHEST_LEVEL), 0, deeds)
     assert journals.next_item([HELD], 1) is None
     journals.read(HELD, {}, {(True, "s1"): step(b"x")})
     keys = []

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from chaos.sim.plan import ENGINES, EVERYTHING, MEMBERS, PROFILES, make_plan
+from chaos.sim.plan import ENGINES, EVERYTHING, MEMBERS, PROFILES, RELEASED_LEVELS, make_plan
 from chaos.sim.shrink import shrink
 from chaos.sim.world import simulate
+from coord.core.base.levels import HIGHEST_LEVEL
 
 
 def test_a_seed_always_gives_the_same_plan() -> None:
@@ -31,6 +32,16 @@ def test_faults_come_in_order_within_the_storm(profile: str) -> None:
 def test_every_kind_of_fault_comes_about() -> None:
     kinds = {fault.kind for seed in range(60) for fault in make_plan(seed).faults}
     assert kinds == {*EVERYTHING, *MEMBERS, "heal"}
+
+
+def test_most_seeds_run_the_highest_level_and_many_combine_all_features() -> None:
+    plans = [make_plan(seed) for seed in range(500)]
+    highest = [plan for plan in plans if plan.level == HIGHEST_LEVEL]
+    assert len(highest) >= 0.85 * len(plans)
+    assert {plan.level for plan in plans} == {*RELEASED_LEVELS, HIGHEST_LEVEL}
+    assert sum(plan.guarded and plan.workflows > 0 for plan in highest) >= 0.3 * len(plans)
+    assert sum(not plan.guarded for plan in highest) >= 0.2 * len(plans)
+    assert make_plan(3, engine="stock").level == 0
 
 
 def test_keeping_some_faults() -> None:
@@ -63,7 +74,7 @@ def test_shrinking_stops_in_time() -> None:
     assert len(tried) <= 5
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_failing_run_fails_again_when_shortened() -> None:
     plan = make_plan(5, engine="stock", profile="only-power")
     failing = simulate(plan)

@@ -6,16 +6,17 @@ from dataclasses import replace
 
 import pytest
 
-from chaos.sim.plan import LEVELS, PROFILES, make_plan
+from chaos.sim.plan import PROFILES, make_plan
 from chaos.sim.sizes import Sizes
 from chaos.sim.world import World
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Applied
 from coord.core.kv.commands import KvPut, KvTxn
 from coord.core.tasks.commands import SubmitTasks
 
-LARGE = make_plan(1, profile="sizes")
+LARGE = make_plan(1, profile="sizes", level=HIGHEST_LEVEL)
 SMALL = make_plan(1, profile="everything")
 
 
@@ -44,16 +45,15 @@ def test_other_plans_draw_nothing() -> None:
     assert [name for name, profile in PROFILES.items() if profile.large] == ["sizes"]
 
 
-def test_seeds_choose_sizes_and_levels() -> None:
+def test_seeds_choose_sizes() -> None:
     plans = [make_plan(seed) for seed in range(200)]
     assert 2 <= sum(plan.large for plan in plans) <= 20
-    assert {plan.level for plan in plans} == set(LEVELS)
-    assert make_plan(3, engine="stock").level == 0
 
 
-def test_a_large_run_meets_the_limits(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It is refused what is beyond them, and goes on; its leader has raised the level."""
-    world = World(replace(LARGE, level=1, faults=()))
+def meets_the_limits(seed: int, monkeypatch: pytest.MonkeyPatch) -> bool:
+    """Return whether a clean run has a large value, and a request that is refused as too large."""
+    plan = make_plan(seed, profile="sizes", level=HIGHEST_LEVEL)
+    world = World(replace(plan, faults=(), workflows=0.0))
     largest, refused = 0, 0
     apply = world.invariants.machine.apply
 
@@ -73,6 +73,10 @@ def test_a_large_run_meets_the_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(world.invariants.machine, "apply", watched)
     result = world.run()
     assert result.failure is None
-    assert largest > 100_000
-    assert refused
-    assert world.invariants.machine.state.level == 1
+    assert world.invariants.machine.state.level == HIGHEST_LEVEL
+    return largest > 100_000 and refused > 0
+
+
+@pytest.mark.slow
+def test_a_large_run_meets_the_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert any(meets_the_limits(seed, monkeypatch) for seed in range(20))
