@@ -15,8 +15,8 @@ from coord.codec.kinds import KIND_LEVEL, CommandKind
 from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
-from coord.core.machine import Machine
 from tests.support.codec_samples import LATER_FIELDS, LATER_FIELDS_5, SAMPLES, bytes_of
+from tests.support.core_machine import new_machine
 from tests.support.row_source import ListSource, NamedRow
 
 HERE = Path(__file__).parent
@@ -97,6 +97,6 @@ def test_the_snapshot_is_still_written_the_same() -> None:
 
 
 def test_every_command_of_the_entry_can_be_applied() -> None:
-    machine = Machine()
+    machine = new_machine()
     replies = machine.apply(to_batch(_read(ENTRY_FILE)[0])).replies
     assert len(replies) == len(ITEMS)

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
@@ -37,6 +38,7 @@ from coord.core.tasks.commands import (
 )
 from coord.core.tasks.records import Task, serial_of
 from tests.support.core_rows import read_rows
+from tests.support.effort import seeds
 
 NAMES = ["a", "b", "c", "d", "d"]  # also two with one name
 KEYS = ["", "", *[f"user-{number}" for number in range(8)]]
@@ -116,7 +118,7 @@ class World:
         self.now_ms = 0
         self.opened = 0
         self.seen: dict[int, int] = {}  # since when tasks are ready
-        self.do(RaiseLevel(4))
+        self.do(RaiseLevel(HIGHEST_LEVEL))
 
     @property
     def tasks(self) -> Any:
@@ -255,7 +257,7 @@ def run(seed: int, expiries: int, count: int) -> None:
 
 
 @pytest.mark.parametrize("expiries", [500, 2])
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(1, 4, 12))
 def test_claims_are_those_of_the_model(seed: int, expiries: int) -> None:
     run(seed, expiries, 150)
 

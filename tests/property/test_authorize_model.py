@@ -23,11 +23,13 @@ from coord.core.auth.commands import (
 from coord.core.auth.records import Binding, Rule
 from coord.core.auth.roles import BUILT_IN
 from coord.core.base.access import Need, Span, Thing, Verb
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
+from tests.support.effort import examples
 
 NAMES = [b"", b"a", b"a/", b"a/a", b"a/b", b"a0", b"b", b"b/a", b"c"]
 ENDS = [*NAMES[1:], None]
@@ -161,7 +163,7 @@ def _is_in(name: bytes, span: Span) -> bool:
     return span.first <= name and (span.end is None or name < span.end)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(30), deadline=None)
 @given(
     st.tuples(contents, contents, contents),
     st.tuples(bindings, bindings),
@@ -173,7 +175,7 @@ def test_compiled_rules_are_the_plain_ones(
     script: list[tuple[Any, list[Any]]],
 ) -> None:
     machine, plain = Machine(), Plain()
-    start: list[Command] = [RaiseLevel(5), Bootstrap(bytes(32))]
+    start: list[Command] = [RaiseLevel(HIGHEST_LEVEL), Bootstrap(bytes(32))]
     start += [PutRole(name, rules) for name, rules in zip(ROLES, defined, strict=True)]
     start += [PutUser(name, bindings) for name, bindings in zip(USERS, bound, strict=True)]
     requests = [Request(command, None, INTERNAL) for command in start]

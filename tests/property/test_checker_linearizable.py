@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from chaos.checkers.linearizable import check
 from chaos.checkers.models import MODELS
 from chaos.histories.history import Operation
+from tests.support.effort import examples
 
 MODEL = MODELS["cas-register"]
 
@@ -55,7 +56,7 @@ def small_histories(draw: st.DrawFn) -> list[Operation]:
     return ops
 
 
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(small_histories())
 def test_same_verdict_as_every_order(ops: list[Operation]) -> None:
     reads_known = [op for op in ops if not (op.f == "read" and op.returned is None)]

@@ -45,8 +45,10 @@ from coord.core.tasks.commands import (
     SubmitTasks,
     TaskSpec,
 )
+from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 from tests.support.core_time import FOREVER_MS
+from tests.support.effort import examples
 
 NAMES = st.sampled_from(["a", "b"])
 KEYS = st.sampled_from([b"k", b"k1", b"m"])
@@ -126,14 +128,14 @@ def as_lists(value: Any) -> Any:
 
 
 @pytest.mark.parametrize("expiries", [LIMITS.max_expiries_per_batch, 1])
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(20), deadline=None)
 @given(STEPS)
 def test_restarts_change_nothing(
     expiries: int, steps: list[tuple[int, list[Request], bool, int]]
 ) -> None:
     """Also where more is overdue than one batch carries out."""
     limits = Limits(max_expiries_per_batch=expiries)
-    steady, restarted = Machine(limits=limits), Machine(limits=limits)
+    steady, restarted = new_machine(limits), new_machine(limits)
     now_ms = 0
     assert steady.apply(OPENING) == restarted.apply(OPENING)
     for step_ms, requests, restart, wall_step_ms in steps:
@@ -152,12 +154,12 @@ def test_restarts_change_nothing(
         assert restarted.next_deadline_ms(FOREVER_MS) == steady.next_deadline_ms(FOREVER_MS)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(20), deadline=None)
 @given(STEPS, st.lists(COMMANDS, min_size=1, max_size=6), st.randoms(use_true_random=False))
 def test_repeats_change_nothing(
     steps: list[tuple[int, list[Request], bool, int]], commands: list[Command], rng: Any
 ) -> None:
-    machine = Machine()
+    machine = new_machine()
     machine.apply(OPENING)
     for _, requests, _, _ in steps:
         machine.apply(Batch(0, 10_000, requests))

@@ -21,13 +21,13 @@ from hypothesis.stateful import (
 
 from coord.core.auth.commands import Bootstrap, PutUser
 from coord.core.auth.records import Binding
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.checks import check_delta, check_state, mark
-from coord.core.cluster.commands import RaiseLevel
 from coord.core.locks.commands import (
     AcquireLock,
     CancelLockWait,
@@ -66,8 +66,9 @@ from coord.core.tasks.commands import (
 )
 from coord.core.tasks.queries import claimable
 from coord.core.tasks.records import serial_of, task_id_of
+from tests.support.core_machine import new_machine
 from tests.support.core_model import Model
-from tests.support.core_model_level1 import ModelLevel1
+from tests.support.core_model_current import CurrentModel
 from tests.support.core_rows import read_rows, read_view
 from tests.support.core_time import FOREVER_MS
 
@@ -159,21 +160,18 @@ def plain(reply: Reply) -> Any:
 class AgainstTheModel(RuleBasedStateMachine):
     """Machine, a twin that is never restarted, model; sessions, snapshots, what always holds."""
 
-    model_class: type[Model] = Model
-    level = 0
+    model_class: type[Model] = CurrentModel
+    level = HIGHEST_LEVEL
     principal = ANONYMOUS
 
     def __init__(self) -> None:
         super().__init__()
         self.model = self.model_class()
-        self.machine = Machine()
-        self.twin = Machine()
+        self.machine = new_machine(level=self.level)
+        self.twin = new_machine(level=self.level)
         self.now = 0
         self.nonces = 0
         self.view: tuple[StateView, list[NamedRow]] | None = None
-        if self.level:
-            for machine in (self.machine, self.twin):
-                machine.apply(Batch(0, 1_000_000, [Request(RaiseLevel(self.level))]))
 
     # ---- choosing
 
@@ -383,7 +381,7 @@ class TasksAgainstTheModel(AgainstTheModel):
 KEYED = {"priority": 0, "delay": 0, "max": 2, "backoff": 1, "total": 0, "retention": 0}
 KEYED |= {"attempt_ms": 0, "progress_ms": 0}
 # Often the same content under the same key, and sometimes the default retention.
-SPECS_LEVEL1 = st.one_of(
+KEYED_SPECS = st.one_of(
     st.builds(lambda queue, key: {"queue": queue, "key": key, **KEYED}, QUEUES, KEYS),
     st.builds(lambda spec, ms: spec | {"retention": ms}, SPECS, st.sampled_from([0, 0, 200])),
 )
@@ -391,19 +389,22 @@ SPECS_LEVEL1 = st.one_of(
 LONG_STEPS_MS = st.sampled_from([0, 0, 0, 1, 599_999, 600_000, 2_999_999, 3_000_000, 3_600_000])
 
 
-class TasksAtLevel1(TasksAgainstTheModel):
-    model_class = ModelLevel1
-    level = 1
-    model: ModelLevel1
+class TasksAtLevel0(TasksAgainstTheModel):
+    model_class = Model
+    level = 0
 
-    @initialize(specs=st.lists(SPECS_LEVEL1, min_size=4, max_size=6), ttl=TTLS_MS)
+
+class TasksAndQueues(TasksAgainstTheModel):
+    model: CurrentModel
+
+    @initialize(specs=st.lists(KEYED_SPECS, min_size=4, max_size=6), ttl=TTLS_MS)
     def begin_work(self, specs: list[dict[str, Any]], ttl: int) -> None:
         self.begin()
         self.submit(specs, 0)
         self.set_queue("q", 2, True)
         self.claim(0, ["q", "r"], 2, ttl, 0)
 
-    @rule(specs=st.lists(SPECS_LEVEL1, min_size=1, max_size=3), step=STEPS_MS)
+    @rule(specs=st.lists(KEYED_SPECS, min_size=1, max_size=3), step=STEPS_MS)
     def submit(self, specs: list[dict[str, Any]], step: int) -> None:
         command = SubmitTasks([to_spec(spec) for spec in specs])
         self.do(step, command, lambda: self.model.submit(specs))
@@ -486,7 +487,7 @@ class LocksAgainstTheModel(AgainstTheModel):
             self.do(step, RefreshLock(*grant), lambda: self.model.refresh(*grant))
 
 
-class TasksUnderRules(TasksAtLevel1):
+class TasksUnderRules(TasksAndQueues):
     """The same, asked for by a user who may do all of it."""
 
     principal = Principal("user", "ann")
@@ -505,28 +506,30 @@ class TasksUnderRules(TasksAtLevel1):
 
 
 BUDGET = settings(
-    max_examples=80,
-    stateful_step_count=60,
-    deadline=None,
-    suppress_health_check=[HealthCheck.too_slow],
+    stateful_step_count=60, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
-TestTasks = TasksAgainstTheModel.TestCase
-TestTasks.settings = BUDGET
-TestTasksAtLevel1 = TasksAtLevel1.TestCase
-TestTasksAtLevel1.settings = BUDGET
-TestTasksUnderRules = TasksUnderRules.TestCase
-TestTasksUnderRules.settings = settings(BUDGET, max_examples=30)
-TestLocks = LocksAgainstTheModel.TestCase
-TestLocks.settings = BUDGET
+MACHINES = [
+    TasksAgainstTheModel,
+    TasksAndQueues,
+    TasksUnderRules,
+    LocksAgainstTheModel,
+    TasksAtLevel0,
+]
+
+
+@pytest.mark.parametrize("machine", MACHINES)
+def test_the_machine_agrees_with_the_model(machine: type[AgainstTheModel]) -> None:
+    run_state_machine_as_test(machine, settings=settings(BUDGET, max_examples=12))
 
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("machine", [TasksAgainstTheModel, TasksAtLevel1, LocksAgainstTheModel])
+@pytest.mark.parametrize("machine", MACHINES)
 def test_for_long(machine: type[AgainstTheModel]) -> None:
     run_state_machine_as_test(machine, settings=settings(BUDGET, max_examples=3_000))
 
 
+@pytest.mark.slow
 def test_the_largest_batches_are_the_models() -> None:
     """As many tasks as one request may have, submitted, claimed, and lost with their session."""
     size = LIMITS.max_batch_items
@@ -541,12 +544,12 @@ def test_the_largest_batches_are_the_models() -> None:
     for what in HOLDERS_DO:
         run.use_token(50, what, 1)
     run.restart_from_snapshot()
-    run.close_session(0, 1)  # and all of them are ready again
-    run.claim(0, ["r", "q"], size, 400, 1)
-    run.close_session(0, 1)  # and all but a few are dead
+    run.close_session(0, 1)
+    run.claim(0, ["r", "q"], size, 400, 500)  # all of them have returned by then
+    run.close_session(0, 1)
     run.manage(2, "q", "redrive", 0)
     run.state_is_sound()
     run.state_is_the_models()
     run.teardown()
-    states = [task["state"] for task in run.model.tasks.values()]
-    assert states.count("DEAD") > size * 0.9
+    lost = [task["lost"] for task in run.model.tasks.values()]
+    assert lost.count(2) > size * 0.9

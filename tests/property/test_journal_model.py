@@ -12,6 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from chaos.sim.disk import SimDisk, SimulatedCrash
 from coord.journal import DiskFullError, SyncFailedError
+from tests.support.effort import examples
 from tests.support.journals import CheckedJournal
 
 
@@ -95,7 +96,7 @@ class JournalHistory(RuleBasedStateMachine):
 
 TestJournalHistory = JournalHistory.TestCase
 TestJournalHistory.settings = settings(
-    max_examples=60,
+    max_examples=examples(30),
     stateful_step_count=40,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],

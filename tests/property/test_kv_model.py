@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.kv.commands import (
@@ -26,6 +27,7 @@ from coord.core.kv.commands import (
 )
 from coord.core.kv.store import KvStore
 from coord.core.validate import validate
+from tests.support.effort import examples, seeds
 from tests.support.kv_model import DumbKv
 
 KEYS = [b"a", b"aa", b"ab", b"b", b"b\0", b"c", b"\xff", b"\0"]
@@ -33,7 +35,7 @@ keys = st.sampled_from(KEYS)
 ends = st.one_of(st.just(b""), st.just(b"\0"), keys)
 values = st.sampled_from([b"", b"x", b"y", b"zz"])
 small = st.integers(-1, 12)
-levels = st.sampled_from([0, 1])
+levels = st.sampled_from([HIGHEST_LEVEL, HIGHEST_LEVEL, HIGHEST_LEVEL, 0])
 
 ranges = st.builds(
     KvRange,
@@ -96,7 +98,7 @@ def outcome(reply: object) -> object:
     return reply.reason if isinstance(reply, Rejected) else reply
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(50), deadline=None)
 @given(st.lists(steps, min_size=5, max_size=25), st.lists(ranges, min_size=5, max_size=10), levels)
 def test_every_reply_and_every_past_state_is_the_models(
     commands: list[object], reads: list[KvRange], level: int
@@ -131,7 +133,7 @@ def test_every_reply_and_every_past_state_is_the_models(
         assert outcome(store.range(now, revision)) == model.range(now)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(st.lists(st.one_of(puts, deletes, any_txn), max_size=30), st.integers(1, 4), levels)
 def test_bounded_history_answers_or_refuses_and_never_lies(
     commands: list[KvPut | KvDelete | KvTxn], bound: int, level: int
@@ -153,7 +155,7 @@ def test_bounded_history_answers_or_refuses_and_never_lies(
         assert outcome(store.range(read, revision)) == model.range(read)
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(25), deadline=None)
 @given(st.lists(st.one_of(puts, deletes, any_txn, compacts), max_size=20), levels)
 def test_a_store_rebuilt_from_its_rows_is_the_same(
     commands: list[KvPut | KvDelete | KvTxn | KvCompact],
@@ -200,8 +202,8 @@ def block(rng: random.Random) -> KvTxn | KvDelete:
     )
 
 
-@pytest.mark.parametrize("level", [0, 1])
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("level", [0, HIGHEST_LEVEL])
+@pytest.mark.parametrize("seed", seeds(1, 4, 20))
 def test_the_largest_transactions_are_the_models(seed: int, level: int) -> None:
     """From level 1 on, those whose answers would be too large change nothing."""
     rng = random.Random(seed)

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.policies import PlacementPolicy
 from coord.core.tasks.commands import SetQueue
+from tests.support.effort import examples
 from tests.support.scheduling_world import SchedulingWorld, needs
 
 NEEDS = st.sampled_from(
@@ -41,7 +42,7 @@ WORKERS = st.lists(
 )
 
 
-@settings(deadline=None, max_examples=40)
+@settings(deadline=None, max_examples=examples(15))
 @given(st.sampled_from(list(PlacementPolicy)), TASKS, WORKERS, st.integers(0, 6))
 def test_a_match_leaves_nothing_that_its_workers_could_take(
     policy: PlacementPolicy, tasks: list[Any], offers: list[dict[str, Any]], slots: int

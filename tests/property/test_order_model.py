@@ -18,6 +18,7 @@ from coord.core.tasks.commands import (
     ReleaseTasks,
     TaskState,
 )
+from tests.support.effort import seeds
 from tests.support.ordered_queue import FEW, OrderedQueue
 
 STEPS = 120
@@ -106,7 +107,7 @@ class Pair:
         )
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", seeds(0, 2, 6))
 def test_every_order_is_that_of_a_plain_sort(seed: int) -> None:
     pair = Pair(seed)
     for _ in range(STEPS):

@@ -14,6 +14,7 @@ from coord.client.tasks import emitting, output_reader
 from coord.client.tasks.slots import Key
 from coord.runtime.output import turns
 from coord.runtime.output.kept import KeptOutput
+from tests.support.effort import seeds
 from tests.support.output_world import Agent, Connection, OutputNode
 from tests.support.waiting import eventually
 
@@ -170,7 +171,7 @@ class Play:
 
 
 @pytest.mark.parametrize("little_room", [False, True])
-@pytest.mark.parametrize("seed", range(25))
+@pytest.mark.parametrize("seed", seeds(5, 12, 25))
 async def test_readers_get_every_chunk_in_order_or_a_gap_where_some_are_missing(
     seed: int, little_room: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

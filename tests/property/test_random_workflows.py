@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.effort import seeds
 from tests.support.random_workflows import RandomRun
 
 STEPS = 60
 
 
-@pytest.mark.parametrize("seed", range(24))
+@pytest.mark.parametrize("seed", seeds(3, 10, 24))
 def test_invariants_hold(seed: int) -> None:
     run = RandomRun(seed)
     if run.is_valid:

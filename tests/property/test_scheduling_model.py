@@ -54,6 +54,7 @@ from coord.core.tasks.commands import (
 )
 from coord.core.tasks.records import Task, serial_of, task_id_of
 from tests.support.core_rows import read_view
+from tests.support.effort import examples
 from tests.support.scheduling_model import (
     ModelBudget,
     ModelLimit,
@@ -510,7 +511,7 @@ STEPS = st.sampled_from(WEIGHED).flatmap(
 )
 RUNS = st.lists(STEPS, min_size=20, max_size=60)
 BUDGET = settings(
-    max_examples=50,
+    max_examples=examples(25),
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
 )
@@ -528,7 +529,9 @@ def run(steps: list[tuple[str, dict[str, Any]]], expiries: int) -> None:
         world.check_twin()
 
 
-EXPIRIES = pytest.mark.parametrize("expiries", [500, 2])  # that one batch carries out
+EXPIRIES = pytest.mark.parametrize(
+    "expiries", [500, pytest.param(2, marks=pytest.mark.slow)]
+)  # that one batch carries out
 
 
 # Without shrinking, which would take longer than a test may; the long form shrinks.

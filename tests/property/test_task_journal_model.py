@@ -10,6 +10,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.core.base.request import RequestId
@@ -31,6 +32,7 @@ from coord.core.tasks.commands import (
 )
 from coord.core.tasks.records import LastAttempt, Task
 from tests.support.core_rows import read_rows
+from tests.support.effort import examples
 from tests.support.task_journals import STATES, Holder, JournalModel, ModelEntry
 
 FEW = replace(LIMITS, max_journal_entries=6, max_journal_bytes=8_000)
@@ -55,7 +57,7 @@ class JournalsOfTasks(RuleBasedStateMachine):
         self.now_ms = 1
         self.session_id = 0
         self.held: list[tuple[str, int]] = []  # every task with every token that it ever had
-        self.do(RaiseLevel(4))
+        self.do(RaiseLevel(HIGHEST_LEVEL))
         self.open()
         self.submit()
 
@@ -166,7 +168,7 @@ def came_of(written: Written) -> str:
 
 TestJournalsOfTasks = JournalsOfTasks.TestCase
 TestJournalsOfTasks.settings = settings(
-    max_examples=80,
+    max_examples=examples(12),
     stateful_step_count=40,
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],

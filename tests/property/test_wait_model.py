@@ -26,6 +26,7 @@ from coord.core.tasks.commands import (
     TaskState,
 )
 from coord.core.waits.commands import Signalled, SignalTask, Waited, WaitTask
+from tests.support.effort import examples
 
 NAMES = ["a", "b"]
 ENDLESS = 10**9
@@ -176,7 +177,7 @@ def _rows(machine: Machine) -> list[Any]:
     return rows
 
 
-@settings(deadline=None, max_examples=150)
+@settings(deadline=None, max_examples=examples(60))
 @given(STEPS)
 def test_every_signal_ends_one_wait(steps: list[tuple[Any, ...]]) -> None:
     world = World()

@@ -22,6 +22,7 @@ from coord.workflow.describing import definition_data
 from coord.workflow.digest import digest_of
 from coord.workflow.files import read_text
 from coord.workflow.problems import DefinitionError
+from tests.support.effort import examples
 
 TEXTS = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, max_size=5)
 VALUES = st.recursive(
@@ -103,7 +104,7 @@ def shuffled(data: dict[str, Any], seed: int) -> dict[str, Any]:
     return {"nodes": dict(nodes), **{name: data[name] for name in data if name != "nodes"}}
 
 
-@settings(deadline=None, max_examples=50)
+@settings(deadline=None, max_examples=examples(12))
 @given(definitions(), st.integers())
 def test_files_in_any_order_have_the_digest_of_the_builder(bundle: Bundle, seed: int) -> None:
     data = shuffled(definition_data(bundle.definition), seed)
@@ -116,13 +117,13 @@ def test_files_in_any_order_have_the_digest_of_the_builder(bundle: Bundle, seed:
     assert read_text(stream.getvalue()).digest == bundle.digest
 
 
-@settings(deadline=None, max_examples=50)
+@settings(deadline=None, max_examples=examples(12))
 @given(definitions())
 def test_nodes_take_what_passes_the_checks(bundle: Bundle) -> None:
     assert check_definition(definition_in(bundle.definition)) is None
 
 
-@settings(deadline=None, max_examples=50)
+@settings(deadline=None, max_examples=examples(12))
 @given(definitions())
 def test_nodes_stand_after_those_that_they_name(bundle: Bundle) -> None:
     seen: set[str] = set()

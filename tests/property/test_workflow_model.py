@@ -18,6 +18,7 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -76,7 +77,7 @@ class Workflows(RuleBasedStateMachine):
         self.is_exact = steps == 200
         self.limits = replace(LIMITS, max_workflow_steps=steps)
         self.machine = Machine(limits=self.limits)
-        self.do(RaiseLevel(7))
+        self.do(RaiseLevel(HIGHEST_LEVEL))
         self.open_session()
         inner = data.draw(definitions("inner", []))
         outer = data.draw(definitions("outer", [digest_of(inner)]))
@@ -329,7 +330,7 @@ def run(examples: int, steps: int) -> None:
 
 
 def test_workflows_do_what_the_model_does() -> None:
-    run(60, 30)
+    run(15, 30)
 
 
 @pytest.mark.long

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from random import Random
 
 import pytest
 
 from tests.support.core_scenario import CoreScenario
+from tests.support.effort import seeds
 from tests.support.random_workflows import random_nodes
 
 _COMMITS = (" commit=ok:true", " commit=ok:true items=a|b|c", " commit=ok:true children=x;y/<x")
@@ -16,7 +18,6 @@ def outcome(nodes: str, steps: int) -> list[str]:
     """Run a workflow to its end, with a worker whose results depend on the node alone."""
     scenario = CoreScenario()
     scenario.run(f"limits max_workflow_steps={steps}")
-    scenario.run("raise level=6")
     scenario.run("open a ttl=80000000")
     scenario.run("define name=c nodes=x;y/<x")
     if not scenario.run(f"define name=w nodes={nodes}")[0].startswith("ok"):
@@ -49,13 +50,15 @@ def _work(scenario: CoreScenario) -> bool:
     return True
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", seeds(2, 6, 12))
 def test_small_steps_lead_to_the_same_end(seed: int) -> None:
     nodes = random_nodes(Random(seed))
     assert outcome(nodes, 1) == outcome(nodes, 200)
 
 
+@pytest.mark.slow
 def test_most_workflows_get_to_their_end() -> None:
     """Or the test above would compare nothing."""
-    ends = [outcome(random_nodes(Random(seed)), 200) for seed in range(12)]
-    assert sum("COMPLETED" in end[0] for end in ends if end) >= 4
+    ends = (outcome(random_nodes(Random(seed)), 200) for seed in range(12))
+    completed = (end for end in ends if end and "COMPLETED" in end[0])
+    assert len(list(islice(completed, 4))) == 4

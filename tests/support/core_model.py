@@ -1,7 +1,8 @@
 """The state machine again, deliberately dumb: dictionaries, no index, no timer, a scan for all.
 
 Written from the meaning of the commands, not from the implementation, to be compared with it. It
-knows no key-value store, no calendar times, no limits. Replies are plain tuples:
+has the rules of level 0, which `core_model_current` extends. It knows no key-value store, no
+calendar times, no limits. Replies are plain tuples:
 
     ("ok", ...) | ("no", reason) | a list of these for batches"""
 

@@ -17,6 +17,7 @@ from coord.core.auth.commands import (
 )
 from coord.core.auth.queries import list_audit
 from coord.core.auth.records import AuditNote
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.principal import INTERNAL
 from coord.core.base.refusal import Reason, Rejected
@@ -35,7 +36,7 @@ class Cluster:
 
     def __init__(self, name: str, limit: int = SMALL) -> None:
         self.machine = Machine(limits=replace(LIMITS, **{name: limit}))
-        self.do(RaiseLevel(5), Bootstrap(hash_of("root")))
+        self.do(RaiseLevel(HIGHEST_LEVEL), Bootstrap(hash_of("root")))
 
     def do(self, *commands: Command, wall_ms: int = 1) -> list[Any]:
         requests = [Request(command, None, INTERNAL) for command in commands]

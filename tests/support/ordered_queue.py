@@ -7,6 +7,7 @@ from dataclasses import replace
 from fractions import Fraction
 from typing import Any
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.names import in_default
 from coord.core.base.request import RequestId
@@ -42,7 +43,7 @@ class OrderedQueue:
         self.careful = careful
         self.machine = Machine(limits=limits)
         self.now_ms = 1_000
-        self.do(RaiseLevel(3))
+        self.do(RaiseLevel(HIGHEST_LEVEL))
 
     @property
     def state(self) -> Any:

@@ -83,7 +83,6 @@ class RandomRun:
         if seed % 3 == 0:  # so little for each entry that nearly everything takes several
             steps, expiries = self.random.randint(1, 3), self.random.choice([2, 5, 500])
             self.do(f"limits max_workflow_steps={steps} max_expiries_per_batch={expiries}")
-        self.do("raise level=7")
         self.do("open a now=0 ttl=80000000")
         self.do("open b ttl=5000")
         self.do("define name=c nodes=x;y/<x")

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
@@ -94,7 +95,7 @@ class Flow:
 
     def __init__(self, name: str, limit: int = SMALL) -> None:
         self.machine = Machine(limits=replace(LIMITS, **{name: limit}))
-        self.do(RaiseLevel(6), OpenSession(60_000, b"n"))
+        self.do(RaiseLevel(HIGHEST_LEVEL), OpenSession(60_000, b"n"))
         self.do(_put(Node("a", Wait(("go",)))))
 
     def do(self, *commands: Command) -> list[Any]:

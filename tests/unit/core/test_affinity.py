@@ -12,6 +12,7 @@ from coord.core.scheduling.affinity import nearest, point_of
 from coord.core.scheduling.commands import SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Term, needs_text
 from coord.core.sessions.commands import CloseSession
+from coord.core.tasks.commands import SubmitTasks, TaskSpec
 from coord.core.tasks.explain_worker import WorkerExplanation, explain_worker
 from tests.support.scheduling_world import SchedulingWorld, needs
 
@@ -85,8 +86,8 @@ def test_a_restarted_worker_has_its_keys_back() -> None:
 def test_a_claim_looks_at_its_own_tasks_only() -> None:
     world = SchedulingWorld()
     world.crowd(200)
-    for number in range(300):
-        world.submit(needs(affinity=f"k{number}"))
+    specs = [TaskSpec("q", b"", needs=needs(affinity=f"k{number}")) for number in range(300)]
+    world.apply(SubmitTasks(specs))
     (queue,) = world.machine.state.queues.values()
     pins = queue.ready.pins
     assert pins is not None

@@ -39,6 +39,7 @@ from coord.core.auth.queries import (
 )
 from coord.core.auth.records import Binding, Rule, serial_in
 from coord.core.base.access import ALL_NAMES, Span, Thing, Verb, beginning_with
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected, denied
 from coord.core.base.request import RequestId
@@ -68,7 +69,7 @@ CLAIM = ClaimTasks(("q",), 1, 1_000)
 @pytest.fixture
 def machine() -> Machine:
     machine = Machine()
-    start: list[Command] = [RaiseLevel(5), Bootstrap(hash_of("root"))]
+    start: list[Command] = [RaiseLevel(HIGHEST_LEVEL), Bootstrap(hash_of("root"))]
     start += [
         PutUser(name, (Binding("worker", ""), Binding("submitter", ""))) for name in ("ann", "bob")
     ]
@@ -270,7 +271,7 @@ def test_intervals_that_touch_are_one() -> None:
 def test_hashes_of_passwords_are_not_shown() -> None:
     machine = Machine()
     command = PutUser("ann", password_hash="$argon2id$hidden")
-    ask(machine, INTERNAL, RaiseLevel(5), command)
+    ask(machine, INTERNAL, RaiseLevel(HIGHEST_LEVEL), command)
     assert "hidden" not in f"{command} {get_user(machine.state, 'ann')}"
 
 

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.names import in_default
 from coord.core.base.refusal import Reason
@@ -13,7 +14,6 @@ from coord.core.base.request import Done, Event, EventKind, RequestId
 from coord.core.batch import Batch, Request
 from coord.core.checks import check_delta, check_state, mark
 from coord.core.locks.commands import AcquireLock, RefreshLock
-from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened
 from coord.core.sessions.queries import list_sessions
 from coord.core.tasks.commands import (
@@ -31,17 +31,19 @@ from coord.core.tasks.commands import (
     TaskSpec,
     TaskState,
 )
+from tests.support.core_machine import new_machine
 
 START_MS = 1_000
 LEASE_MS = 500
+RETURN_MS = 500  # the longest delay after a task's first lost lease
 FEW = Limits(max_expiries_per_batch=3)
 
 
 class Driver:
     """A machine whose batches end by themselves no more than three things each."""
 
-    def __init__(self, limits: Limits = FEW) -> None:
-        self.machine = Machine(limits=limits)
+    def __init__(self, limits: Limits = FEW, level: int = HIGHEST_LEVEL) -> None:
+        self.machine = new_machine(limits, level)
         self.now_ms = START_MS
         self.events: list[Event] = []
 
@@ -82,6 +84,13 @@ class Driver:
     def states(self) -> list[TaskState]:
         return [task.state for task in self.machine.state.tasks.values()]
 
+    def states_after_the_return_delay(self) -> set[TaskState]:
+        assert TaskState.CLAIMED not in self.states()
+        self.now_ms += RETURN_MS
+        self.batch()
+        self.catch_up()
+        return set(self.states())
+
 
 @pytest.fixture
 def driver() -> Driver:
@@ -103,7 +112,7 @@ def test_leases_that_end_together_end_over_several_batches(driver: Driver) -> No
     assert next_ms is not None
     assert next_ms <= driver.now_ms
     assert driver.catch_up() == 3
-    assert set(driver.states()) == {TaskState.READY}
+    assert driver.states_after_the_return_delay() == {TaskState.READY}
 
 
 @pytest.mark.parametrize(
@@ -121,11 +130,12 @@ def test_a_token_of_an_overdue_lease_is_refused(driver: Driver, use: Any) -> Non
     task_id, token = claimed[-1]
     outcome = driver.do(use(task_id, token)).items[0]
     assert outcome.rejected.reason is Reason.STALE_FENCING_TOKEN
-    assert outcome.state == TaskState.READY
+    assert outcome.state == TaskState.SCHEDULED
     assert driver.machine.state.ctx.behind
 
 
-def test_a_task_is_claimed_anew_while_others_are_overdue(driver: Driver) -> None:
+def test_at_level_0_a_task_is_claimed_again_while_others_are_overdue() -> None:
+    driver = Driver(level=0)
     session_id, claimed = held_by_one(driver, 10)
     driver.now_ms += LEASE_MS
     again = driver.claim(session_id, 10)
@@ -148,7 +158,7 @@ def test_an_overdue_session_is_over_although_it_still_holds_tasks(driver: Driver
     assert driver.machine.state.ctx.behind
     driver.catch_up()
     assert session_id not in driver.machine.state.sessions
-    assert set(driver.states()) == {TaskState.READY}
+    assert driver.states_after_the_return_delay() == {TaskState.READY}
     ended = [event for event in driver.events if event.kind is EventKind.SESSION_ENDED]
     assert [event.subject for event in ended] == [str(session_id)]
 
@@ -165,7 +175,7 @@ def test_closing_a_session_that_holds_much_ends_it_at_once(driver: Driver) -> No
     assert known.reason is Reason.SESSION_NOT_FOUND
     driver.catch_up()
     assert not driver.machine.state.sessions
-    assert set(driver.states()) == {TaskState.READY}
+    assert driver.states_after_the_return_delay() == {TaskState.READY}
 
 
 def test_the_nonce_of_an_overdue_session_opens_another(driver: Driver) -> None:
@@ -260,4 +270,4 @@ def test_the_bound_of_a_batch_holds_for_sessions_with_many_holdings() -> None:
         lost = [e for e in driver.events[before:] if e.kind is EventKind.TASK_LEASE_LOST]
         assert len(lost) <= 100
     assert not driver.machine.state.ctx.behind
-    assert set(driver.states()) == {TaskState.READY}
+    assert driver.states_after_the_return_delay() == {TaskState.READY}

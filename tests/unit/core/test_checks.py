@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from coord.core.base.invariants import InvariantViolation
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import in_default
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
@@ -29,13 +30,14 @@ from coord.core.tasks.commands import (
 )
 from coord.core.tasks.domain import TASKS
 from coord.core.tasks.kinds import TASK, TASK_TIMER
+from tests.support.core_machine import new_machine
 
 Q, R, L, M = map(in_default, "qrLM")
 
 
-def sound_machine() -> Machine:
+def sound_machine(level: int = HIGHEST_LEVEL) -> Machine:
     """t2 CLAIMED by 1, t3 READY, t4 SCHEDULED, t5 COMPLETED, lock L of 1 with a waiter."""
-    machine = Machine()
+    machine = new_machine(level=level)
     requests = [
         Request(OpenSession(60_000, b"n")),
         Request(SubmitTasks([TaskSpec("q", b"", idempotency_key=k) for k in ("a", "")])),
@@ -93,11 +95,13 @@ DAMAGE: dict[str, Callable[[State], object]] = {
     "completed total": lambda s: setattr(s.queues[R], "completed_total", 0),
     "finished tasks are in order": lambda s: s.finished.clear(),
 }
+# Later levels drop acknowledged replies lazily, and keep completed tasks in a compact form.
+AT_LEVEL_0 = {"kept reply is not acknowledged", "retention timer", "finished tasks are in order"}
 
 
 @pytest.mark.parametrize("what", DAMAGE)
 def test_damage_is_seen(what: str) -> None:
-    machine = sound_machine()
+    machine = sound_machine(0 if what in AT_LEVEL_0 else HIGHEST_LEVEL)
     DAMAGE[what](machine.state)
     with pytest.raises(InvariantViolation, match=what):
         check_state(machine.state)

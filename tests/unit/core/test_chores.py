@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Reason
 from coord.core.base.request import Done, RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.checks import check_delta, check_state, mark
-from coord.core.cluster.commands import RaiseLevel
 from coord.core.kv.commands import KvCompact, KvPut, KvRange, KvTxn
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
@@ -28,6 +28,7 @@ from coord.core.tasks.commands import (
     TaskSpec,
     TaskState,
 )
+from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 
 FEW = replace(LIMITS, max_expiries_per_batch=10, max_redriven_at_once=4)
@@ -35,11 +36,10 @@ PART = FEW.max_expiries_per_batch // 2
 
 
 class Driver:
-    def __init__(self, limits: Limits = FEW) -> None:
+    def __init__(self, limits: Limits = FEW, level: int = HIGHEST_LEVEL) -> None:
         self.limits = limits
-        self.machine = Machine(limits=limits)
+        self.machine = new_machine(limits, level)
         self.now_ms = 1_000
-        self.do(RaiseLevel(1))
         self.session_id = self.do(OpenSession(60_000, b"n")).session_id
 
     @property
@@ -187,9 +187,8 @@ def test_a_small_redrive_is_done_at_once(driver: Driver) -> None:
 
 
 def test_level_0_redrives_in_one_go() -> None:
-    driver = Driver()
+    driver = Driver(level=0)
     driver.dead(9)
-    driver.state.ctx.level = 0
     assert driver.do(RedriveQueue("q", 100)).redriven == 9
     assert driver.states() == [TaskState.READY] * 9
 

@@ -1,14 +1,16 @@
-"""Applying a request at its documented maximum: the estimate, what it follows, and the time."""
+"""Applying a request at its documented maximum: the estimate and what it follows.
+
+`python -m bench.bounds` measures the time."""
 
 from __future__ import annotations
 
 import pytest
 
 from bench.bounds.cases import CASES, Case
-from bench.bounds.measure import measure_compaction, measure_reads
 from bench.bounds.world import World
 from coord.codec.commands import decode
 from coord.codec.kinds import CommandKind
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -28,11 +30,10 @@ from coord.core.tasks.commands import (
     TaskSpec,
 )
 from coord.runtime.proposer import ProposerLimits
+from tests.support.core_machine import new_machine
 
 KEYS = 3 * LIMITS.max_txn_rows
 REQUEST_MS, ENTRY_MS = 20, 50
-SLOWER = 5  # than the machines that the limits were chosen on, or busier
-TRIES = 5  # the first touch of a page of memory can cost a virtual machine more than the request
 
 
 @pytest.fixture(scope="module")
@@ -40,6 +41,7 @@ def world() -> World:
     return World(KEYS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 def test_an_entry_has_room_for_every_request(world: World, case: Case) -> None:
     message = case.make(world, 1_000)
@@ -47,21 +49,7 @@ def test_an_entry_has_room_for_every_request(world: World, case: Case) -> None:
     estimate = cost_us(world.machine.state, decode(case.kind, raw), len(raw))
     assert estimate <= 1_000 * REQUEST_MS * 5 // 4
     assert estimate < ProposerLimits().max_entry_cost_us < ENTRY_MS * 1_000
-    allowed_ms = SLOWER * min(max(1.0, estimate / 1_000), REQUEST_MS)
-    times_ms = []
-    for number in range(1_001, 1_001 + TRIES):
-        measured = world.run(case.kind, message)
-        assert not isinstance(measured.reply, Rejected)
-        times_ms.append(measured.total_ms)
-        if measured.total_ms < allowed_ms:
-            return
-        message = case.make(world, number)
-    pytest.fail(f"it took {times_ms} ms, and may take {allowed_ms}")
-
-
-def test_reads_and_compactions_are_done_in_time(world: World) -> None:
-    measured = [*measure_reads(world, TRIES), *measure_compaction(world)]
-    assert [one for one in measured if one.best_ms > SLOWER * REQUEST_MS] == []
+    assert not isinstance(world.run(case.kind, message).reply, Rejected)
 
 
 def test_estimates_follow_the_state() -> None:
@@ -72,7 +60,7 @@ def test_estimates_follow_the_state() -> None:
         identity = RequestId(session_id, 0, 0) if session_id else None
         machine.apply(Batch(1, 1, [Request(command, identity)]))
 
-    do(RaiseLevel(1))
+    do(RaiseLevel(HIGHEST_LEVEL))
     do(OpenSession(60_000, b"n"))
     claim = ClaimTasks(("q", "other"), 1_000, 50_000)
     redrive = RedriveQueue("q", 1_000)
@@ -92,7 +80,7 @@ def test_estimates_follow_the_state() -> None:
 
 
 def test_estimates_follow_what_a_request_names() -> None:
-    machine = Machine()
+    machine = new_machine()
     for number in range(100):
         put = KvPut(b"%03d" % number, b"")
         machine.apply(Batch(1, 1, [Request(put)]))

@@ -12,7 +12,7 @@ from coord.core.tasks.commands import CompleteItem, CompleteTasks, SubmitTasks, 
 from tests.support.core_work import apply_all, work_of
 from tests.support.scheduling_world import SchedulingWorld, needs
 
-TENANTS = 150
+TENANTS = 80  # more than the 64 lanes that make a gate crowded
 
 
 def crowded_world() -> tuple[SchedulingWorld, int, list[str]]:

@@ -16,7 +16,9 @@ from coord.core.digest import Digester, _ascii_parts
 from coord.core.kv.commands import KvPut, KvRange, KvTxn
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
+from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
+from tests.support.effort import examples
 
 TEXTS = st.text("a'\"\\\n\0ü€😀", max_size=30)
 BYTES = st.lists(st.sampled_from([b"a", b"'", b'"', b"\\", b"\n", b"\0", b"\xff"])).map(b"".join)
@@ -27,13 +29,13 @@ VALUES: st.SearchStrategy[Any] = st.recursive(
 )
 
 
-@settings(deadline=None)
+@settings(max_examples=examples(40))
 @given(VALUES, st.integers(1, 60))
 def test_parts_are_the_text_of_the_whole(value: Any, max_chars: int) -> None:
     assert "".join(_ascii_parts(value, max_chars)) == ascii(value)
 
 
-@settings(deadline=None)
+@settings(max_examples=examples(40))
 @given(BYTES | TEXTS, st.integers(1, 9))
 def test_parts_of_a_long_value(value: bytes | str, max_chars: int) -> None:
     parts = list(_ascii_parts(value * 9, max_chars))
@@ -48,8 +50,8 @@ def digest_by_definition(machine: Machine) -> str:
 
 @pytest.fixture(scope="module")
 def large() -> Machine:
-    """The largest values, and a kept reply that holds all of them."""
-    machine = Machine()
+    """The largest values, and a kept reply that holds all of them, as only level 0 allows."""
+    machine = new_machine(level=0)
     value = bytes(range(256)) * 4096
     assert len(value) == machine.state.limits.max_value_bytes
     puts = [Request(KvPut(b"k%d" % n, value[:-1] + b"%d" % n)) for n in range(4)]
@@ -91,7 +93,7 @@ def test_a_slice_is_bounded_also_within_a_row(
 
 def test_many_keys_that_come_in_one_place_while_it_is_made() -> None:
     """They are passed over in slices as well."""
-    machine = Machine()
+    machine = new_machine()
     machine.apply(Batch(1, 1, [Request(KvPut(key, b"")) for key in (b"a", b"z")]))
     expected = machine.digest()
     with Digester(machine.state) as digester:

@@ -4,6 +4,7 @@ The claims are made on a copy of the state in which no other task stands in the 
 
 from __future__ import annotations
 
+from functools import cache
 from random import Random
 
 import pytest
@@ -26,6 +27,8 @@ from coord.core.tasks.records import Task
 from tests.support.scheduling_world import SchedulingWorld, needs
 
 ZONES = ("eu", "us")
+pytestmark = pytest.mark.slow
+
 SEEDS = range(25)
 
 
@@ -52,8 +55,9 @@ def set_limits(world: SchedulingWorld, rng: Random) -> None:
     world.apply(SetLimit("d", has_breaker=True, **breaker, by=by[3]))
 
 
+@cache
 def random_world(seed: int) -> tuple[SchedulingWorld, list[int]]:
-    """Some workers and tasks after some time of work."""
+    """Some workers and tasks after some time of work. Tests share it, and change only copies."""
     rng, world = Random(seed), SchedulingWorld()
     set_limits(world, rng)
     workers = []

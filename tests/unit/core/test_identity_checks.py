@@ -18,6 +18,7 @@ from coord.core.auth.kinds import LEASE_TIMER, REVOCATION_TIMER, TOKEN_TIMER
 from coord.core.auth.records import Binding
 from coord.core.auth.tables import AuthTables, auth_tables
 from coord.core.base.invariants import InvariantViolation
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import INTERNAL, Principal
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
@@ -37,7 +38,7 @@ def sound_machine() -> Machine:
     machine = Machine()
     bindings = (Binding("worker", ""), Binding("submitter", ""))
     requests = [
-        Request(RaiseLevel(5), None, INTERNAL),
+        Request(RaiseLevel(HIGHEST_LEVEL), None, INTERNAL),
         Request(Bootstrap(hash_of("root")), None, INTERNAL),  # the user, k2, the rules
         Request(PutUser("ann", bindings), None, INTERNAL),
         Request(CreateToken(hash_of("a"), "ann", ttl_ms=9_000), None, ANN),

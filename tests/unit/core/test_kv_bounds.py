@@ -9,11 +9,13 @@ from typing import Any
 import pytest
 
 from coord.core.base.build import COMPILED
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.table import Table
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.domains import REGISTRY, text_of
 from coord.core.kv import store as kv_module
 from coord.core.kv.commands import (
     CompareResult,
@@ -30,7 +32,7 @@ from coord.core.kv.commands import (
     SortTarget,
 )
 from coord.core.kv.store import KvStore
-from coord.core.machine import Machine
+from coord.core.machine import Machine, before_level_2
 
 KEYS = 40
 FEW = replace(
@@ -56,7 +58,7 @@ def compare(count: int, target: CompareTarget = CompareTarget.VERSION) -> KvComp
     return KvCompare(key(0), target, CompareResult.LESS, operand, key(count))
 
 
-def stored(size: int = 10, level: int = 1, limits: Limits = FEW) -> Machine:
+def stored(size: int = 10, level: int = HIGHEST_LEVEL, limits: Limits = FEW) -> Machine:
     machine = Machine(limits=limits)
     if level:
         do(machine, RaiseLevel(level))
@@ -79,7 +81,7 @@ def assert_refused(machine: Machine, command: Command, bound: str, limit: int) -
     assert reply.reason is Reason.TOO_LARGE
     told = dict(reply.metadata)
     assert (told["bound"], told["limit"]) == (bound, str(limit))
-    assert told["advice"] in reply.message
+    assert dict(before_level_2(reply, REGISTRY.wording).metadata)["advice"] in text_of(reply)
     assert machine.revision == revision
     assert [list(table.items()) for table in machine.state.kv.tables()] == before
 
@@ -189,14 +191,14 @@ def test_keys_without_values_are_small() -> None:
 
 def test_the_largest_value_can_be_read_and_replaced_in_a_transaction() -> None:
     machine = Machine()
-    do(machine, RaiseLevel(1))
+    do(machine, RaiseLevel(HIGHEST_LEVEL))
     largest = KvPut(b"k" * LIMITS.max_key_bytes, bytes(LIMITS.max_value_bytes), prev_kv=True)
     do(machine, largest)
     reply = do(machine, txn(largest))
     assert len(reply.responses[0].prev_kv.value) == LIMITS.max_value_bytes
 
 
-@pytest.mark.parametrize("level", [0, 1])
+@pytest.mark.parametrize("level", [0, HIGHEST_LEVEL])
 def test_a_read_is_refused_and_never_cut(level: int) -> None:
     machine = stored(level=level)
     kv, revision = machine.state.kv, machine.revision

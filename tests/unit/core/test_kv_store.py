@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from coord.core.base.invariants import InvariantViolation
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import Done
@@ -67,7 +68,7 @@ class Store:
         return {kv.key: kv.value for kv in self.read(KvRange(ALL, ALL, revision=revision)).kvs}
 
 
-@pytest.fixture(autouse=True, params=[0, 1])
+@pytest.fixture(autouse=True, params=[0, HIGHEST_LEVEL])
 def level(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Below its bounds the store answers the same at every level."""
     monkeypatch.setattr(Store, "level", request.param)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.core.batch import Command
@@ -103,7 +104,7 @@ A, B = put(b"a"), put(b"b")
     ],
 )
 def test_refused(command: Command, reason: Reason, message: str) -> None:
-    for level in (0, 1):
+    for level in (0, HIGHEST_LEVEL):
         rejected = validate(command, level)
         assert rejected is not None
         assert (rejected.reason, rejected.message) == (reason, message)

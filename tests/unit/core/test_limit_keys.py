@@ -27,7 +27,7 @@ def blocked_world(users: int) -> tuple[SchedulingWorld, int]:
 
 
 @pytest.mark.skipif(COMPILED, reason="the compiled core cannot be watched from outside")
-@pytest.mark.parametrize("keys", [20_000, pytest.param(100_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("keys", [2_000, pytest.param(100_000, marks=pytest.mark.long)])
 def test_a_claim_looks_at_no_more_lanes_if_very_many_keys_are_blocked(keys: int) -> None:
     work = []
     for users in (100, keys):

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
@@ -72,7 +73,7 @@ def test_a_request_at_a_limit_and_one_beyond(name: str, ask: Ask) -> None:
 class World:
     """A machine with one limit scaled down, and a session that asks."""
 
-    def __init__(self, name: str, limit: int = SMALL, level: int = 0) -> None:
+    def __init__(self, name: str, limit: int = SMALL, level: int = HIGHEST_LEVEL) -> None:
         self.machine = Machine(limits=replace(LIMITS, **{name: limit}))
         self.now_ms = 1
         if level:
@@ -97,7 +98,8 @@ class World:
 
 
 def sessions() -> None:
-    world = World("max_sessions")
+    """At level 0 no share is reserved for clients with other names."""
+    world = World("max_sessions", level=0)
     for number in range(SMALL - 1):
         assert isinstance(world.do(OpenSession(60_000, b"%d" % number))[0], SessionOpened)
     (refused,) = world.do(OpenSession(60_000, b"one more"))
@@ -106,7 +108,7 @@ def sessions() -> None:
 
 def replies() -> None:
     """At level 0 the oldest is given up for the newest; it is refused then, not done again."""
-    world = World("max_replies_per_session")
+    world = World("max_replies_per_session", level=0)
     put = [KvPut(b"%d" % number, b"") for number in range(SMALL + 2)]
     first = [world.do(put[n], sequence=n)[0] for n in range(1, SMALL + 1)]
     assert [world.do(put[n], sequence=n)[0] for n in range(1, SMALL + 1)] == first
@@ -151,14 +153,14 @@ def history_revisions() -> None:
 
 
 def history_bytes() -> None:
-    # Each put leaves what was there before: a key of one byte with its value.
-    world = World("kv_history_bytes", SMALL * 5)
+    # At level 0 each put counts what was there before: a key of one byte with its value.
+    world = World("kv_history_bytes", SMALL * 5, level=0)
     oldest_readable_is_compacted_with_one_more(world, KvPut(b"k", b"four"))
 
 
 def finished_tasks() -> None:
     """At level 0 the task that ended first is forgotten."""
-    world = World("max_finished_tasks")
+    world = World("max_finished_tasks", level=0)
     tasks = [world.finished_task() for _ in range(SMALL)]
     assert len(world.state.finished) == SMALL
     world.finished_task()
@@ -216,12 +218,6 @@ def bytes_of_one_answer() -> None:
     assert refused.reason is Reason.TOO_LARGE
 
 
-def level_1(name: str, limit: int = SMALL) -> World:
-    world = World(name, limit)
-    world.do(RaiseLevel(1))
-    return world
-
-
 def is_too_large(reply: Any) -> bool:
     return isinstance(reply, Rejected) and reply.reason is Reason.TOO_LARGE
 
@@ -230,7 +226,7 @@ ALL = KvRange(b"\0", b"\0")
 
 
 def rows_of_a_transaction() -> None:
-    world = level_1("max_txn_rows")
+    world = World("max_txn_rows")
     read = txn(success=[ALL])
     for count in range(SMALL + 1):
         assert not is_too_large(world.do(read)[0])
@@ -239,7 +235,7 @@ def rows_of_a_transaction() -> None:
 
 
 def weight_of_what_is_written() -> None:
-    world = level_1("row_weight_written", LIMITS.max_txn_rows // SMALL)
+    world = World("row_weight_written", LIMITS.max_txn_rows // SMALL)
     world.do(*[KvPut(b"k%d" % n, b"") for n in range(SMALL + 1)])
     assert not is_too_large(world.do(KvDelete(b"k0", b"k%d" % SMALL))[0])
     world.do(*[KvPut(b"k%d" % n, b"") for n in range(SMALL + 1)])
@@ -248,7 +244,7 @@ def weight_of_what_is_written() -> None:
 
 def bytes_of_a_reply() -> None:
     # 48 bytes beside key and value.
-    world = level_1("max_reply_bytes", 100)
+    world = World("max_reply_bytes", 100)
     for size, large in ((51, False), (52, True)):
         world.do(KvPut(b"k", b"v" * size))
         assert is_too_large(world.do(KvDelete(b"k", b"l", prev_kv=True))[0]) is large
@@ -256,20 +252,20 @@ def bytes_of_a_reply() -> None:
 
 def bytes_of_a_claim() -> None:
     for size, brought in ((5, 2), (6, 1)):
-        world = level_1("max_claim_bytes", 10)
+        world = World("max_claim_bytes", 10)
         world.do(SubmitTasks([replace(SPEC, payload=b"p" * n) for n in (5, size)]))
         (claimed,) = world.do(replace(CLAIM, max_tasks=2))
         assert len(claimed.tasks) == brought
 
 
 def history_rows() -> None:
-    world = level_1("kv_history_rows")
+    world = World("kv_history_rows")
     oldest_readable_is_compacted_with_one_more(world, KvPut(b"k", b""))
 
 
 def redriven_at_once() -> None:
     for count, left in ((SMALL, False), (SMALL + 1, True)):
-        world = level_1("max_redriven_at_once")
+        world = World("max_redriven_at_once")
         world.do(SubmitTasks([SPEC] * count))
         (claimed,) = world.do(replace(CLAIM, max_tasks=count))
         items = [FailItem(task_id, token, "", False) for task_id, token, _, _ in claimed.tasks]
@@ -284,38 +280,38 @@ def is_full(reply: Any) -> bool:
 
 def kept_tasks() -> None:
     """From level 1 on; the last one is left to another queue."""
-    world = World("max_tasks", 10, level=1)
+    world = World("max_tasks", 10)
     assert not is_full(world.do(SubmitTasks([SPEC] * 9))[0])
     assert is_full(world.do(SubmitTasks([SPEC]))[0])
     other = SubmitTasks([replace(SPEC, queue="other")])
     assert [is_full(reply) for reply in world.do(other, other)] == [True, True]
-    world = World("max_tasks", 20, level=1)
+    world = World("max_tasks", 20)
     assert not is_full(world.do(SubmitTasks([SPEC] * 18))[0])
     assert [is_full(reply) for reply in world.do(other, other)] == [False, True]
 
 
 def queues() -> None:
-    world = World("max_queues", level=1)
+    world = World("max_queues")
     asked = [PauseQueue(f"q{number}", True) for number in range(SMALL + 1)]
     assert [is_full(reply) for reply in world.do(*asked)] == [False] * SMALL + [True]
 
 
 def locks() -> None:
     """The last tenth is left to other sessions."""
-    world = World("max_locks", 20, level=1)
+    world = World("max_locks", 20)
     asked = [replace(LOCK, name=f"l{number}") for number in range(19)]
     assert [is_full(reply) for reply in world.do(*asked)] == [False] * 18 + [True]
 
 
 def waits() -> None:
-    world = World("max_waiters", 20, level=1)
+    world = World("max_waiters", 20)
     world.do(LOCK)
     asked = [replace(LOCK, holder=f"h{number}", wait_ms=1_000) for number in range(19)]
     assert [is_full(reply) for reply in world.do(*asked)] == [False] * 18 + [True]
 
 
 def keys() -> None:
-    world = World("max_keys", level=1)
+    world = World("max_keys")
     asked = [KvPut(b"k%d" % number, b"") for number in range(SMALL + 1)]
     assert [is_full(reply) for reply in world.do(*asked)] == [False] * SMALL + [True]
     assert not is_full(world.do(asked[0])[0])
@@ -323,7 +319,7 @@ def keys() -> None:
 
 def reply_bytes() -> None:
     """As soon as so much is kept, there is no room for another reply."""
-    world = World("max_reply_bytes_per_session", level=1)
+    world = World("max_reply_bytes_per_session")
     put = KvPut(b"k", b"")
     assert not is_full(world.do(put, sequence=1)[0])
     assert is_full(world.do(put, sequence=2)[0])
@@ -332,7 +328,7 @@ def reply_bytes() -> None:
 
 def named_limits() -> None:
     """Those that there are can be changed all the same."""
-    world = World("max_limits", level=3)
+    world = World("max_limits")
     asked = [SetLimit(f"l{number}", slots=1) for number in range(SMALL + 1)]
     assert [is_full(reply) for reply in world.do(*asked)] == [False] * SMALL + [True]
     assert not is_full(world.do(asked[0])[0])
@@ -340,7 +336,7 @@ def named_limits() -> None:
 
 def uses_of_limits() -> None:
     """A repeated request takes nothing more, and what is given back makes room."""
-    world = World("max_limit_uses", level=3)
+    world = World("max_limit_uses")
     world.do(SetLimit("l"), SubmitTasks([SPEC]))
     ((task_id, token, _, _),) = world.do(CLAIM)[0].tasks
     asked = [TakeLimit(task_id, token, "l", number, 1) for number in range(SMALL + 1)]
@@ -352,7 +348,7 @@ def uses_of_limits() -> None:
 
 def written_to_a_journal(limit: str, most: int, items: list[JournalItem]) -> list[bool]:
     """Return which of the items find the journal full."""
-    world = World(limit, most, level=4)
+    world = World(limit, most)
     world.do(SubmitTasks([SPEC]))
     ((task_id, token, _, _),) = world.do(CLAIM)[0].tasks
     asked = [replace(item, task_id=task_id, fencing_token=token) for item in items]
@@ -383,7 +379,7 @@ def journal_bytes() -> None:
 
 def unread_signals() -> None:
     """One that was taken makes room for another."""
-    world = World("max_unread_signals", level=4)
+    world = World("max_unread_signals")
     world.do(SubmitTasks([SPEC]))
     ((task_id, token, _, _),) = world.do(CLAIM)[0].tasks
     sent = [SignalTask(task_id, "s", b"", f"{number}") for number in range(SMALL + 2)]
@@ -395,7 +391,7 @@ def unread_signals() -> None:
 def kinds_of_ready_tasks() -> None:
     """What is like an unfinished task is accepted; so is everything in other queues, and what has
     no needs."""
-    world = World("max_classes_per_queue", level=3)
+    world = World("max_classes_per_queue")
     keyed = replace(SPEC, needs=Needs(fairness_key="a"))
     specs = [replace(keyed, type=f"t{number}") for number in range(SMALL + 1)]
     later = replace(specs[1], delay_ms=60_000)
@@ -429,7 +425,7 @@ def claims_of_a_match() -> None:
 
 def bytes_of_a_match() -> None:
     """Each claim gets one task at least, however large."""
-    world = World("max_matched_bytes", level=4)
+    world = World("max_matched_bytes")
     world.do(SubmitTasks([replace(SPEC, payload=b"x" * size) for size in (SMALL, 1, 9, 1)]))
     claims = [
         WaitingClaim(RequestId(1, number, 1), replace(CLAIM, max_tasks=9)) for number in (1, 2)

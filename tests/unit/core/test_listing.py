@@ -21,6 +21,7 @@ from coord.core.state import State
 from coord.core.tasks.commands import ClaimTasks, PauseQueue, SubmitTasks, TaskSpec, TaskState
 from coord.core.tasks.listing import queue_step, task_step
 from coord.core.tasks.queries import list_tasks
+from tests.support.core_machine import new_machine
 
 
 def apply(machine: Machine, command: object, session_id: int = 0, namespace: str = "") -> object:
@@ -62,7 +63,7 @@ def test_steps_find_all_tasks_in_order(
     count: int,
     namespace: str,
 ) -> None:
-    machine = Machine()
+    machine = new_machine()
     apply(machine, OpenSession(10**6, b"n"))
     for name, priority, its_namespace in tasks:
         submit = SubmitTasks([TaskSpec(name, b"", priority=priority)])
@@ -80,7 +81,7 @@ def test_steps_find_all_tasks_in_order(
 
 def deep(count: int) -> Machine:
     """A queue with so many ready tasks, one of them with a priority."""
-    machine = Machine()
+    machine = new_machine()
     for start in range(0, count, 1_000):
         specs = [TaskSpec("q", b"") for _ in range(min(1_000, count - start))]
         apply(machine, SubmitTasks(specs))
@@ -113,7 +114,7 @@ def test_a_step_that_finds_nothing_looks_at_so_many_rows_only() -> None:
 
 
 def test_steps_of_queues_locks_and_sessions() -> None:
-    machine = Machine()
+    machine = new_machine()
     sessions = []
     for number in range(5):
         apply(

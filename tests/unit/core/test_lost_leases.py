@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.checks import check_state
@@ -35,7 +36,7 @@ TTL_MS = 1_000
 class World:
     """A state machine with one queue, and time that passes."""
 
-    def __init__(self, level: int) -> None:
+    def __init__(self, level: int = HIGHEST_LEVEL) -> None:
         self.machine = Machine()
         self.now_ms = 1
         if level:
@@ -97,7 +98,7 @@ def test_at_level_0_a_lost_lease_is_an_attempt_and_the_task_is_back_at_once() ->
 
 
 def test_lost_leases_do_not_use_attempts_up() -> None:
-    world = World(1)
+    world = World()
     task_id, session_id = world.submit(max_attempts=2, backoff_initial_ms=1), world.worker()
     for _ in range(5):
         world.claim_and_vanish(session_id)
@@ -122,7 +123,7 @@ def test_lost_leases_do_not_use_attempts_up() -> None:
     ],
 )
 def test_a_task_is_dead_with_so_many_lost_leases(options: dict[str, int], most: int) -> None:
-    world = World(1)
+    world = World()
     task_id, session_id = world.submit(**options), world.worker()
     for lost in range(1, most + 1):
         assert world.task(task_id).state is not TaskState.DEAD, lost
@@ -139,7 +140,7 @@ def test_a_task_is_dead_with_so_many_lost_leases(options: dict[str, int], most: 
 
 
 def test_the_tasks_of_a_lost_worker_come_back_one_after_the_other() -> None:
-    world = World(1)
+    world = World()
     session_id = world.worker()
     tasks = [world.submit() for _ in range(20)]
     for _ in tasks:
@@ -161,7 +162,7 @@ def test_the_return_is_the_same_everywhere_and_slower_each_time() -> None:
 
 
 def test_a_reason_for_giving_a_task_back_is_kept_until_it_is_claimed() -> None:
-    world = World(1)
+    world = World()
     task_id, session_id = world.submit(), world.worker()
     claimed = world.claim(session_id)
     assert claimed is not None
@@ -193,7 +194,7 @@ def test_what_came_with_level_1_is_not_stored_below_it() -> None:
 
 
 def test_options_of_level_1_survive_a_snapshot() -> None:
-    world = World(1)
+    world = World()
     task_id = world.submit(max_lost_leases=5)
     restored = Machine.from_rows(read_rows(world.machine))
     assert restored.digest() == world.machine.digest()
@@ -203,7 +204,7 @@ def test_options_of_level_1_survive_a_snapshot() -> None:
 
 
 def test_stuck_slots_are_kept_with_the_session_from_level_1_on() -> None:
-    for level in (0, 1):
+    for level in (0, HIGHEST_LEVEL):
         world = World(level)
         session_id = world.worker()
         world.apply(KeepAlive(session_id, ("t" * 100, *(f"t{n}" for n in range(1, 2_000)))))

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from coord.core.base.invariants import InvariantViolation
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.names import in_default
 from coord.core.base.refusal import Rejected
@@ -22,6 +23,7 @@ from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.snapshot import FORMAT, LEVEL_FORMAT
 from coord.core.tasks.commands import CancelTask, ClaimTasks, RedriveQueue, SubmitTasks, TaskSpec
 from coord.core.tasks.queries import list_queues, list_tasks
+from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows, read_view
 
 
@@ -31,9 +33,9 @@ def apply(machine: Machine, *commands: Command, now_ms: int = 1, session: int = 
     return machine.apply(Batch(now_ms, 1_000_000, requests))
 
 
-def busy_machine() -> Machine:
+def busy_machine(level: int = HIGHEST_LEVEL) -> Machine:
     """A bit of everything."""
-    machine = Machine()
+    machine = new_machine(level=level)
     apply(machine, OpenSession(60_000, b"n", labels={"b": "2", "a": "1"}))
     apply(machine, SubmitTasks([TaskSpec("q", b"p", labels={"z": "1", "y": "2"})] * 7))
     apply(machine, ClaimTasks(("q",), 2, 1_000, "w"), AcquireLock("L", "h", 0, 0), session=1)
@@ -42,9 +44,13 @@ def busy_machine() -> Machine:
     return machine
 
 
-def test_digest_is_stable() -> None:
+@pytest.mark.parametrize(
+    ("level", "digest"),
+    [(0, "266e48d351c23c094e3b7f4c2a025b97"), (7, "fd7d175780e6788543923b0d073de4ea")],
+)
+def test_digest_is_stable(level: int, digest: str) -> None:
     """Written down once: a change of it is a change of what nodes compare."""
-    assert busy_machine().digest() == busy_machine().digest() == "266e48d351c23c094e3b7f4c2a025b97"
+    assert busy_machine(level).digest() == busy_machine(level).digest() == digest
 
 
 def test_digest_sees_one_bit() -> None:
@@ -54,7 +60,7 @@ def test_digest_sees_one_bit() -> None:
 
 
 def test_digest_does_not_depend_on_the_order_of_labels() -> None:
-    machines = [Machine(), Machine()]
+    machines = [new_machine(), new_machine()]
     for machine, labels in zip(machines, ({"a": "1", "b": "2"}, {"b": "2", "a": "1"}), strict=True):
         apply(machine, SubmitTasks([TaskSpec("q", b"", labels=labels)]))
     assert machines[0].digest() == machines[1].digest()
@@ -96,7 +102,7 @@ def test_view_of_the_whole_state_while_it_changes() -> None:
 
 
 def test_a_repeated_request_is_answered_from_a_restored_state() -> None:
-    machine = Machine()
+    machine = new_machine()
     apply(machine, OpenSession(60_000, b"n"))
     request = Request(KvPut(b"k", b"v"), RequestId(1, 1, 0))
     first = machine.apply(Batch(1, 1_000_000, [request]))
@@ -126,7 +132,7 @@ def test_a_row_twice_is_a_violation() -> None:
 
 
 def test_longest_waiting_task_is_found_behind_priorities() -> None:
-    machine = Machine()
+    machine = new_machine()
     apply(machine, OpenSession(10**6, b"n"))
     apply(machine, SubmitTasks([TaskSpec("q", b"", priority=-1)]), now_ms=10)
     for now_ms in range(20, 520):
@@ -140,7 +146,7 @@ def test_longest_waiting_task_is_found_behind_priorities() -> None:
 
 
 def test_listing_is_bounded() -> None:
-    machine = Machine(limits=replace(LIMITS, max_list_items=3))
+    machine = new_machine(replace(LIMITS, max_list_items=3))
     apply(machine, SubmitTasks([TaskSpec("q", b"")] * 5))
     page = list_tasks(machine.state, limit=100)
     assert not isinstance(page, Rejected)
@@ -149,7 +155,7 @@ def test_listing_is_bounded() -> None:
 
 
 def test_a_pending_task_costs_little_memory() -> None:
-    machine, count = Machine(), 10_000
+    machine, count = new_machine(), 10_000
     specs = [[TaskSpec("q", bytes(1), type="t") for _ in range(500)] for _ in range(count // 500)]
     tracemalloc.start()
     before, _ = tracemalloc.get_traced_memory()
@@ -161,7 +167,7 @@ def test_a_pending_task_costs_little_memory() -> None:
 
 
 def test_freezing_does_not_depend_on_size() -> None:
-    machine = Machine()
+    machine = new_machine()
     for _ in range(20):
         apply(machine, SubmitTasks([TaskSpec("q", b"")] * 500))
     tracemalloc.start()

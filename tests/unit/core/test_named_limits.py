@@ -22,6 +22,7 @@ from coord.core.scheduling.tenants import (
     encode_account,
     encode_floor,
 )
+from tests.support.effort import examples
 
 NOW_MS, WALL_MS = 10_000, 500_000
 
@@ -110,14 +111,14 @@ limit_values = st.builds(
 )
 
 
-@settings(max_examples=500, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(limit_values, st.integers(0, 6), small)
 def test_obstacles_are_what_leaves_no_room(limit: Limit, in_use: int, cost: int) -> None:
     found = limits.obstacles(limit, Moment(NOW_MS, WALL_MS), in_use, cost)
     assert (limits.room(limit, Moment(NOW_MS, WALL_MS), in_use, cost) == 0) == bool(found)
 
 
-@settings(max_examples=500, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(limit_values, st.integers(0, 6), small)
 def test_obstacles_of_time_say_exactly_when_there_is_room(
     limit: Limit, in_use: int, cost: int

@@ -17,6 +17,8 @@ from coord.core.tasks.explain import explain_task
 from coord.core.tasks.queries import list_tasks
 from tests.compat.varied_load import Load, Made
 
+pytestmark = pytest.mark.slow
+
 ENTRIES = 500
 
 
@@ -57,7 +59,7 @@ class Twins:
         return to_batch(encode_envelope(*load.next_entry()))
 
 
-@pytest.fixture(scope="module", params=[1, 2])
+@pytest.fixture(scope="module", params=[1, pytest.param(2, marks=pytest.mark.long)])
 def twins(request: pytest.FixtureRequest) -> Twins:
     return Twins(request.param)
 

@@ -166,7 +166,7 @@ def test_below_level_3_there_is_no_order() -> None:
 # ---- a change of the order of a standing backlog
 
 
-@pytest.mark.parametrize("reload", [False, True])
+@pytest.mark.parametrize("reload", [pytest.param(False, marks=pytest.mark.slow), True])
 @pytest.mark.parametrize(
     ("before", "after"),
     [

@@ -9,7 +9,6 @@ def test_totals_of_a_queue_made_anew_may_be_smaller() -> None:
     """The scenario checks each step."""
     scenario = CoreScenario()
     for line in (
-        "raise level=6",
         "open a now=0 ttl=80000000",
         "define name=w nodes=a;b/<a!;c/<a!",
         "start id=w1 name=w input=i",

@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from coord.codec.commands import decode
 from coord.codec.kinds import CommandKind
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -200,7 +201,7 @@ def session_with_replies(count: int, level: int) -> tuple[Machine, int]:
 
 
 def test_replies_of_an_ended_session_go_over_several_batches() -> None:
-    machine, session_id = session_with_replies(200, level=1)
+    machine, session_id = session_with_replies(200, level=HIGHEST_LEVEL)
     kept = []
     while session_id in machine.state.sessions:
         machine.apply(Batch(1_000, 0, []))
@@ -219,7 +220,7 @@ def test_at_level_0_they_go_at_once() -> None:
 
 
 def test_one_request_does_not_pay_for_all_that_it_acknowledges() -> None:
-    machine, session_id = session_with_replies(1_000, level=1)
+    machine, session_id = session_with_replies(1_000, level=HIGHEST_LEVEL)
 
     def put(sequence: int) -> Reply:
         request_id = RequestId(session_id, sequence, 1_001)

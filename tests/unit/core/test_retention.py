@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.names import in_default
 from coord.core.base.request import RequestId
@@ -32,7 +33,7 @@ FEW = Limits(max_expiries_per_batch=5)
 
 
 class Driver:
-    def __init__(self, limits: Limits = FEW, level: int = 1) -> None:
+    def __init__(self, limits: Limits = FEW, level: int = HIGHEST_LEVEL) -> None:
         self.machine = Machine(limits=limits)
         self.now_ms = 0
         if level:
@@ -101,7 +102,7 @@ def test_a_queue_can_be_deleted_while_its_retention_is_overdue() -> None:
     check_state(driver.machine.state)
 
 
-@pytest.mark.parametrize("level", [0, 1])
+@pytest.mark.parametrize("level", [0, HIGHEST_LEVEL])
 def test_arrivals_are_trimmed_a_few_at_a_time(level: int) -> None:
     """A task that nobody takes stands before ever more that come and go."""
     driver = Driver(Limits(), level)

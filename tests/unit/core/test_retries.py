@@ -1,5 +1,5 @@
 """Time-outs, retries and their budget, as far as one scenario does not show them; see also
-tests/scenario/core/retries_level3.txt."""
+tests/scenario/core/retries.txt."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -71,7 +72,7 @@ EVERY_SETTING = TaskSpec(
 class World:
     """A state machine at a level, with one worker."""
 
-    def __init__(self, level: int = 3) -> None:
+    def __init__(self, level: int = HIGHEST_LEVEL) -> None:
         self.machine = Machine()
         self.now_ms = 10
         self.session_id = 0

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Request
 from coord.core.checks import check_state
@@ -27,7 +28,7 @@ def submit(count: int, strategy: int = Strategy.QUEUE) -> SubmitTasks:
 class World:
     def __init__(self, waiting: int) -> None:
         self.machine = Machine()
-        self.do(RaiseLevel(3))
+        self.do(RaiseLevel(HIGHEST_LEVEL))
         for _ in range(waiting // 100):
             self.do(submit(100))
 

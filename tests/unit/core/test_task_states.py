@@ -7,9 +7,9 @@ import pytest
 from coord.core.base.invariants import InvariantViolation
 from coord.core.batch import Batch, Request
 from coord.core.checks import check_delta, mark
-from coord.core.machine import Machine
 from coord.core.tasks.commands import SubmitTasks, TaskSpec, TaskState
 from coord.core.tasks.states import COMPLETED, FINISHED, REACHABLE, SCHEDULED, TRANSITIONS
+from tests.support.core_machine import new_machine
 
 
 def test_every_state_has_its_ways() -> None:
@@ -24,7 +24,7 @@ def test_nothing_follows_completion_and_everything_can_lead_to_it() -> None:
 
 @pytest.mark.parametrize("state", list(TaskState))
 def test_a_task_is_finished_in_the_states_that_are_final(state: TaskState) -> None:
-    machine = Machine()
+    machine = new_machine()
     machine.apply(Batch(1, 1, [Request(SubmitTasks([TaskSpec("q", b"")]))]))
     (task,) = machine.state.tasks.values()
     task.state = state
@@ -32,7 +32,7 @@ def test_a_task_is_finished_in_the_states_that_are_final(state: TaskState) -> No
 
 
 def test_a_way_that_there_is_not_is_noticed() -> None:
-    machine = Machine()
+    machine = new_machine()
     machine.apply(Batch(1, 1, [Request(SubmitTasks([TaskSpec("q", b"")]))]))
     (task,) = machine.state.tasks.values()
     task.state = COMPLETED

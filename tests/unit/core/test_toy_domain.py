@@ -13,6 +13,7 @@ from coord.codec.lookup import StateLookup
 from coord.codec.replies import ReplyEncoder
 from coord.core.account import state_size
 from coord.core.base.invariants import InvariantViolation
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import Event, RequestId
 from coord.core.base.table import Row, SnapshotFormatError
@@ -44,7 +45,7 @@ from tests.support.toy_domain import (
 
 def machine() -> Machine:
     made = Machine(domains=WITH_COUNTERS)
-    made.apply(Batch(1, 1, [Request(RaiseLevel(1))]))
+    made.apply(Batch(1, 1, [Request(RaiseLevel(HIGHEST_LEVEL))]))
     return made
 
 

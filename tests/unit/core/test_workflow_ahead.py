@@ -35,7 +35,7 @@ def expected(scenario: CoreScenario, node: str) -> dict[str, int]:
 )
 def test_the_next_tasks(nodes: str, queues: dict[str, int]) -> None:
     scenario = CoreScenario()
-    for line in ("raise level=6", "open a", f"define name=w nodes={nodes}", "start id=w1 name=w"):
+    for line in ("open a", f"define name=w nodes={nodes}", "start id=w1 name=w"):
         scenario.run(line)
     assert expected(scenario, "w1/a") == queues
     scenario.run("pause-workflow id=w1")
@@ -44,7 +44,6 @@ def test_the_next_tasks(nodes: str, queues: dict[str, int]) -> None:
 
 def test_the_next_item_of_a_map() -> None:
     scenario = CoreScenario()
-    scenario.run("raise level=6")
     scenario.run("open a")
     scenario.run("define name=w nodes=a;m/<a/map=a:1;z/<m/queue=z")
     scenario.run("start id=w1 name=w")
@@ -56,7 +55,7 @@ def test_the_next_item_of_a_map() -> None:
 
 def test_a_stale_token_opens_nothing() -> None:
     scenario = CoreScenario()
-    for line in ("raise level=6", "open a", "define name=w nodes=a;b/<a", "start id=w1 name=w"):
+    for line in ("open a", "define name=w nodes=a;b/<a", "start id=w1 name=w"):
         scenario.run(line)
     task = task_of_node(scenario.machine.state, "w1/a")
     command = CompleteTasks([CompleteItem(task.task_id, 99, b""), CompleteItem("t99", 1, b"")])
@@ -65,7 +64,7 @@ def test_a_stale_token_opens_nothing() -> None:
 
 def test_the_first_tasks_of_a_workflow() -> None:
     scenario = CoreScenario()
-    for line in ("raise level=6", "open a", "define name=w nodes=a;b/queue=z;c/<a;d/wait=s"):
+    for line in ("open a", "define name=w nodes=a;b/queue=z;c/<a;d/wait=s"):
         scenario.run(line)
     state = scenario.machine.state
 

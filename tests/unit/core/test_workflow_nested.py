@@ -17,7 +17,7 @@ ITEMS = 500
 def _started(does: str) -> CoreScenario:
     """A workflow that maps over many items, and gives each task or workflow the whole list."""
     scenario = CoreScenario()
-    for line in ("raise level=6", "open a ttl=80000000", "define name=c nodes=x"):
+    for line in ("open a ttl=80000000", "define name=c nodes=x"):
         scenario.run(line)
     given = (Argument(ArgumentKind.ITEM, "i"), Argument(ArgumentKind.NODE, "all", of="list"))
     each = node_of(f"each/map=list:{ITEMS}/<list/{does}")._replace(input=given)

@@ -22,7 +22,7 @@ from tests.support.core_scenario import CoreScenario
 def some() -> CoreScenario:
     """Ten workflows with attributes; the first two have ended."""
     scenario = CoreScenario()
-    for line in ("raise level=6", "open a ttl=80000000", "define name=w nodes=a"):
+    for line in ("open a ttl=80000000", "define name=w nodes=a"):
         scenario.run(line)
     scenario.run("define name=v nodes=a")
     for number in range(10):

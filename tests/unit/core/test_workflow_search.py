@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
@@ -25,7 +26,6 @@ MANY = 30
 def state() -> State:
     """Many workflows of which few are paused, of another definition, or have ended."""
     scenario = CoreScenario()
-    scenario.run("raise level=6")
     scenario.run("define name=common nodes=a/wait=s")
     scenario.run("define name=rare nodes=a/wait=s")
     for number in range(MANY):
@@ -71,7 +71,7 @@ def test_only_what_matches_is_looked_at(state: State) -> None:
 def started_with(values: list[FactValue]) -> State:
     """Workflows w0, w1, ... of which each has one of these values for the attribute `cost`."""
     machine = Machine()
-    machine.apply(Batch(1, 1, [Request(RaiseLevel(6))]))
+    machine.apply(Batch(1, 1, [Request(RaiseLevel(HIGHEST_LEVEL))]))
     definition = Definition("w", (Node("a", Wait(("s",))),))
     commands: list[Any] = [PutDefinition(definition, b"", "d")]
     commands += [

@@ -1,5 +1,8 @@
-"""The dumb model with the rules of level 1: what completed is kept compactly, keys outlive results,
-other content under a known key is refused, and queues have quotas and can be deleted."""
+"""The reference model with the rules of the highest feature level.
+
+Unlike at level 0, completed tasks are kept compactly, keys outlive results, other content under a
+known key is refused, lost leases have their own bound, retries have jitter, and queues have quotas
+and can be deleted."""
 
 from __future__ import annotations
 
@@ -12,9 +15,10 @@ RESULT_MS = 600_000
 KEY_MS = 3_600_000
 DROPPED_AT_ONCE = 4
 MAX_LOST_LEASES = 10
+JITTER_PERMILLE = 200
 
 
-class ModelLevel1(Model):
+class CurrentModel(Model):
     def __init__(self) -> None:
         super().__init__()
         self.stones: dict[int, Record] = {}
@@ -123,10 +127,14 @@ class ModelLevel1(Model):
 
     def failed(self, task: Record, after: int | None) -> None:
         """Attempts that ended with a lost lease come on top of those that are allowed."""
-        allowed = task["max"]
-        task["max"] = allowed + task["lost"]
-        super().failed(task, after)
-        task["max"] = allowed
+        if task["attempt"] >= task["max"] + task["lost"]:
+            self.finish(task, "DEAD")
+            return
+        backoff = min(task["backoff"] * 2 ** (task["attempt"] - 1), 60_000)
+        delay_ms = backoff if after is None else after
+        most_ms = delay_ms * JITTER_PERMILLE // 1_000
+        jitter_ms = crc32(f"{task['serial']}:{task['attempt']}".encode()) % (most_ms + 1)
+        self.put_back(task, self.now + delay_ms + jitter_ms)
 
     def lost(self, task: Record) -> None:
         task["lost"] += 1
