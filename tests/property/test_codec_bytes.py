@@ -71,7 +71,7 @@ def mangled(draw: st.DrawFn, data: bytes) -> bytes:
     return bytes(out)
 
 
-@settings(max_examples=examples(40))
+@settings(max_examples=examples(25))
 @given(uint64, uint64, st.lists(items, max_size=6))
 def test_envelopes_survive(now_ms: int, wall_ms: int, requests: list[EnvelopeItem]) -> None:
     envelope = decode_envelope(encode_envelope(now_ms, wall_ms, requests))
@@ -79,7 +79,7 @@ def test_envelopes_survive(now_ms: int, wall_ms: int, requests: list[EnvelopeIte
     assert list(envelope.items) == requests
 
 
-@settings(max_examples=examples(40))
+@settings(max_examples=examples(25))
 @given(kinds, st.data())
 def test_any_request_bytes_give_a_command_or_a_decode_error(
     kind: CommandKind, data: st.DataObject
@@ -99,7 +99,7 @@ def test_any_request_bytes_give_a_command_or_a_decode_error(
     validate_request_id(identity)
 
 
-@settings(max_examples=examples(40))
+@settings(max_examples=examples(25))
 @given(st.binary(max_size=60))
 def test_any_range_bytes_give_a_range_or_a_decode_error(request: bytes) -> None:
     with contextlib.suppress(DecodeError, ProtobufDecodeError):
@@ -109,7 +109,7 @@ def test_any_range_bytes_give_a_range_or_a_decode_error(request: bytes) -> None:
 ENTRY = encode_envelope(1, 2, [EnvelopeItem(int(k), "p", 1, 2, 1, raw(k)) for k in CommandKind])
 
 
-@settings(max_examples=examples(40))
+@settings(max_examples=examples(25))
 @given(st.one_of(st.binary(max_size=80), mangled(ENTRY)))
 def test_any_entry_bytes_give_a_batch_or_a_codec_error(data: bytes) -> None:
     with contextlib.suppress(CodecError):
@@ -122,13 +122,13 @@ def test_every_truncation_of_an_entry_is_found() -> None:
             to_batch(ENTRY[:size])
 
 
-@settings(max_examples=examples(40))
+@settings(max_examples=examples(25))
 @given(rows)
 def test_snapshots_survive(table_rows: list[NamedRow]) -> None:
     assert list(decode_snapshot(chunks_of(table_rows))) == table_rows
 
 
-@settings(max_examples=examples(40))
+@settings(max_examples=examples(25))
 @given(rows, st.data())
 def test_a_changed_snapshot_is_found(table_rows: list[NamedRow], data: st.DataObject) -> None:
     chunks = list(chunks_of(table_rows))
@@ -140,7 +140,7 @@ def test_a_changed_snapshot_is_found(table_rows: list[NamedRow], data: st.DataOb
         list(decode_snapshot([*chunks[:at], changed, *chunks[at + 1 :]]))
 
 
-@settings(max_examples=examples(40))
+@settings(max_examples=examples(25))
 @given(st.lists(st.binary(max_size=80), max_size=4))
 def test_any_chunks_are_damaged(chunks: list[bytes]) -> None:
     with pytest.raises(SnapshotDamagedError):

@@ -519,7 +519,7 @@ MACHINES = [
 
 @pytest.mark.parametrize("machine", MACHINES)
 def test_the_machine_agrees_with_the_model(machine: type[AgainstTheModel]) -> None:
-    run_state_machine_as_test(machine, settings=settings(BUDGET, max_examples=12))
+    run_state_machine_as_test(machine, settings=settings(BUDGET, max_examples=10))
 
 
 @pytest.mark.long

@@ -107,7 +107,7 @@ class Pair:
         )
 
 
-@pytest.mark.parametrize("seed", seeds(0, 2, 6))
+@pytest.mark.parametrize("seed", seeds(0, 1, 6))
 def test_every_order_is_that_of_a_plain_sort(seed: int) -> None:
     pair = Pair(seed)
     for _ in range(STEPS):

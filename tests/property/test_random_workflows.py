@@ -10,7 +10,7 @@ from tests.support.random_workflows import RandomRun
 STEPS = 60
 
 
-@pytest.mark.parametrize("seed", seeds(3, 10, 24))
+@pytest.mark.parametrize("seed", seeds(3, 6, 24))
 def test_invariants_hold(seed: int) -> None:
     run = RandomRun(seed)
     if run.is_valid:

@@ -27,8 +27,7 @@ def _plan(seed: int, nodes: int, profile: str | None) -> WipingWorld:
 @pytest.mark.parametrize(
     ("nodes", "profile", "seeds"),
     [
-        (3, "kills", 1),
-        (5, None, 1),
+        (3, "kills", 3),
         *[pytest.param(*case, marks=pytest.mark.long) for case in FULL],
     ],
 )

@@ -529,9 +529,8 @@ def run(steps: list[tuple[str, dict[str, Any]]], expiries: int) -> None:
         world.check_twin()
 
 
-EXPIRIES = pytest.mark.parametrize(
-    "expiries", [500, pytest.param(2, marks=pytest.mark.slow)]
-)  # that one batch carries out
+# The number of expiries that one batch carries out.
+EXPIRIES = pytest.mark.parametrize("expiries", [pytest.param(500, marks=pytest.mark.slow), 2])
 
 
 # Without shrinking, which would take longer than a test may; the long form shrinks.

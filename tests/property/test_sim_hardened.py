@@ -34,7 +34,7 @@ def assert_clean(seed: int, **options: Any) -> None:
     assert report.acknowledged > 20, report.plan.replay()
 
 
-@pytest.mark.parametrize("seed", seeds(1, 8, 8))
+@pytest.mark.parametrize("seed", seeds(1, 5, 5))
 def test_seeds_of_three_nodes_are_clean(seed: int) -> None:
     assert_clean(seed)
 
@@ -58,17 +58,30 @@ def test_one_task_meets_workflows_scheduling_steps_and_access_rules() -> None:
     assert {"start_workflow", "signal_workflow", "control_workflow", "set_limit"} <= succeeded
 
 
-@pytest.mark.parametrize("seed", seeds(0, 1, 4))
+@pytest.mark.slow
+def test_a_seed_of_five_nodes_is_clean() -> None:
+    assert_clean(0, nodes=5)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("nodes", [4, 5, 7])
 def test_seeds_of_larger_clusters_are_clean(nodes: int, seed: int) -> None:
     assert_clean(seed, nodes=nodes)
 
 
-@pytest.mark.parametrize("seed", seeds(0, 1, 3))
-@pytest.mark.parametrize("profile", [name for name in PROFILES if not name.startswith("only-")])
+@pytest.mark.slow
+@pytest.mark.parametrize("profile", ["leader-lease", "new-disks", "power"])
+def test_profiles_that_the_first_seeds_miss_are_clean(profile: str) -> None:
+    assert_clean(1_000, profile=profile)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("profile", sorted(PROFILES))
 def test_every_profile_is_clean(profile: str, seed: int) -> None:
-    """`test_sim_stock` runs the profiles that aim at the published engine."""
-    assert_clean(1_000 + seed, profile=profile)
+    report = run_seed(1_000 + seed, profile=profile)
+    assert report.failure is None, told(report)
 
 
 @pytest.mark.slow

@@ -41,13 +41,20 @@ def test_a_defect_of_the_published_engine_is_found(defect: str) -> None:
 
 
 @pytest.mark.parametrize("defect", RECORDED)
-@pytest.mark.parametrize("every", [False, pytest.param(True, marks=pytest.mark.long)])
-@pytest.mark.slow
-def test_the_same_seeds_are_clean_with_the_mends(defect: str, every: bool) -> None:
+@pytest.mark.long
+def test_the_same_seeds_are_clean_with_the_mends(defect: str) -> None:
     profile, nodes, seeds = RECORDED[defect]
-    for seed in seeds if every else seeds[:1]:
+    for seed in seeds:
         report = run_seed(seed, nodes=nodes, profile=profile)
         assert report.failure is None, told(report)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("defect", ["A4", "B1"])
+def test_a_seed_that_loses_data_is_clean_with_the_hardened_engine(defect: str) -> None:
+    profile, nodes, seeds = RECORDED[defect]
+    report = run_seed(seeds[0], nodes=nodes, profile=profile)
+    assert report.failure is None, told(report)
 
 
 def test_a_vote_is_told_before_it_is_durable() -> None:
