@@ -262,6 +262,7 @@ class _Attempts:
         self._on_failure = on_failure
         self._unknown: CoordError | None = None
         self._last: CoordError | None = None
+        self._before_last: CoordError | None = None
         self._no_leader: CoordError | None = None  # what a node that answered said of the call
         self._count = 0
 
@@ -294,7 +295,7 @@ class _Attempts:
 
     def _remember(self, error: CoordError) -> None:
         self._count += 1
-        self._last = error
+        self._before_last, self._last = self._last, error
         error.read_only = self._reads
         if isinstance(error, NoLeaderError):
             self._no_leader = error
@@ -332,6 +333,13 @@ class _Attempts:
 
     def _last_word(self) -> CoordError:
         within = f"within {self.deadline.timeout_ms} ms"
+        refused = isinstance(self._before_last, NoLeaderError | BusyError)
+        if refused and isinstance(self._last, DeadlineError):
+            # The deadline cut the last attempt short, so the refusal before it names the cause. A
+            # write may still have been applied.
+            self._last = self._before_last
+            if self._reads:
+                self._unknown = None
         if self._unknown is not None:
             message = f"no answer {within}; last: {self._last}"
             return DeadlineError(message, "DEADLINE_EXCEEDED", self._unknown.metadata, True)
