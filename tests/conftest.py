@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import nullcontext
 from unittest import mock
 
@@ -61,10 +61,12 @@ def process_as_it_was() -> Iterator[None]:
 
 
 @pytest.fixture
-def time_for_the_last_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let clients give up a second before their deadlines. A refusal that a stall delays beyond the
-    deadline would be another error."""
-    monkeypatch.setattr("coord.client.transport.retry.LAST_ATTEMPT_S", 1.0)
+async def virtual_time() -> AsyncIterator[None]:
+    """See `tests.support.virtual_time`."""
+    from tests.support.virtual_time import virtual_clock
+
+    with virtual_clock():
+        yield
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -61,7 +61,6 @@ def stranger(cluster: LocalCluster, cluster_id: str, node_id: str) -> tuple[list
 
 
 @pytest.mark.parametrize(("kind", "reason"), [("cluster", "NOT_HERE"), ("node", "UNKNOWN_NODE")])
-@pytest.mark.usefixtures("time_for_the_last_attempt")
 async def test_a_stranger_is_refused_and_changes_nothing(
     cluster: LocalCluster, tmp_path: Path, kind: str, reason: str
 ) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -26,6 +25,7 @@ from coord.rpc import paging
 from coord.rpc.services import context as backend
 from coord.rpc.services import task_waits
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node
+from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -46,15 +46,17 @@ async def ids_of(client: Client, count: int, queue: str = "q") -> list[str]:
     return [task.task_id for task in await client.tasks.submit_many(specs)]
 
 
+@on_virtual_time
 async def test_three_thousand_are_told_as_they_are_when_the_time_is_over(client: Client) -> None:
     ids = await ids_of(client, 3_000)
-    began = time.monotonic()
+    began = now_s()
     tasks = await client.tasks.wait(ids, timeout_ms=2_000)
     assert [task.task_id for task in tasks] == ids
     assert not any(task.finished for task in tasks)
-    assert 1.5 < time.monotonic() - began < 30
+    assert 1.5 < now_s() - began <= 2
 
 
+@on_virtual_time
 async def test_some_of_many_are_at_an_end(client: Client) -> None:
     ids = await ids_of(client, 1_200)
     claimed = await client.tasks.claim(["q"], max_tasks=1_000)
@@ -63,17 +65,17 @@ async def test_some_of_many_are_at_an_end(client: Client) -> None:
     assert [task.state is TaskState.COMPLETED for task in tasks] == [False] * 200 + [True] * 1_000
 
 
-@pytest.mark.usefixtures("time_for_the_last_attempt")
+@on_virtual_time
 async def test_without_a_leader_a_wait_ends_with_its_time_out() -> None:
     async with local_node(node_id="n2", follower=True, leader_wait_ms=50) as follower:
         replicator = follower.replicator
         assert isinstance(replicator, FollowerReplicator)
         replicator.follow(None)
         async with Client(follower.address, timeout_ms=20_000) as client:
-            began = time.monotonic()
+            began = now_s()
             with pytest.raises(NoLeaderError):
                 await client.tasks.wait([f"t{n}" for n in range(1, 2_000)], timeout_ms=1_500)
-            assert time.monotonic() - began < 5
+            assert 1.4 < now_s() - began <= 1.5
 
 
 class FakeCore:
@@ -105,6 +107,7 @@ async def test_a_hundred_thousand_are_asked_for_some_at_a_time() -> None:
     assert max(count for count, _ in core.calls) <= LIMITS.max_batch_items
 
 
+@on_virtual_time
 async def test_a_late_answer_to_a_short_wait_is_no_error() -> None:
     class SlowCore(FakeCore):
         async def call(self, method: Any, request: Any, deadline: Deadline, *, wait_ms: int) -> Any:
@@ -117,12 +120,13 @@ async def test_a_late_answer_to_a_short_wait_is_no_error() -> None:
     assert len(await Waiting(core, False, Deadline(400)).run(["t1"])) == 1
 
 
+@on_virtual_time
 async def test_what_is_asked_for_after_the_time_does_not_wait() -> None:
     core: Any = FakeCore(unfinished_calls=10_000)
-    began = time.monotonic()
+    began = now_s()
     tasks = await Waiting(core, False, Deadline(400)).run([f"t{n}" for n in range(1, 5_001)])
     assert len(tasks) == 5_000
-    assert time.monotonic() - began < 3
+    assert now_s() - began <= 0.4
     assert [wait_ms for _, wait_ms in core.calls[3:]] == [0] * len(core.calls[3:])
 
 

@@ -14,8 +14,8 @@ from coord.client import Client, NoLeaderError, Stale, TooStaleError
 from coord.client.sync import client as sync
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb import lock_pb2, session_pb2, task_pb2
-from tests.support.ports import free_port
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, refused
+from tests.support.virtual_time import MemoryPort, on_virtual_time
 
 READS: dict[str, Callable[[Any, Any], Any]] = {
     "kv": lambda s, m: s.kv.Range(etcd.RangeRequest(key=b"k"), metadata=m),
@@ -92,9 +92,9 @@ async def test_a_write_is_never_served_by_a_follower() -> None:
         assert (await refused(call))[1] == "NO_LEADER"
 
 
-@pytest.mark.usefixtures("time_for_the_last_attempt")
+@on_virtual_time
 async def test_the_client_takes_the_first_endpoint_that_is_fresh_enough() -> None:
-    nobody = f"127.0.0.1:{free_port()}"
+    nobody = MemoryPort().address
     async with AsyncExitStack() as stack:
         old = await stack.enter_async_context(follower(900, "n2"))
         fresh = await stack.enter_async_context(follower(20, "n3"))

@@ -31,6 +31,7 @@ from coord.rpc.streams.answer_room import AnswerRoom
 from coord.rpc.streams.protocol import StreamHost
 from coord.runtime.errors import CallError
 from tests.support.client_methods import METHODS, methods
+from tests.support.virtual_time import MemoryPort, is_virtual
 
 Behaviour = Callable[["FakeNode", Any, Any], Awaitable[Any]]
 
@@ -258,6 +259,7 @@ class FakeNode(grpc.GenericRpcHandler):
         self.calls: dict[str, list[Any]] = defaultdict(list)
         self._behaviours: dict[str, deque[Behaviour]] = defaultdict(deque)
         self._server: grpc.aio.Server | None = None
+        self._port = MemoryPort(self) if is_virtual() else None
 
     def next_calls(self, method: ClientMethod[Any, Any], *behaviours: Behaviour) -> None:
         """What the next calls of this method meet, in order."""
@@ -267,6 +269,10 @@ class FakeNode(grpc.GenericRpcHandler):
         return len(self.calls[method.path])
 
     async def start(self) -> None:
+        if self._port is not None:
+            self.address = self._port.address
+            self._port.open()
+            return
         self._server = grpc.aio.server(options=[("grpc.so_reuseport", 0)])
         self._server.add_generic_rpc_handlers((self,))
         port = add_port(self._server, self.address or "127.0.0.1:0", self.certificates)
@@ -275,6 +281,8 @@ class FakeNode(grpc.GenericRpcHandler):
 
     async def stop(self) -> None:
         """Cut every connection."""
+        if self._port is not None:
+            await self._port.close()
         server, self._server = self._server, None
         if server is not None:
             await server.stop(None)
@@ -288,19 +296,16 @@ class FakeNode(grpc.GenericRpcHandler):
         if method is None:
             return None
 
-        async def handle(request: Any, context: Any) -> Any:
+        async def handle(raw: bytes, context: Any) -> Any:
+            request = method.request.FromString(raw)
             self.calls[details.method].append(request)
             self.alone[details.method] += 1
             try:
-                return await self._answer(details.method, request, context)
+                return (await self._answer(details.method, request, context)).SerializeToString()
             except RefusedError as refused:
                 await _abort(context, refused)
 
-        return grpc.unary_unary_rpc_method_handler(
-            handle,
-            request_deserializer=method.request.FromString,
-            response_serializer=method.response.SerializeToString,
-        )
+        return grpc.unary_unary_rpc_method_handler(handle)
 
     def apply(self, path: str, request: Any, context: Any) -> Any:
         metadata = dict(context.invocation_metadata())
@@ -356,7 +361,7 @@ class FakeNode(grpc.GenericRpcHandler):
         return self.apply(path, request, context)
 
     async def _wait_for_task(self, wait_ms: int) -> None:
-        for _ in range(wait_ms // 5):
+        for _ in range(0, wait_ms, 5):
             if self.store.ready:
                 return
             await asyncio.sleep(0.005)
@@ -439,5 +444,5 @@ async def _abort(context: Any, refused: RefusedError) -> None:
     await context.abort(
         refused.code,
         refused.reason,
-        trailing_metadata=(("grpc-status-details-bin", status.SerializeToString()),),
+        (("grpc-status-details-bin", status.SerializeToString()),),
     )

@@ -10,6 +10,7 @@ from typing import Any
 import grpc.aio
 from google.rpc import error_details_pb2, status_pb2
 
+from coord.channels import aio_channel
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.pb import (
     cluster_pb2_grpc,
@@ -24,6 +25,7 @@ from coord.replication.local import LocalReplicator
 from coord.replication.port import Member, ReplicaStatus, Role
 from coord.rpc.server import RpcServer, ServerSettings
 from coord.rpc.streams.work import WorkStreams
+from tests.support.virtual_time import MemoryPort, cluster_clock, is_virtual
 
 
 def work_streams(server: RpcServer) -> WorkStreams:
@@ -108,14 +110,13 @@ class FollowerReplicator(LocalReplicator):
 class LocalNode:
     """A served node and its parts."""
 
-    def __init__(self, server: RpcServer, replicator: LocalReplicator, stubs: Stubs) -> None:
+    def __init__(
+        self, server: RpcServer, replicator: LocalReplicator, stubs: Stubs, address: str
+    ) -> None:
         self.server = server
         self.replicator = replicator
         self.stubs = stubs
-
-    @property
-    def address(self) -> str:
-        return f"127.0.0.1:{self.server.port}"
+        self.address = address
 
     def log_index(self) -> int:
         """How far the log goes: unchanged = nothing was logged."""
@@ -140,20 +141,29 @@ async def local_node(
     server = RpcServer(
         settings,
         lambda machine: kind(settings.node_id, machine, members=(member,), highest_level=level),
+        **({"clock": cluster_clock()} if is_virtual() else {}),
         **(wiring or {}),
     )
     replicator = server.replicator
     assert isinstance(replicator, LocalReplicator)
-    await server.start()
+    port = MemoryPort(server.handlers) if is_virtual() else None
+    if port is None:
+        await server.start()
+    else:
+        port.open()
+        server.leadership.refresh()
+    address = f"127.0.0.1:{server.port}" if port is None else port.address
     if not follower:
         await replicator.start()
-    async with grpc.aio.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+    async with aio_channel(address) as channel:
         try:
-            yield LocalNode(server, replicator, Stubs(channel))
+            yield LocalNode(server, replicator, Stubs(channel), address)
         finally:
             await server.announce_leaving()
             server.refuse_calls()
             await server.stop(0.5)
+            if port is not None:
+                await port.close()
             await replicator.stop()
 
 

@@ -3,8 +3,8 @@ the exit code that the contract names."""
 
 from __future__ import annotations
 
+import asyncio
 import inspect
-import socket
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -17,10 +17,10 @@ from typer.models import ArgumentInfo, OptionInfo
 
 from coord.cli.app import whole_app
 from coord.cli.remote import Client
-from coord.client.transport import errors, retry
+from coord.client.transport import errors
 from tests.support.cli import Cli, Result
+from tests.support.virtual_time import MemoryPort, virtual_clock
 
-TIMEOUT_MS = 10_000
 # They run nodes or write files, ask no cluster, and have tests of their own.
 ALONE = {"coord serve", "coord dev", "coord init", "coord certificate create", "coord login"} | {
     "coord user recover",
@@ -190,12 +190,15 @@ def test_without_a_cluster_it_is_exit_code_3(
     cli: Cli, command: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("coord.cli.remote.Client", Client)  # the real one
-    # As if the time were over after the first attempt, however long it took.
-    monkeypatch.setattr(retry, "LAST_ATTEMPT_S", TIMEOUT_MS / 1_000)
-    with socket.socket() as nobody:  # bound, and not listening
-        nobody.bind(("127.0.0.1", 0))
-        endpoint = f"127.0.0.1:{nobody.getsockname()[1]}"
-        result = cli("--endpoints", endpoint, "--timeout-ms", f"{TIMEOUT_MS}", *command.good())
+    endpoint, run = "closed-port:1", asyncio.run
+
+    async def on_virtual_time(body):
+        with virtual_clock():
+            MemoryPort(address=endpoint)
+            await body
+
+    monkeypatch.setattr(asyncio, "run", lambda body: run(on_virtual_time(body)))
+    result = cli("--endpoints", endpoint, "--timeout-ms", "300", *command.good())
     said = one_line(result, 3)
     assert endpoint in said
     assert "may have happened" not in said

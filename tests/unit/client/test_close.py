@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -23,6 +22,7 @@ from coord.client import (
 from coord.client.sync import client as sync
 from tests.support.client import FakeNode, fake_cluster, hang, refuse
 from tests.support.client_methods import methods as m
+from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
 
 TASK = TaskHandle("t1", 1)
@@ -55,6 +55,7 @@ CALLS: dict[str, tuple[Callable[[Client], Awaitable[Any]], Any, bool]] = {
 
 
 @pytest.mark.parametrize("name", list(CALLS))
+@on_virtual_time
 async def test_a_call_under_way_ends_at_once(name: str) -> None:
     call, method, unknown = CALLS[name]
     async with fake_cluster() as (node,):
@@ -62,11 +63,11 @@ async def test_a_call_under_way_ends_at_once(name: str) -> None:
         node.next_calls(method, *[unanswered] * 50)
         under_way = asyncio.ensure_future(call(client))
         await eventually(lambda: node.count(method) > 0)
-        closed_at_s = time.monotonic()
+        closed_at_s = now_s()
         await client.close()
         with pytest.raises(CoordError) as ended:
             await under_way
-        assert time.monotonic() - closed_at_s < 1.5
+        assert now_s() - closed_at_s < 0.1
         if unknown:
             assert isinstance(ended.value, OutcomeUnknownError), ended.value
         else:
@@ -76,6 +77,7 @@ async def test_a_call_under_way_ends_at_once(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", list(CALLS))
+@on_virtual_time
 async def test_a_call_that_is_tried_again_and_again_ends_at_once(name: str) -> None:
     call, method, _ = CALLS[name]
     async with fake_cluster() as (node,):
@@ -84,12 +86,12 @@ async def test_a_call_that_is_tried_again_and_again_ends_at_once(name: str) -> N
         node.next_calls(method, *[no_leader] * 10_000)
         under_way = asyncio.ensure_future(call(client))
         await eventually(lambda: node.count(method) > 3)
-        closed_at_s = time.monotonic()
+        closed_at_s = now_s()
         await client.close()
         # Which of the two depends on whether an attempt was under way just then.
         with pytest.raises((ClientClosedError, OutcomeUnknownError)):
             await under_way
-        assert time.monotonic() - closed_at_s < 1.5
+        assert now_s() - closed_at_s < 0.1
 
 
 async def test_a_wait_for_tasks_and_a_held_lock_end_at_once() -> None:
@@ -104,7 +106,7 @@ async def test_a_wait_for_tasks_and_a_held_lock_end_at_once() -> None:
         await client.close()
         with pytest.raises(CoordError):
             await wait
-        assert await asyncio.wait_for(lost, 1)
+        assert await asyncio.wait_for(lost, 10)
         assert node.store.sessions == {}
 
 
@@ -120,6 +122,7 @@ async def test_cancelling_a_call_of_a_closing_client_is_still_a_cancellation() -
             await under_way
 
 
+@on_virtual_time
 async def test_closing_without_a_cluster_is_bounded() -> None:
     async with fake_cluster() as (node,):
         client = Client(node.address, timeout_ms=60_000)

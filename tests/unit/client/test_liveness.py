@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import Any
 
 from coord.client import Client
 from coord.client.kv import PUT
 from coord.client.tasks.methods import CLAIM
 from tests.support.client import FakeNode, fake_cluster, hang, path_of
+from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
+
+pytestmark = on_virtual_time
 
 
 async def slow(node: FakeNode, request: Any, context: Any) -> Any:
@@ -29,12 +31,12 @@ async def test_calls_leave_a_mute_leader_long_before_their_time_out() -> None:
         old, new = nodes
         old.next_calls(PUT, hang)
         old.mute = True
-        started = time.monotonic()
+        started = now_s()
         write = asyncio.create_task(client.kv.put("k", "after"))
         await eventually(lambda: old.count(PUT) == 2)
         old.leads, new.leads = False, True
         await write
-        assert time.monotonic() - started < 3.0
+        assert now_s() - started < 1.6
         assert old.store.count(PUT) == 2, "done twice"
         assert new.count(PUT) == 1
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import grpc
 import pytest
@@ -26,6 +25,7 @@ from coord.client.transport.errors import BusyError
 from coord.client.transport.retry import Deadline
 from coord.core.base.limits import LIMITS
 from tests.support.client import FakeNode, fake_cluster, hang, lose_reply, never_applied, refuse
+from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -59,12 +59,14 @@ async def test_a_session_can_be_left_to_run_out() -> None:
         assert list(node.store.sessions) == [session_id]
 
 
+@on_virtual_time
 async def test_keep_alives_come_by_themselves() -> None:
     async with fake_cluster() as (node,), client_of(node, session_ttl_ms=150) as client:
         await client.open_session()
         await eventually(lambda: node.count(KEEP_ALIVE) >= 3)
 
 
+@on_virtual_time
 async def test_a_lost_session_is_noticed_told_and_replaced() -> None:
     async with fake_cluster() as (node,), client_of(node, session_ttl_ms=150) as client:
         lost: list[int] = []
@@ -103,6 +105,7 @@ async def test_a_session_that_ends_after_a_lost_reply_leaves_the_outcome_unknown
             await client.kv.put("k", "v")
 
 
+@on_virtual_time
 async def test_no_session_in_time_tells_why() -> None:
     async with fake_cluster() as (node,), client_of(node, timeout_ms=3_000) as client:
         no_leader = refuse(grpc.StatusCode.UNAVAILABLE, "NO_LEADER")
@@ -112,6 +115,7 @@ async def test_no_session_in_time_tells_why() -> None:
     assert (caught.value.reason, caught.value.definite) == ("NO_LEADER", True)
 
 
+@on_virtual_time
 async def test_a_session_of_unknown_outcome_is_no_write_of_unknown_outcome() -> None:
     async with fake_cluster() as (node,), client_of(node, timeout_ms=3_000) as client:
         lost = refuse(grpc.StatusCode.UNAVAILABLE, "OUTCOME_UNKNOWN")
@@ -122,7 +126,7 @@ async def test_a_session_of_unknown_outcome_is_no_write_of_unknown_outcome() -> 
 
 
 async def test_acked_below_follows_the_oldest_call_under_way() -> None:
-    session = Session(1, 60_000, time.monotonic())
+    session = Session(1, 60_000, now_s())
     deadline = Deadline(1_000)
     first, second = await session.begin(deadline), await session.begin(deadline)
     assert (first.sequence, second.sequence) == (1, 2)
@@ -138,7 +142,7 @@ async def test_acked_below_follows_the_oldest_call_under_way() -> None:
 
 
 async def test_patient_calls_give_way_when_the_window_is_full() -> None:
-    session = Session(1, 60_000, time.monotonic())
+    session = Session(1, 60_000, now_s())
     deadline = Deadline(50)
     await session.begin(deadline, patient=True)
     for _ in range(WINDOW - 1):
@@ -150,7 +154,7 @@ async def test_patient_calls_give_way_when_the_window_is_full() -> None:
 
 
 async def test_a_full_window_holds_writes_back() -> None:
-    session = Session(1, 60_000, time.monotonic())
+    session = Session(1, 60_000, now_s())
     oldest = await session.begin(Deadline(50))
     for _ in range(WINDOW - 1):
         session.settle((await session.begin(Deadline(50))).sequence)
@@ -209,6 +213,7 @@ async def test_a_cancelled_acquire_leaves_no_lock_behind() -> None:
         await eventually(lambda: node.store.locks == {})
 
 
+@on_virtual_time
 async def test_locks_are_lost_with_the_session() -> None:
     async with fake_cluster() as (node,), client_of(node, session_ttl_ms=150) as client:
         grant = await client.locks.acquire("l")
@@ -222,6 +227,7 @@ async def test_locks_are_lost_with_the_session() -> None:
             await client.locks.refresh(grant)
 
 
+@on_virtual_time
 async def test_locks_are_in_doubt_when_the_session_was_not_confirmed_for_its_ttl() -> None:
     async with fake_cluster() as (node,), client_of(node, session_ttl_ms=200) as client:
         grant = await client.locks.acquire("l")
@@ -237,6 +243,7 @@ async def test_a_block_survives_the_loss_of_its_lock() -> None:
         node.store.locks.clear()
 
 
+@on_virtual_time
 async def test_a_lock_with_a_ttl_is_refreshed_and_a_refusal_is_noticed() -> None:
     async with (
         fake_cluster() as (node,),
@@ -249,6 +256,7 @@ async def test_a_lock_with_a_ttl_is_refreshed_and_a_refusal_is_noticed() -> None
             await grant.lost.wait()
 
 
+@on_virtual_time
 async def test_a_lock_with_a_ttl_that_nobody_refreshes_is_lost() -> None:
     async with fake_cluster() as (node,), client_of(node) as client:
         grant = await client.locks.acquire("l", ttl_ms=100)
@@ -286,7 +294,8 @@ async def test_holders_are_told_apart_and_named_after_the_client() -> None:
         assert await client.locks.acquire("a") is None, "it is another holder"
 
 
-async def test_a_blocked_loop_knows_at_once_that_a_lock_is_lost() -> None:
+@on_virtual_time
+async def test_a_blocked_loop_knows_at_once_that_a_lock_is_lost(monkeypatch) -> None:
     """As after SIGSTOP: no timer of the event loop has run yet."""
     async with fake_cluster() as (node,), client_of(node, session_ttl_ms=2_000) as client:
         grant = await client.locks.acquire("l")
@@ -295,9 +304,10 @@ async def test_a_blocked_loop_knows_at_once_that_a_lock_is_lost() -> None:
         assert with_ttl is not None
         assert not grant.lost.is_set()
         assert not with_ttl.lost.is_set()
-        time.sleep(2.05)  # noqa: ASYNC251 - blocking the loop is what is tried
-        assert grant.lost.is_set()
-        assert with_ttl.lost.is_set()
+        with monkeypatch.context() as later:
+            later.setattr("coord.clock.now_s", lambda: now_s() + 2.05)
+            assert grant.lost.is_set()
+            assert with_ttl.lost.is_set()
         assert await asyncio.wait_for(grant.lost.wait(), 1)
         # Told is told, also when the session turns out to be alive: both are given up.
         await eventually(lambda: node.store.locks == {})
@@ -305,18 +315,20 @@ async def test_a_blocked_loop_knows_at_once_that_a_lock_is_lost() -> None:
         assert grant.lost.is_set()
 
 
+@on_virtual_time
 async def test_a_lock_told_lost_by_the_clock_stays_lost_when_the_session_is_confirmed() -> None:
-    session = Session(1, 50, time.monotonic() - 1)
+    session = Session(1, 50, now_s() - 1)
     event = LostEvent(lambda: session.alive_until_s)
     session.watch(event)
     assert event.is_set()
-    session.alive(time.monotonic())
-    assert session.alive_until_s > time.monotonic()
+    session.alive(now_s())
+    assert session.alive_until_s > now_s()
     assert event.is_set()
     assert await asyncio.wait_for(event.wait(), 1)
     session.end()
 
 
+@on_virtual_time
 async def test_a_lock_in_doubt_is_given_up_once_the_cluster_is_back() -> None:
     async with fake_cluster() as (node,), client_of(node, session_ttl_ms=300) as client:
         grant = await client.locks.acquire("l")
@@ -330,18 +342,20 @@ async def test_a_lock_in_doubt_is_given_up_once_the_cluster_is_back() -> None:
         assert client.session_id == grant.session_id, "the session lives on"
 
 
+@on_virtual_time
 async def test_leaving_a_lost_lock_is_immediate() -> None:
     async with fake_cluster() as (node,), client_of(node, session_ttl_ms=200) as client:
         async with client.locks.lock("l") as grant:
             node.mute = True
             async with asyncio.timeout(5):
                 await grant.lost.wait()
-            left_at_s = time.monotonic()
-        assert time.monotonic() - left_at_s < 0.5
+            left_at_s = now_s()
+        assert now_s() == left_at_s
         node.mute = False
 
 
 @pytest.mark.parametrize("lost", [True, False])
+@on_virtual_time
 async def test_the_exception_of_a_block_is_what_comes_out(lost: bool) -> None:
     async with (
         fake_cluster() as (node,),
@@ -376,6 +390,7 @@ async def test_the_exception_of_a_blocking_block_is_what_comes_out() -> None:
             await asyncio.to_thread(block)
 
 
+@on_virtual_time
 async def test_a_release_without_an_answer_at_the_end_of_a_block_is_made_up_for() -> None:
     async with (
         fake_cluster() as (node,),

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import grpc
 import pytest
@@ -27,6 +26,7 @@ from coord.client.tasks.methods import CLAIM, COMPLETE, HEARTBEAT, RELEASE, SUBM
 from coord.client.transport.errors import BusyError, ClientClosedError
 from coord.client.transport.retry import Deadline
 from tests.support.client import FakeNode, fake_cluster, hang, lose_reply, refuse
+from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -113,11 +113,12 @@ async def test_claims_on_equal_terms_share_calls() -> None:
         assert node.count(CLAIM) == 1
 
 
+@on_virtual_time
 async def test_a_claim_waits_for_a_task_and_no_longer() -> None:
     async with fake_cluster() as (node,), client_of(node) as client:
-        started = time.monotonic()
+        started = now_s()
         assert await client.tasks.claim(["q"], wait_ms=200) == []
-        assert 0.15 < time.monotonic() - started < 1.0
+        assert now_s() - started == pytest.approx(0.2, abs=0.02)
         claim = asyncio.ensure_future(client.tasks.claim(["q"], wait_ms=5_000))
         await eventually(lambda: node.calls[CLAIM.path][-1].wait_ms > 1_000)
         assert await client.tasks.claim(["q"]) == []  # not behind the one that waits
@@ -137,13 +138,14 @@ async def test_waiting_claims_are_served_in_turn() -> None:
         assert [task.payload for task in await second] == [b"2"]
 
 
+@on_virtual_time
 async def test_a_late_claim_with_a_short_wait_comes_back_in_time() -> None:
     async with fake_cluster() as (node,), client_of(node) as client:
         long = asyncio.ensure_future(client.tasks.claim(["q"], wait_ms=5_000))
         await eventually(lambda: node.count(CLAIM) == 1)
-        started = time.monotonic()
+        started = now_s()
         assert await client.tasks.claim(["q"], wait_ms=100) == []
-        assert time.monotonic() - started < 1.0
+        assert now_s() - started == pytest.approx(0.1, abs=0.02)
         long.cancel()
 
 
