@@ -6,6 +6,7 @@ import ast
 import builtins
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Final
 
 from scripts.lib.sync_client.prose import blocking, docstring
@@ -218,11 +219,12 @@ class ModuleWriter:
     def _annotation(self, method: AsyncMethod, annotation: ast.expr | None) -> ast.expr:
         if annotation is None:
             raise CannotGenerateError(f"{method.name}: everything needs a type")
-        shown = _Blocking(self._shadowed()).visit(ast.parse(ast.unparse(annotation), mode="eval"))
+        shown = _Blocking(self._shadowed).visit(ast.parse(ast.unparse(annotation), mode="eval"))
         self._require(method, shown.body)
         found: ast.expr = shown.body
         return found
 
+    @cached_property
     def _shadowed(self) -> frozenset[str]:
         """Return the names of Python builtins that methods of the class have too."""
         return frozenset(m.name for m in methods_of(self.kind) if hasattr(builtins, m.name))
