@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Iterator
+import sys
+from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import nullcontext
-from unittest import mock
 
 import pytest
 from hypothesis import settings
 
+from coord.runtime.gc import building
 from coord.terminal.interrupts import take_interrupts
 
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE"):
     os.environ.pop(variable, None)  # of whoever runs the tests
 take_interrupts()  # also when the suite is a background job; its children inherit it
+
+_PROCESS_STATE = (("coord.security.credentials", "_inherited"), ("agentnode.identity", "_taken"))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -49,11 +52,10 @@ def process_as_it_was() -> Iterator[None]:
     """Undo what commands do to their process when a test runs them in this one. The order of the
     tests differs from run to run."""
     before = dict(os.environ)
-    with (
-        mock.patch("coord.security.credentials._inherited", []),
-        mock.patch("agentnode.identity._taken", {}),
-    ):
-        yield
+    yield
+    for module, name in _PROCESS_STATE:
+        if module in sys.modules:  # importing it would cost every run a second
+            getattr(sys.modules[module], name).clear()
     # Only what differs is touched, because threads of gRPC may read the environment meanwhile.
     for name in os.environ.keys() - before.keys():
         del os.environ[name]
@@ -74,6 +76,13 @@ def pytest_configure(config: pytest.Config) -> None:
     the change at hand. The long forms search for new ones."""
     settings.register_profile("suite", derandomize=not config.getoption("--long"), deadline=None)
     settings.load_profile("suite")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector away from modules and test items, which live until the end."""
+    with building():
+        return (yield)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

@@ -38,7 +38,9 @@ async def try_store(
     """Run a workload on the store for a while, and return the result of its checker."""
     options = WorkloadOptions(clients=CLIENTS, rate=rate, stuck_after_s=stuck_after_s)
     workload = WORKLOADS[workload_name](options, seed)
-    around = Surroundings(store.connect, Recorder(), asyncio.Event())
+    loop = asyncio.get_running_loop()
+    recorder = Recorder(clock_ns=lambda: round(loop.time() * 1e9))
+    around = Surroundings(store.connect, recorder, asyncio.Event())
     await workload.prepare(around)
     running = asyncio.ensure_future(workload.run(around))
     agents = [asyncio.ensure_future(AGENTS[workload.name](store)) for _ in range(workload.agents)]

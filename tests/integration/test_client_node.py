@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import sys
-import time
 from collections.abc import AsyncIterator
 
 import pytest
@@ -31,6 +30,7 @@ from coord.client import (
 from coord.client.sync import client as sync
 from coord.replication.port import Member
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node
+from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -121,14 +121,15 @@ async def test_bad_calls(client: Client) -> None:
     assert not isinstance(good, BaseException)
 
 
+@on_virtual_time
 async def test_waiting_for_results(client: Client) -> None:
     tasks = await client.tasks.submit_many([TaskSpec("q", b"%d" % i) for i in range(20)])
     ids = [task.task_id for task in tasks]
-    started = time.monotonic()
+    started = now_s()
     assert not any(task.finished for task in await client.tasks.wait(ids, timeout_ms=1_000))
     with pytest.raises(DeadlineError):
         await client.tasks.result(ids[0], timeout_ms=200)
-    assert time.monotonic() - started < 5
+    assert 1 < now_s() - started <= 1.21
     waiting = asyncio.ensure_future(client.tasks.wait(ids[::-1]))
     claimed = await client.tasks.claim(["q"], max_tasks=20)
     await client.tasks.complete_many([(task, task.payload) for task in claimed])
@@ -165,6 +166,7 @@ async def test_claims_wait_without_writing(node: LocalNode, client: Client) -> N
     await eventually(lambda: node.server.claim_queue.parked == 0)
 
 
+@on_virtual_time
 async def test_locks_are_fair_and_fenced(node: LocalNode, client: Client) -> None:
     async with Client(node.address, timeout_ms=5_000) as other:
         async with client.locks.lock("l") as first:
@@ -179,9 +181,9 @@ async def test_locks_are_fair_and_fenced(node: LocalNode, client: Client) -> Non
         assert second.fencing_token > first.fencing_token
         with pytest.raises(StaleFencingTokenError):
             await client.locks.release_by_token("l", first.fencing_token)
-        started = time.monotonic()
+        started = now_s()
         assert await client.locks.acquire("l", wait_ms=100) is None
-        assert time.monotonic() - started < 2
+        assert now_s() - started == pytest.approx(0.1, abs=0.02)
         await other.locks.release(second)
         assert await client.locks.get("l") is None
         async with client.locks.lock("ttl", ttl_ms=2_500) as grant:

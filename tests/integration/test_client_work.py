@@ -21,7 +21,6 @@ from coord.client import (
     Work,
 )
 from coord.client.session import Session
-from coord.client.tasks import work_stream
 from coord.client.types import ClaimedTask
 from coord.core.base.names import in_default
 from coord.pb.task_pb2 import ClaimRequest
@@ -29,6 +28,7 @@ from coord.replication.port import Member, Role
 from coord.rpc.call import Call
 from tests.support.cut_link import link_to
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, work_streams
+from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -55,6 +55,7 @@ async def submit(client: Client, count: int) -> list[str]:
 
 
 async def test_tasks_come_as_slots_become_free(client: Client, node: LocalNode) -> None:
+    began_s = time.monotonic()
     await submit(client, 6)
     ready = node.server.state_machine.state.queues[in_default("q")].ready
     async with client.tasks.work(["q"], slots=2, worker="w") as work:
@@ -79,7 +80,7 @@ async def test_tasks_come_as_slots_become_free(client: Client, node: LocalNode) 
     done = await client.tasks.wait([first.task_id, third.task_id])
     assert [task.result for task in done] == [b"done", b"done too"]
     assert (done[0].checkpoint, done[0].payload_dropped) == (b"", True)
-    assert first.claimed_at_s <= time.monotonic() < first.claimed_at_s + 10
+    assert began_s <= first.claimed_at_s <= time.monotonic()
     with pytest.raises(ClientClosedError):
         await anext(work)
 
@@ -117,15 +118,16 @@ async def test_a_turn_that_is_not_taken_goes_to_the_next(client: Client) -> None
         await asyncio.gather(first, second, return_exceptions=True)
 
 
+@on_virtual_time
 async def test_a_cancellation_comes_long_before_the_next_heartbeat(client: Client) -> None:
     (task_id,) = await submit(client, 1)
     lost: list[LostTask] = []
     async with client.tasks.work(["q"], lease_ttl_ms=60_000, on_lost=lost.append) as work:
         (task,) = await take(work)
-        began = time.monotonic()
+        began = now_s()
         await client.tasks.cancel(task_id, "not wanted")
         await eventually(lambda: lost)
-        assert time.monotonic() - began < 5.0  # a heartbeat is due after 20 s
+        assert now_s() - began < 0.1  # a heartbeat is due after 20 s
         assert lost == [LostTask(task_id, task.fencing_token, TaskState.CANCELLED, "not wanted")]
         work.free_slot(task)
         await submit(client, 1)
@@ -246,6 +248,7 @@ async def test_a_worker_leaves_a_node_that_goes_and_one_that_does_not_lead() -> 
                 await eventually(lambda: len(work_streams(follower.server).streams) == 1)
 
 
+@on_virtual_time
 @pytest.mark.parametrize("node_renews", [True, False])
 async def test_one_message_keeps_an_idle_worker_with_its_session_and_its_claim(
     node_renews: bool, monkeypatch: pytest.MonkeyPatch
@@ -257,7 +260,6 @@ async def test_one_message_keeps_an_idle_worker_with_its_session_and_its_claim(
     def count(path: str, call: Call) -> None:
         (as_calls if call.message is None else on_stream)[path.rpartition("/")[2]] += 1
 
-    monkeypatch.setattr(work_stream, "_SPEAK_AFTER", 0.55)  # leaves time to a slow machine
     if not node_renews:
         monkeypatch.setattr(Session, "is_worth_renewing", lambda _: False)
     async with (
@@ -266,12 +268,12 @@ async def test_one_message_keeps_an_idle_worker_with_its_session_and_its_claim(
         client.tasks.work(["q"], lease_ttl_ms=9_000) as work,
     ):
         await work.connected()
-        began_s = time.monotonic()
+        began_s = now_s()
         await eventually(lambda: on_stream["KeepAlive"] + 2 * as_calls["KeepAlive"] >= 3, 30)
         assert (on_stream["Claim"], as_calls["KeepAlive"]) == (1, 0 if node_renews else 2)
         await submit(client, 1)
         (task,) = await take(work)
-        assert began_s + 1 < task.claimed_at_s <= time.monotonic()
+        assert began_s + 1 < task.claimed_at_s <= now_s()
 
 
 @pytest.mark.parametrize("wait_ms", [0, 5_000])

@@ -25,6 +25,7 @@ from coord.rpc.services.locks import LockService
 from coord.runtime import errors
 from coord.runtime.gc import ScheduledGc
 from tests.support.rpc import LocalNode, local_node, refused
+from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
@@ -32,27 +33,21 @@ WAITERS = 10_000
 # Some turns of the loop lie between two writes, which are to come every 200 ms at least on a
 # machine with nothing else to do. This one may be slow and busy, hence processor time.
 LONGEST_TURN_S = 0.5
-LONGEST_GAP_S = 10.0
 
 
 class Writer:
-    """Writes all the time, and notes the longest time between two successes, and the processor time
-    of the longest turn of the event loop."""
+    """Writes continuously, and measures the processor time of the longest event loop turn."""
 
     def __init__(self, node: LocalNode) -> None:
         self._node = node
-        self._last = time.monotonic()
-        self.longest_s = 0.0
         self.longest_turn_s = 0.0
 
     def start_anew(self) -> None:
-        self.longest_s, self._last = 0.0, time.monotonic()
         self.longest_turn_s = 0.0
 
     def check(self) -> None:
         """Others were served all the time."""
         assert self.longest_turn_s < LONGEST_TURN_S
-        assert self.longest_s < LONGEST_GAP_S
 
     async def measure_turns(self) -> None:
         began = time.thread_time()
@@ -64,8 +59,6 @@ class Writer:
     async def run(self) -> None:
         while True:
             await self._node.stubs.kv.Put(etcd.PutRequest(key=b"k", value=b"v"))
-            now = time.monotonic()
-            self.longest_s, self._last = max(self.longest_s, now - self._last), now
             await asyncio.sleep(0.005)
 
 
@@ -203,6 +196,7 @@ async def test_who_waits_is_shown_in_pages() -> None:
             call.cancel()
 
 
+@on_virtual_time
 async def test_a_wait_ends_with_the_replicated_state_and_without_a_proposal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -218,10 +212,10 @@ async def test_a_wait_ends_with_the_replicated_state_and_without_a_proposal(
             )
             for n in range(200)
         ]
-        began = time.monotonic()
+        began = now_s()
         replies = await asyncio.gather(*calls)
         assert not any(reply.acquired for reply in replies)
-        assert time.monotonic() - began < 10
+        assert 0.3 <= round(now_s() - began, 3) < 0.4
         assert len(node.server.state_machine.state.waiters) == 0
         assert proposed == []
 

@@ -14,6 +14,7 @@ from coord.pb import etcd_rpc_pb2 as etcd
 from coord.replication.background import AWAITED
 from coord.rpc.services import cluster as cluster_service
 from tests.support.rpc import LocalNode, local_node, refused
+from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -185,10 +186,8 @@ async def test_a_claim_that_waited_in_vain_comes_back_empty(node: LocalNode) -> 
     assert node.server.claim_queue.parked == 0
 
 
-async def test_a_long_poll_ends_before_the_callers_deadline(
-    node: LocalNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("coord.rpc.services.context._ANSWER_MARGIN_S", 2.0)
+@on_virtual_time
+async def test_a_long_poll_ends_before_the_callers_deadline(node: LocalNode) -> None:
     session_id = await node.stubs.open_session()
     request = task_pb2.ClaimRequest(
         header=header(session_id), queues=["q"], max_tasks=1, lease_ttl_ms=1_000, wait_ms=60_000
@@ -316,18 +315,18 @@ async def test_a_digest_of_much_rests_between_its_slices(
 ) -> None:
     for number in range(8):
         await submit(node, bytes([number]) * 100_000)
-    worked: list[float] = []
+    slices: list[float] = []  # when each began, and when it ended
 
     def rest_s(began: float, times: float) -> float:
-        worked.append(time.perf_counter() - began)
+        slices.extend((began, time.perf_counter()))
         assert times == AWAITED
         return 0.0
 
     monkeypatch.setattr(cluster_service, "rest_s", rest_s)
     digest = await node.stubs.cluster.NodeDigest(cluster_pb2.NodeDigestRequest())
     assert digest.digest == node.server.state_machine.machine.digest()
-    assert len(worked) > 4
-    assert 0 < min(worked) <= max(worked) < 1, "each slice by itself, and not the rest before it"
+    assert len(slices) > 8
+    assert slices == sorted(slices), "each slice by itself, and not the rest before it"
 
 
 async def test_cluster(node: LocalNode) -> None:
@@ -385,13 +384,15 @@ async def test_claimed_tasks_that_fit_no_message_are_given_back(node: LocalNode)
     assert [(one.task_id, one.attempt) for one in again] == [(one, 1) for one in task_ids[3:]]
 
 
+@on_virtual_time
 async def test_an_idle_node_writes_nothing(node: LocalNode) -> None:
     await submit(node, b"x")
     before = node.log_index()
-    await asyncio.sleep(0.2)
+    await asyncio.sleep(5)
     assert node.log_index() == before
 
 
+@on_virtual_time
 async def test_a_lease_ends_without_traffic(node: LocalNode) -> None:
     session_id = await node.stubs.open_session()
     (task_id,) = await submit(node, b"x")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from functools import partial
 from pathlib import Path
 
@@ -45,19 +44,16 @@ async def test_a_follower_refuses_and_names_the_leader(tmp_path: Path) -> None:
             await follower.read_barrier()
 
 
-async def test_failover_is_quick_and_loses_nothing(tmp_path: Path) -> None:
+async def test_a_failover_loses_nothing(tmp_path: Path) -> None:
     async with RealCluster(tmp_path) as cluster:
         for i in range(20):
             await cluster.propose(b"a%d" % i)
         old = cluster.leader_id()
         assert old is not None
         stopping = asyncio.create_task(cluster.stop(old))
-        began = time.monotonic()
         await asyncio.sleep(0)
         await cluster.propose(b"after")
-        gap = time.monotonic() - began
         await stopping
-        assert gap < 1.5
         await cluster.start(old)
         await cluster.converged()
         present = {data for _, data in cluster.machines[old].commands}

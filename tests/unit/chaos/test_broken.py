@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 
-from chaos.checkers.result import CheckResult
-from chaos.run.selftest import STUCK_AFTER_S, try_store
+from chaos.run.selftest import try_store
 from chaos.stores.broken import BROKEN
 from chaos.stores.memory import MemoryStore
 from chaos.workloads import WORKLOADS
+from tests.support.virtual_time import on_virtual_time
 
 SECONDS = 2.5  # more than a lease and a zombie's delay
 CASES = [
@@ -23,31 +21,10 @@ CASES = [
 ]
 
 
-def patience_s(store: str) -> float:
-    """The right store is never stuck, but it is slow on a busy machine."""
-    return 90.0 if store == "right" else STUCK_AFTER_S
-
-
-@pytest.fixture(scope="module")
-def results() -> dict[tuple[str, str], CheckResult]:
-    """All of them at once: they mostly wait."""
-
-    async def run() -> list[CheckResult]:
-        tries = [
-            try_store(make(), workload, SECONDS, rate=120, stuck_after_s=patience_s(name))
-            for name, make, workload in CASES
-        ]
-        return list(await asyncio.gather(*tries))
-
-    found = asyncio.run(run())
-    return {(name, w): result for (name, _, w), result in zip(CASES, found, strict=True)}
-
-
-@pytest.mark.parametrize(("name", "workload"), [(name, w) for name, _, w in CASES])
-def test_what_is_broken_is_caught(
-    results: dict[tuple[str, str], CheckResult], name: str, workload: str
-) -> None:
-    result = results[name, workload]
+@on_virtual_time
+@pytest.mark.parametrize(("name", "make", "workload"), CASES, ids=[f"{n}-{w}" for n, _, w in CASES])
+async def test_what_is_broken_is_caught(name, make, workload) -> None:
+    result = await try_store(make(), workload, SECONDS, rate=60)
     assert result.valid is (name == "right"), result.anomalies
 
 

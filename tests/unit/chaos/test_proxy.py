@@ -11,6 +11,7 @@ import pytest
 
 from chaos.testbed.proxy import CLEAR, CUT, RETRANSMISSION_MS, Condition, Door, Link, Links, Mode
 from chaos.testbed.socket_owner import CLIENTS, owner_of
+from tests.support.virtual_time import on_virtual_time
 
 SOON_S, NEVER_S = 5.0, 0.15
 
@@ -141,6 +142,7 @@ async def test_delay_holds_every_byte_that_long(path: Path) -> None:
     writer.close()
 
 
+@on_virtual_time
 async def test_what_is_lost_comes_a_retransmission_later(path: Path) -> None:
     reader, writer = await path.connect()
     path.forth.set(Condition(loss_permille=500))

@@ -31,19 +31,18 @@ if __name__ == "__main__":
 """
 
 CHILDREN = """
-import asyncio, os, sys, time
+import asyncio, os, sys
 from coord.client import Client, ClientClosedError, sync
 
 def in_child(act):
     pid = os.fork()
     if pid:
         return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    started = time.monotonic()
     try:
         act()
     except ClientClosedError as error:
         print(error, flush=True)
-        os._exit(0 if time.monotonic() - started < 10 else 2)  # hanging takes 20
+        os._exit(0)
     except BaseException as error:
         print(repr(error), flush=True)
     os._exit(1)

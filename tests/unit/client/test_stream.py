@@ -23,6 +23,7 @@ from coord.client.transport.stream import CALLS_PATH, CallStream
 from coord.client.workflows.methods import WAIT_WORKFLOW
 from coord.pb import stream_pb2, task_pb2
 from tests.support.client import FakeNode, fake_cluster, lose_reply, refuse
+from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -143,6 +144,7 @@ async def test_a_call_nobody_waits_for_ends_at_the_node() -> None:
         await client.kv.put("k", "v")  # the stream goes on
 
 
+@on_virtual_time
 async def test_a_call_whose_time_is_over_ends_on_both_sides() -> None:
     async with fake_cluster() as (node,), client_of([node]) as client:
         await client.open_session()

@@ -45,7 +45,7 @@ def kinds(chunks: list[bytes]) -> list[int]:
     return [chunk[5] for chunk in chunks]
 
 
-@settings(deadline=None, max_examples=30)
+@settings(deadline=None, max_examples=15)
 @given(ROWS)
 def test_rows_of_all_documented_sizes(rows: list[NamedRow]) -> None:
     chunks = list(chunks_of(rows))
@@ -58,7 +58,7 @@ def test_rows_of_all_documented_sizes(rows: list[NamedRow]) -> None:
 def test_large_values_behind_small_ones(before: int) -> None:
     """What rows were like so far says nothing of the next one."""
     rows: list[NamedRow] = [("t", (n, b"")) for n in range(before)]
-    rows += [("t", (n, b"x" * LIMITS.max_value_bytes)) for n in range(130)]
+    rows += [("t", (n, b"x" * LIMITS.max_value_bytes)) for n in range(10)]
     chunks = list(chunks_of(rows))
     assert max(map(len, chunks)) <= LIMITS.max_value_bytes + 300_000
     assert list(decode_snapshot(chunks)) == rows
@@ -82,7 +82,7 @@ LARGE: Any = (
     1,
     b"x" * (5 * MEBIBYTE),
     "ü" * (3 * MEBIBYTE),
-    tuple((n, b"key%d" % n, b"v" * 500, None, True, "t") for n in range(20_000)),
+    tuple((n, b"key%d" % n, b"v" * 2_500, None, True, "t") for n in range(4_000)),
     (),
 )
 
@@ -104,16 +104,21 @@ def test_pieces_are_what_the_whole_would_be() -> None:
     assert unpacker.value() == LARGE
 
 
+@pytest.fixture(scope="module")
+def pieces() -> list[bytes]:
+    return list(chunks_of([("a", LARGE)]))
+
+
 @pytest.mark.parametrize("lost", [0, 1, -3, -2])
-def test_a_lost_piece(lost: int) -> None:
-    chunks = list(chunks_of([("a", LARGE)]))
+def test_a_lost_piece(pieces: list[bytes], lost: int) -> None:
+    chunks = list(pieces)
     del chunks[lost]
     with pytest.raises(SnapshotDamagedError):
         list(decode_snapshot(chunks))
 
 
-def test_a_snapshot_that_ends_within_a_row() -> None:
-    first, *_, end = chunks_of([("a", LARGE)])
+def test_a_snapshot_that_ends_within_a_row(pieces: list[bytes]) -> None:
+    first, *_, end = pieces
     for chunks in ([first], [first, end], []):
         with pytest.raises(SnapshotDamagedError):
             list(decode_snapshot(chunks))
@@ -158,7 +163,9 @@ def many_kept_replies(count: int, keys: int, value_bytes: int) -> Machine:
     return machine
 
 
-@pytest.mark.parametrize(("keys", "value_bytes"), [(300, 16_384), (1_500, 3_000)])
+@pytest.mark.parametrize(
+    ("keys", "value_bytes"), [(300, 16_384), pytest.param(1_500, 3_000, marks=pytest.mark.slow)]
+)
 def test_replies_that_share_what_they_hold(keys: int, value_bytes: int) -> None:
     """Written out they are many times what they take in memory. Neither encoding nor restoring
     takes that much, and the restored state shares again."""

@@ -58,9 +58,10 @@ def test_the_commands_have_the_options_they_show() -> None:
     text = "\n".join(blocks("bash")).replace("\\\n", " ")
     found = re.findall(r"^(?:\w+=\$\()?((?:coord|agentnode) .*?)[)&|]*$", text, re.MULTILINE)
     assert len(found) > 20
+    commands = {name: get_command(app) for name, app in PROGRAMS.items()}
     for line in found:
         program, *words = shlex.split(line.partition(" | ")[0])
-        command: Any = get_command(PROGRAMS[program])
+        command: Any = commands[program]
         while hasattr(command, "commands"):
             command = command.commands[words.pop(0)]
         command.make_context(command.name, words)

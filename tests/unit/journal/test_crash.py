@@ -84,10 +84,10 @@ def test_a_crash_at_every_change(script: Callable[[CheckedJournal], None], kill_
     finished = False
     while not finished:
         finished = True
-        for seed in range(4):
+        for seed in range(len(RESERVE_BYTES)):
             rng = random.Random(1000 * point + seed)
             disk = SimDisk()
-            checked = CheckedJournal(disk, SEGMENT_BYTES, RESERVE_BYTES[seed % 2])
+            checked = CheckedJournal(disk, SEGMENT_BYTES, RESERVE_BYTES[seed])
             disk.crash_after(point)
             try:
                 script(checked)

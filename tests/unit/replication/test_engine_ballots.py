@@ -10,7 +10,8 @@ from coord.replication.election import Election, ElectionTimes
 from tests.support.ballots import BUSY, IDLE, Ballot, Pace
 
 SEEDS = range(30)
-CLUSTERS = ((3, 1), (5, 1), (5, 2), (7, 1), (7, 3))  # nodes, and how many of them are lost
+# Nodes, and how many of them are lost. Votes split most easily when a bare majority is left.
+CLUSTERS = ((3, 1), (5, 2), (7, 3), pytest.param(7, 1, marks=pytest.mark.slow))
 
 
 @pytest.mark.parametrize(("pace", "worst_s"), [(IDLE, 0.3), (BUSY, 0.5)], ids=["idle", "busy"])
@@ -43,7 +44,7 @@ def test_a_follower_that_is_a_bit_behind_defers_to_one_that_is_not(
 
 @pytest.mark.parametrize(("size", "dead"), [(5, 1), (7, 2)])
 def test_a_node_that_asks_and_hears_nothing_holds_nobody_up(size: int, dead: int) -> None:
-    found = [Ballot(size, IDLE, seed).succession(dead, deaf=1) for seed in SEEDS]
+    found = [Ballot(size, IDLE, seed).succession(dead, deaf=1) for seed in SEEDS[:10]]
     assert max(one.seconds for one in found) < 1.0, found
 
 

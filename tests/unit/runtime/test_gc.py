@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
 
 import pytest
 
@@ -17,13 +16,6 @@ class Cycle:
 
 def cycles() -> int:
     return sum(type(one) is Cycle for one in gc.get_objects())
-
-
-@pytest.fixture(autouse=True)
-def _thawed() -> Iterator[None]:
-    yield
-    gc.unfreeze()
-    gc.collect()
 
 
 def age(collections: int) -> None:

@@ -88,6 +88,7 @@ def test_without_a_handler_it_would_be_ignored() -> None:
     ],
     ids=lambda words: " ".join(words[1:3]),
 )
+@pytest.mark.slow
 def test_a_background_job_can_be_interrupted(words: Sequence[str]) -> None:
 
     with background(*(word.format(port=free_port()) for word in words)) as process:

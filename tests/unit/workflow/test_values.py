@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
-import time
 from typing import Any
+from unittest import mock
 
 import pytest
+from referencing import Registry
 
 from coord.workflow.schemas import text_problems
 from coord.workflow.values import value_problems
@@ -69,10 +70,8 @@ DOUBLING = {f"d{n}": {"allOf": [{"$ref": f"#/$defs/d{n + 1}"}] * 2} for n in ran
     ids=["pattern", "references", "draft"],
 )
 def test_every_comparison_has_an_end(schema: Any, value: Any) -> None:
-    began = time.monotonic()
     (problem,) = problems(schema, value, within_s=0.1)
     assert "takes more than 0.1 s: simplify the schema" in problem
-    assert time.monotonic() - began < 20
 
 
 def test_a_schema_that_refers_to_itself_without_end() -> None:
@@ -112,11 +111,11 @@ def test_a_stored_schema_with_a_reference_to_nothing_is_no_internal_error() -> N
     assert "correct the definition" in problem
 
 
-def test_many_references_are_followed_in_time() -> None:
-    schema = {"$defs": {"a": {"$anchor": "a"}}, "allOf": [{"$ref": "#a"}] * 2_000}
-    began = time.process_time()
-    assert text_problems(json.dumps(schema).encode()) == []
-    assert time.process_time() - began < 6  # a search from the top for each took twice as long
+def test_a_schema_is_searched_for_anchors_once_however_many_references_it_has() -> None:
+    schema = {"$defs": {"a": {"$anchor": "a"}}, "allOf": [{"$ref": "#a"}] * 50}
+    with mock.patch.object(Registry, "crawl", autospec=True, side_effect=Registry.crawl) as crawl:
+        assert text_problems(json.dumps(schema).encode()) == []
+    assert 0 < crawl.call_count < 5
 
 
 @pytest.mark.parametrize(

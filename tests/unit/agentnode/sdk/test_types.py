@@ -23,6 +23,7 @@ def noted(text: str) -> dict[int, list[str]]:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_mypy_accepts_what_is_right_and_nothing_else() -> None:
     run = subprocess.run(
         [sys.executable, "-m", "mypy", "--strict", "--no-error-summary", str(SOURCE)],
