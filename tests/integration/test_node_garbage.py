@@ -14,51 +14,26 @@ import grpc
 import grpc.aio
 import pytest
 from google.protobuf.message import Message
-from hypothesis import HealthCheck, given, settings
-from hypothesis import strategies as st
 
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb import session_pb2, stream_pb2
 from coord.rpc.streams import calls as call_stream
-from coord.rpc.streams import output as output_stream
-from coord.rpc.streams import work as work_stream
-from tests.support.garbage import garbage, methods
+from tests.support.garbage import STREAMS, UNARY_METHODS, code_of, garbage, methods
 from tests.support.lone_node import LoneNode, lone_node
 from tests.support.rpc import Stubs, local_node
 
 pytestmark = pytest.mark.integration
 
 MAX_SAID_BYTES = 6_000
-STREAMS = (call_stream.PATH, work_stream.PATH, output_stream.PATH)
-METHODS = {path: kind for path, kind in methods().items() if path not in STREAMS}
-# These wait, or change who is in the cluster: they are fuzzed with a short deadline all the same.
-METADATA = st.lists(
-    st.tuples(
-        st.sampled_from(
-            (
-                *("coord-session", "coord-sequence", "coord-acked-below"),
-                *("coord-max-stale-ms", "coord-forwarded", "coord-origin"),
-            )
-        ),
-        st.sampled_from(("", "0", "1", "-1", "x", "9" * 400, "any", "1e3")),
-    ),
-    max_size=3,
-).map(tuple)
+KEYS = (
+    *("coord-session", "coord-sequence", "coord-acked-below"),
+    *("coord-max-stale-ms", "coord-forwarded", "coord-origin"),
+)
+VALUES = ("", "0", "1", "-1", "x", "9" * 400, "any", "1e3")
 
 
-def draw(strategy: st.SearchStrategy[Any], count: int) -> list[Any]:
-    """So many examples, the same in every run."""
-    found: list[Any] = []
-
-    @settings(
-        max_examples=count, database=None, derandomize=True, suppress_health_check=list(HealthCheck)
-    )
-    @given(strategy)
-    def collect(example: Any) -> None:
-        found.append(example)
-
-    collect()
-    return found
+def any_metadata(rng: random.Random) -> tuple[tuple[str, str], ...]:
+    return tuple((rng.choice(KEYS), rng.choice(VALUES)) for _ in range(rng.choice((0, 0, 1, 3))))
 
 
 @pytest.fixture(scope="module")
@@ -78,25 +53,17 @@ async def still_serves(node: LoneNode) -> None:
     assert len(said) < MAX_SAID_BYTES, said[:4_000]
 
 
-async def code_of(call: Any) -> grpc.StatusCode:
-    try:
-        await call
-    except grpc.aio.AioRpcError as error:
-        return error.code()
-    return grpc.StatusCode.OK
-
-
-@pytest.mark.slow
 async def test_garbage_to_every_method(node: LoneNode) -> None:
+    """Some of these calls wait, so all have a short deadline."""
+    rng = random.Random(1)
     async with grpc.aio.insecure_channel(node.address) as channel:
-        for path, kind in METHODS.items():
-            requests = draw(st.tuples(garbage(kind), METADATA), 25)
-            codes = await asyncio.gather(
-                *(
-                    code_of(channel.unary_unary(path)(raw, timeout=1.0, metadata=metadata))
-                    for raw, metadata in requests
-                )
-            )
+        for path, kind in UNARY_METHODS.items():
+            method = channel.unary_unary(path)
+            calls = [
+                method(garbage(rng, kind), timeout=1.0, metadata=any_metadata(rng))
+                for _ in range(25)
+            ]
+            codes = await asyncio.gather(*map(code_of, calls))
             assert grpc.StatusCode.INTERNAL not in codes, path
             assert grpc.StatusCode.UNKNOWN not in codes, path
         assert await code_of(channel.unary_unary("/x/Y")(b"")) is grpc.StatusCode.UNIMPLEMENTED
@@ -121,28 +88,35 @@ async def send(channel: grpc.aio.Channel, path: str, parts: list[bytes], end: st
 
 @pytest.mark.parametrize("path", STREAMS)
 async def test_garbage_on_streams(node: LoneNode, path: str) -> None:
-    parts = st.lists(garbage(methods()[path]), max_size=4)
-    cases = draw(st.tuples(parts, st.sampled_from(("cancel", "done", "leave"))), 60)
+    rng, kind = random.Random(2), methods()[path]
+    cases = [
+        ([garbage(rng, kind) for _ in range(rng.randint(0, 4))], end)
+        for end in ("cancel", "done", "leave") * 20
+    ]
     async with grpc.aio.insecure_channel(node.address) as channel:
         await asyncio.gather(*(send(channel, path, *case) for case in cases))
     await still_serves(node)
 
 
 async def test_garbage_in_calls_on_a_stream(node: LoneNode) -> None:
-    numbers = itertools.count(1)
+    rng, numbers = random.Random(3), itertools.count(1)
 
     def batch(path: str, kind: type[Message]) -> bytes:
         calls = [
             stream_pb2.StreamCall(
-                id=next(numbers), method=path, request=raw, timeout_ms=500, metadata=dict(metadata)
+                id=next(numbers),
+                method=path,
+                request=garbage(rng, kind),
+                timeout_ms=500,
+                metadata=dict(any_metadata(rng)),
             )
-            for raw, metadata in draw(st.tuples(garbage(kind), METADATA), 15)
+            for _ in range(15)
         ]
         return stream_pb2.CallBatch(calls=calls).SerializeToString()
 
     async with grpc.aio.insecure_channel(node.address) as channel:
         stream: Any = channel.stream_stream(call_stream.PATH)()
-        for path, kind in METHODS.items():
+        for path, kind in UNARY_METHODS.items():
             await stream.write(batch(path, kind))
         sent, answered = next(numbers) - 1, 0
         async with asyncio.timeout(60):

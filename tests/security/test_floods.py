@@ -8,7 +8,7 @@ import resource
 import socket
 import zlib
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager
 from pathlib import Path
 
 import pytest
@@ -107,20 +107,16 @@ def is_closed(connection: socket.socket) -> bool:
         return True
 
 
-@pytest.mark.parametrize(
-    ("count", "said"),
-    [(2_000, b""), (1_000, CLIENT_HELLO), (1_000, PREFACE)],
-    ids=["silent", "half a handshake", "not TLS"],
-)
-async def test_connections_that_never_finish(
-    target: Target, request: pytest.FixtureRequest, count: int, said: bytes
-) -> None:
-    """They are closed after some seconds. Meanwhile others are served. With `--long`, there are
-    10,000."""
-    if request.config.getoption("--long"):
-        count = 10_000
+@pytest.mark.parametrize("count", [3_000, pytest.param(10_000, marks=pytest.mark.long)])
+async def test_connections_that_never_finish(target: Target, count: int) -> None:
+    """They say nothing, half a handshake, or no TLS. The node closes them after some seconds, and
+    serves others meanwhile."""
     async with target.attacked():
-        with connections(target.node.address, possible(count), said) as opened:
+        with ExitStack() as stack:
+            opened = []
+            for said in (b"", CLIENT_HELLO, PREFACE):
+                each = possible(count) // 3
+                opened += stack.enter_context(connections(target.node.address, each, said))
             await target.put()
             await eventually(lambda: all(map(is_closed, opened)), 30, "the node closes them")
 

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import time
 from typing import Any
 
 import grpc
 import pytest
-from hypothesis import strategies as st
 
 from scripts.lib.fuzz import mutate
 from scripts.lib.fuzz_targets import TARGETS
-from tests.integration.test_node_garbage import METHODS, code_of, draw
-from tests.support.garbage import garbage
+from tests.support.garbage import UNARY_METHODS, code_of, garbage
 from tests.support.secured import ADMIN, Person, secured_node
 
 SHORT_S = 0.3
@@ -23,12 +22,15 @@ KEYS = (
     *("authorization", "token", "coord-namespace", "coord-principal", "coord-forwarded"),
     *("coord-forward-key", "coord-origin", "coord-session", "coord-max-stale-ms"),
 )
-VALUES = st.one_of(
-    st.sampled_from(("", "Bearer", "Bearer ", "Bearer x.y.z", "Basic eA==", "internal:", "n1")),
-    st.just(ADMIN.text[:-1]).map(lambda text: f"Bearer {text}"),
-    st.text(st.characters(min_codepoint=32, max_codepoint=126), max_size=200).map(str.strip),
+VALUES = (
+    *("", "Bearer", "Bearer ", "Bearer x.y.z", "Basic eA==", "internal:", "n1"),
+    f"Bearer {ADMIN.text[:-1]}",
 )
-METADATA = st.lists(st.tuples(st.sampled_from(KEYS), VALUES), max_size=4).map(tuple)
+
+
+def any_metadata(rng: random.Random) -> list[tuple[str, str]]:
+    text = "".join(map(chr, rng.choices(range(32, 127), k=rng.randint(0, 200)))).strip()
+    return [(rng.choice(KEYS), rng.choice((*VALUES, text, text))) for _ in range(rng.randint(0, 4))]
 
 
 def no_fault(name: str, seconds: float) -> None:
@@ -55,6 +57,7 @@ def test_readers_refuse_it_for_an_hour(name: str) -> None:
 
 async def test_no_metadata_opens_a_secured_node() -> None:
     """Strangers, and a user without roles, send any metadata with any request."""
+    rng = random.Random(1)
     async with secured_node() as node:
         nobody = await node.person("nobody")
         before = node.node.server.state_machine.machine.state.revision
@@ -63,10 +66,10 @@ async def test_no_metadata_opens_a_secured_node() -> None:
             method = node.channel.unary_unary(path)
             return await code_of(method(raw, timeout=5.0, metadata=(*metadata, *person.metadata)))
 
-        for path, kind in METHODS.items():
+        for path, kind in UNARY_METHODS.items():
             if path.startswith("/coord.v1.Sessions/") or "Token" in path:
                 continue  # a user without roles may have some
-            cases = draw(st.tuples(garbage(kind), METADATA), 8)
+            cases = [(garbage(rng, kind), any_metadata(rng)) for _ in range(8)]
             people = (nobody, node.stranger)
             codes = await asyncio.gather(
                 *(send(person, path, *case) for person in people for case in cases)

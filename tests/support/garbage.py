@@ -3,13 +3,13 @@ that are no message at all. Every method of every service can be had by name."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from random import Random
 from typing import Any
 
-from google.protobuf.descriptor import Descriptor, FieldDescriptor
+import grpc.aio
+from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
-from hypothesis import strategies as st
 
 from coord.pb import (
     auth_pb2,
@@ -26,6 +26,7 @@ from coord.pb import (
     work_pb2,
     workflow_pb2,
 )
+from coord.rpc.streams import calls, output, work
 
 _FILES = (
     *(auth_pb2, cluster_pb2, etcd_rpc_pb2, journal_pb2, lock_pb2, output_pb2),
@@ -39,6 +40,7 @@ _INTEGERS = {
     F.CPPTYPE_UINT64: (0, (1 << 64) - 1),
     F.CPPTYPE_ENUM: (-(1 << 31), (1 << 31) - 1),
 }
+_CHARACTERS = "at019/:.-*%{ \0\n\x7f\xe9\u0663\u202e\U0001f600"
 
 
 def methods() -> dict[str, type[Message]]:
@@ -52,64 +54,65 @@ def methods() -> dict[str, type[Message]]:
     return found
 
 
-def garbage(kind: type[Message]) -> st.SearchStrategy[bytes]:
-    """Requests for a method: anything that its message can hold, or any bytes, or a part."""
-    whole = messages(kind.DESCRIPTOR).map(lambda message: message.SerializeToString())
-    cut = st.tuples(whole, st.integers(0, 40)).map(lambda pair: pair[0][: pair[1]])
-    return st.one_of(whole, cut, st.binary(max_size=64))
+STREAMS = (calls.PATH, work.PATH, output.PATH)
+UNARY_METHODS = {path: kind for path, kind in methods().items() if path not in STREAMS}
 
 
-def messages(descriptor: Descriptor, depth: int = 3) -> st.SearchStrategy[Any]:
-    """Messages of a type, with any of its fields set to anything."""
-    fields = {field.name: _values(field, depth) for field in _usable(descriptor, depth)}
-    kind = GetMessageClass(descriptor)
-    return st.fixed_dictionaries({}, optional=fields).map(lambda values: _made(kind, values))
-
-
-def _usable(descriptor: Descriptor, depth: int) -> Iterator[FieldDescriptor]:
-    return (one for one in descriptor.fields if depth or one.message_type is None)
-
-
-def _made(kind: type[Message], values: dict[str, Any]) -> Message:
+def garbage(rng: Random, kind: type[Message]) -> bytes:
+    """A request for a method: anything that its message can hold, a part of that, or any bytes."""
+    if rng.random() < 0.2:
+        return rng.randbytes(rng.randint(0, 64))
     message = kind()
-    for name, value in values.items():
-        field = message.DESCRIPTOR.fields_by_name[name]
-        if _is_map(field) and field.message_type.fields_by_name["value"].message_type:
-            for key, one in value.items():
-                getattr(message, name)[key].CopyFrom(one)
-        elif _is_map(field):
-            getattr(message, name).update(value)
-        elif field.is_repeated:
-            getattr(message, name).extend(value)
-        elif field.message_type is not None:
-            getattr(message, name).CopyFrom(value)
+    _fill(rng, message, 3)
+    whole = message.SerializeToString(deterministic=True)
+    return whole[: rng.randint(0, 40)] if rng.random() < 0.2 else whole
+
+
+async def code_of(call: Any) -> grpc.StatusCode:
+    try:
+        await call
+    except grpc.aio.AioRpcError as error:
+        return error.code()
+    return grpc.StatusCode.OK
+
+
+def _fill(rng: Random, message: Any, depth: int) -> None:
+    """Set any of the fields to anything."""
+    message.SetInParent()
+    share = rng.choice((0.1, 0.5, 0.9))
+    for field in message.DESCRIPTOR.fields:
+        if rng.random() > share or (field.message_type and not depth):
+            continue
+        if field.is_repeated:
+            for _ in range(rng.randint(1, 3)):
+                _add(rng, getattr(message, field.name), field, depth - 1)
+        elif field.message_type:
+            _fill(rng, getattr(message, field.name), depth - 1)
         else:
-            setattr(message, name, value)
-    return message
+            setattr(message, field.name, _scalar(rng, field))
 
 
-def _is_map(field: FieldDescriptor) -> bool:
-    return field.message_type is not None and field.message_type.GetOptions().map_entry
-
-
-def _values(field: FieldDescriptor, depth: int) -> st.SearchStrategy[Any]:
-    if _is_map(field):
-        key, value = field.message_type.fields
-        return st.dictionaries(_scalars(key), _values(value, depth - 1), max_size=3)
-    if field.message_type is not None:
-        single = messages(field.message_type, depth - 1)
+def _add(rng: Random, container: Any, field: FieldDescriptor, depth: int) -> None:
+    """Add an item to a list or a map."""
+    if not field.message_type:
+        container.append(_scalar(rng, field))
+    elif not field.message_type.GetOptions().map_entry:
+        _fill(rng, container.add(), depth)
     else:
-        single = _scalars(field)
-    return st.lists(single, max_size=3) if field.is_repeated else single
+        key, value = field.message_type.fields
+        if value.message_type:
+            _fill(rng, container[_scalar(rng, key)], depth)
+        else:
+            container[_scalar(rng, key)] = _scalar(rng, value)
 
 
-def _scalars(field: FieldDescriptor) -> st.SearchStrategy[Any]:
-    kind = field.cpp_type
-    if kind == F.CPPTYPE_BOOL:
-        return st.booleans()
+def _scalar(rng: Random, field: FieldDescriptor) -> Any:
+    if field.cpp_type == F.CPPTYPE_BOOL:
+        return rng.random() < 0.5
     if field.type == F.TYPE_STRING:
-        return st.one_of(st.sampled_from(("", "q", "t1", "l", "w")), st.text(max_size=12))
+        text = "".join(rng.choices(_CHARACTERS, k=rng.randint(1, 12)))
+        return rng.choice(("", "q", "t1", "l", "w", text, text))
     if field.type == F.TYPE_BYTES:
-        return st.binary(max_size=12)
-    low, high = _INTEGERS[kind]
-    return st.one_of(st.integers(max(low, 0), 3), st.integers(low, high))
+        return rng.randbytes(rng.randint(0, 12))
+    low, high = _INTEGERS[field.cpp_type]
+    return rng.choice((0, 1, 2, 3, low, high, rng.randint(low, high) >> rng.randrange(64)))
