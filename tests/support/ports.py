@@ -1,8 +1,9 @@
 """Ports for servers that a test starts later, or starts again.
 
 A port that the kernel has chosen and the test has closed can be chosen once more: for the next node
-of the same test, or by the other process of the suite. So each process counts through a range of
-its own, below the ranges of the kernel and of `free_base_port`."""
+of the same test, or by another process of the suite. So each process counts through a range of its
+own, below the ranges of the kernel and of `free_base_port`. `TEST_PORTS=FIRST:END` restricts a
+pytest run to a part of these ports."""
 
 from __future__ import annotations
 
@@ -12,8 +13,8 @@ import random
 
 from coord.localcluster.ports import LOWEST, port_is_free
 
-_FIRST = 10_000
-_SIZE = (LOWEST - _FIRST) // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+_FIRST, _END = map(int, os.environ.get("TEST_PORTS", f"10000:{LOWEST}").split(":"))
+_SIZE = (_END - _FIRST) // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
 _OWN = _FIRST + _SIZE * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
 _drawn = itertools.count(random.SystemRandom().randrange(_SIZE))  # two suites may run at once
 
