@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import nullcontext
 
 import pytest
+import structlog
 from hypothesis import settings
 
 from coord.runtime.gc import building
@@ -16,6 +17,15 @@ from coord.terminal.interrupts import take_interrupts
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE"):
     os.environ.pop(variable, None)  # of whoever runs the tests
+# By default structlog renders tracebacks with rich, which takes about 0.2 s each.
+structlog.configure(
+    processors=[
+        *structlog.get_config()["processors"][:-1],
+        structlog.dev.ConsoleRenderer(
+            colors=False, exception_formatter=structlog.dev.plain_traceback
+        ),
+    ]
+)
 take_interrupts()  # also when the suite is a background job; its children inherit it
 
 _PROCESS_STATE = (("coord.security.credentials", "_inherited"), ("agentnode.identity", "_taken"))

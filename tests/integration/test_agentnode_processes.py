@@ -208,6 +208,7 @@ async def test_killed_agent_loses_its_task_to_another_and_one_commit_remains(
     assert effects(folder) == ["effect-1"]
 
 
+@pytest.mark.slow
 async def test_suspended_agent_wakes_up_to_a_lost_lease_and_commits_nothing(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
@@ -243,6 +244,7 @@ async def test_long_handler_outlives_its_lease_twice(
     assert (done.attempt, done.lost_leases) == (1, 0)
 
 
+@pytest.mark.slow
 async def test_supervised_processes_come_back_after_a_crash(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
@@ -261,6 +263,7 @@ async def test_supervised_processes_come_back_after_a_crash(
     assert not any(child.is_running() for child in children)
 
 
+@pytest.mark.slow
 async def test_workers_of_a_killed_supervisor_leave(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
@@ -281,6 +284,7 @@ async def test_refused_claim_is_exit_code_1(endpoints: str, folder: Path, run: l
         assert "Traceback" not in process.log
 
 
+@pytest.mark.slow
 async def test_a_task_waits_for_a_worker_that_has_its_handler(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:

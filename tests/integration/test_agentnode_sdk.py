@@ -253,6 +253,7 @@ async def test_handlers_that_compute_run_in_processes_that_stay(
         await eventually(lambda: not any(child.is_running() for child in children))
 
 
+@pytest.mark.slow
 async def test_a_worker_that_reloads_runs_what_its_sources_say_now(
     node: LocalNode, tmp_path: Path
 ) -> None:

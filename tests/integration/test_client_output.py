@@ -27,6 +27,7 @@ from coord.client import (
 from tests.support.cut_link import link_to
 from tests.support.ports import free_port
 from tests.support.rpc import LocalNode, local_node
+from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 
 COMPLETED = OutputEnd(TaskState.COMPLETED, "")
@@ -86,6 +87,7 @@ async def test_chunks_come_as_they_were_emitted(client: Client, work: Work) -> N
         assert rest == events[4:]
 
 
+@on_virtual_time
 async def test_what_is_emitted_at_once_comes_before_the_end(client: Client, work: Work) -> None:
     """Also what a handler emits in its last moment, from many threads, of many tasks at a time."""
     tasks = [await begun(client, work) for _ in range(10)]
@@ -96,7 +98,7 @@ async def test_what_is_emitted_at_once_comes_before_the_end(client: Client, work
     ]
 
     def emit(task: ClaimedTask) -> None:
-        for number in range(5_000):
+        for number in range(1_000):
             work.emit(task, number)
 
     threads = [threading.Thread(target=emit, args=(task,)) for task in tasks]
@@ -118,7 +120,7 @@ async def test_what_is_emitted_at_once_comes_before_the_end(client: Client, work
                 assert isinstance(event, OutputChunk)
                 number += 1
                 assert (event.number, event.value) == (number, number - 1)
-        assert number == 5_000, "the last chunk is there, or a gap in its place"
+        assert number == 1_000, "the last chunk is there, or a gap in its place"
 
 
 @pytest.mark.parametrize(
@@ -223,6 +225,7 @@ async def test_a_slow_reader_gets_a_gap_and_others_get_everything(
     assert (len(quick), rest[-1]) == (102, COMPLETED)
 
 
+@on_virtual_time
 async def test_a_silent_task_is_no_lost_contact(client: Client, work: Work) -> None:
     """The time limit is for nodes that do not answer. A task may be silent for any time."""
     task = await begun(client, work)

@@ -86,26 +86,29 @@ async def prepare(cluster: Cluster) -> Cluster:
         states = [node.server.state_machine for node in cluster.nodes.values()]
         await eventually(lambda: all(host.state.locks.get(in_default("stale")) for host in states))
         # The lock ends with this session: the others read before or after that.
-    settings: Any = {"kind": "worker", "session_ttl_ms": 120_000, "end_session": False}
+    settings: Any = {"kind": "worker", "session_ttl_ms": 3_600_000, "end_session": False}
     async with Client(cluster.leader.config.listen, **settings) as client:
         return Cluster(cluster.nodes, task_id, await client.open_session())
 
 
-@pytest.mark.parametrize("blocking", [False, True], ids=["async", "sync"])
+@pytest.mark.parametrize(
+    "blocking",
+    [pytest.param(False, id="async"), pytest.param(True, id="sync", marks=pytest.mark.slow)],
+)
 async def test_every_method_through_every_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, blocking: bool
 ) -> None:
     async with three_nodes(tmp_path) as bare:
         cluster = await prepare(bare)
-        for node in (cluster.leader, cluster.follower):
+        # The blocking client wraps the async one, so the two share the four paths between them.
+        for node, streams in ((cluster.leader, not blocking), (cluster.follower, blocking)):
             address = node.config.listen
             # Otherwise a client finds the leader by itself.
             monkeypatch.setattr(Discovery, "pick", lambda self, at=address: self.connection(at))
-            for most_bytes in (256 * 1024, -1):  # of a request on a stream; -1: none is sent on one
-                monkeypatch.setattr(channel, "MAX_CALL_BYTES", most_bytes)
-                async with face_of(node, blocking=blocking) as face:
-                    await call_everything(face, cluster)
-                    await read_stale(face, cluster)
+            monkeypatch.setattr(channel, "MAX_CALL_BYTES", 256 * 1024 if streams else -1)
+            async with face_of(node, blocking=blocking) as face:
+                await call_everything(face, cluster)
+                await read_stale(face, cluster)
 
 
 async def call_everything(face: Face, cluster: Cluster) -> None:

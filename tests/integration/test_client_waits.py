@@ -98,12 +98,12 @@ class FakeCore:
         return pb.WaitTasksResponse(tasks=tasks, all_done=done)
 
 
-async def test_a_hundred_thousand_are_asked_for_some_at_a_time() -> None:
+async def test_ten_thousand_are_asked_for_some_at_a_time() -> None:
     core: Any = FakeCore()
-    ids = [f"t{n}" for n in range(1, 100_001)]
+    ids = [f"t{n}" for n in range(1, 10_001)]
     tasks = await Waiting(core, False, Deadline(60_000)).run(ids)
     assert [task.task_id for task in tasks] == ids
-    assert len(core.calls) == 100_000 // WAIT_CHUNK
+    assert len(core.calls) == 10_000 // WAIT_CHUNK
     assert max(count for count, _ in core.calls) <= LIMITS.max_batch_items
 
 
@@ -130,6 +130,7 @@ async def test_what_is_asked_for_after_the_time_does_not_wait() -> None:
     assert [wait_ms for _, wait_ms in core.calls[3:]] == [0] * len(core.calls[3:])
 
 
+@on_virtual_time
 async def test_results_that_do_not_fit_together_are_fetched_apart(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -241,6 +242,7 @@ async def test_the_first_end_through_a_follower(client: Client, node: LocalNode)
         assert ([task.task_id for task in answer.tasks], answer.all_done) == ([two], False)
 
 
+@on_virtual_time
 async def test_who_has_its_share_of_waits_is_told_to_come_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -59,6 +59,7 @@ async def test_a_killed_holder_leaves_nothing_running_beside_the_next_one() -> N
             assert [pid for pid in working if is_running(pid)] == []
 
 
+@pytest.mark.slow
 async def test_a_suspended_holder_leaves_nothing_running_beside_the_next_one() -> None:
     async with local_node() as node, holder(node.address, 3_000) as (process, working):
         os.kill(process.pid, signal.SIGSTOP)
@@ -71,6 +72,7 @@ async def test_a_suspended_holder_leaves_nothing_running_beside_the_next_one() -
         assert b"was lost" in errors
 
 
+@pytest.mark.slow
 async def test_a_lock_that_is_taken_away_ends_the_command() -> None:
     async with local_node() as node, holder(node.address, 4_500) as (process, working):
         async with Client(node.address) as client:

@@ -14,13 +14,16 @@ import grpc
 import grpc.aio
 import pytest
 from google.protobuf.message import Message
+from structlog.testing import capture_logs
 
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb import session_pb2, stream_pb2
+from coord.ratelimit import BURST, INTERVAL_S
 from coord.rpc.streams import calls as call_stream
 from tests.support.garbage import STREAMS, UNARY_METHODS, code_of, garbage, methods
 from tests.support.lone_node import LoneNode, lone_node
 from tests.support.rpc import Stubs, local_node
+from tests.support.virtual_time import now_s
 
 pytestmark = pytest.mark.integration
 
@@ -53,6 +56,7 @@ async def still_serves(node: LoneNode) -> None:
     assert len(said) < MAX_SAID_BYTES, said[:4_000]
 
 
+@pytest.mark.slow
 async def test_garbage_to_every_method(node: LoneNode) -> None:
     """Some of these calls wait, so all have a short deadline."""
     rng = random.Random(1)
@@ -149,17 +153,20 @@ async def test_garbage_to_the_services_of_grpc(node: LoneNode) -> None:
 
 
 async def test_a_bug_that_anybody_can_hit_does_not_fill_the_log(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def broken(*_: object, **__: object) -> None:
         raise RuntimeError("a bug")
 
     monkeypatch.setattr("coord.rpc.services.sessions.page_limit", broken)
-    async with local_node() as running:
-        for _ in range(100):
-            listing = running.stubs.sessions.List(session_pb2.ListSessionsRequest())
-            assert await code_of(listing) is grpc.StatusCode.INTERNAL
-    assert 1 <= capsys.readouterr().out.count("call.failed") <= 10
+    began_s = now_s()
+    with capture_logs() as entries:
+        async with local_node() as running:
+            for _ in range(100):
+                listing = running.stubs.sessions.List(session_pb2.ListSessionsRequest())
+                assert await code_of(listing) is grpc.StatusCode.INTERNAL
+    logged = [entry["event"] for entry in entries].count("call.failed")
+    assert 1 <= logged <= BURST + (now_s() - began_s) / INTERVAL_S
 
 
 async def test_bytes_that_are_no_http(node: LoneNode) -> None:

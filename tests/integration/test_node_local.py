@@ -354,6 +354,7 @@ async def test_cluster(node: LocalNode) -> None:
     assert (await refused(transfer))[1] == "TRANSFER_FAILED"
 
 
+@on_virtual_time
 async def test_many_keep_alives_are_one_write() -> None:
     async with local_node(hold_back_ms=1_500) as node:
         sessions = [await node.stubs.open_session(ttl_ms=60_000) for _ in range(20)]
@@ -367,6 +368,7 @@ async def test_many_keep_alives_are_one_write() -> None:
         assert node.log_index() == before + 1
 
 
+@on_virtual_time
 async def test_a_keep_alive_is_not_held_back_until_its_session_is_gone() -> None:
     async with local_node(hold_back_ms=5_000) as node:
         session_id = await node.stubs.open_session(ttl_ms=3_000)

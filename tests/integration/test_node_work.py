@@ -15,6 +15,7 @@ from coord.replication.port import Member
 from coord.rpc.status import reason_in
 from coord.rpc.streams import work as work_stream
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node, work_streams
+from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 from tests.support.worker import Worker, complete, submit
 
@@ -64,25 +65,24 @@ async def test_no_more_tasks_come_than_slots_are_free(node: LocalNode) -> None:
     assert len(state.queues[in_default("q")].ready) == 2, "claimed for a worker that had no slot"
 
 
+@on_virtual_time
 async def test_a_claim_waits_without_logging_and_is_made_again(node: LocalNode) -> None:
     worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=3_000)
     await worker.greet(free_slots=1, claim_sequences=[1])
     logged = node.log_index()
-    loop = asyncio.get_running_loop()
     for _ in range(4):  # together twice the wait of a claim
-        until = loop.time() + 0.5
-        await eventually(lambda at=until: loop.time() > at)  # type: ignore[misc]
+        await asyncio.sleep(0.5)
         worker.clock_ms += 5_000
         await worker.say()
     assert node.log_index() == logged
     await submit(node)
-    await worker.say()  # after a stall, it has been silent for too long
     await eventually(lambda: worker.tasks)
     (since_ms,) = [a.since_clock_ms for m in worker.messages for a in m.assignments]
     # In the worker's own time; the claim was made up to a wait earlier.
     assert 1_017_000 < since_ms <= 1_023_000
 
 
+@on_virtual_time
 async def test_a_worker_that_is_silent_is_sent_nothing_until_it_speaks(node: LocalNode) -> None:
     worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=3_000)
     await worker.greet(free_slots=1, claim_sequences=[1])
@@ -110,6 +110,7 @@ async def test_a_cancelled_task_is_told_at_once(node: LocalNode) -> None:
     assert len(work_streams(node.server).leases) == 0
 
 
+@on_virtual_time
 async def test_an_expired_lease_is_told_and_a_settled_one_is_not(node: LocalNode) -> None:
     await submit(node, 2)
     worker = Worker(node, await node.stubs.open_session(), lease_ttl_ms=2_000)
@@ -171,6 +172,7 @@ async def test_a_worker_that_stops_is_told_what_is_unused(node: LocalNode) -> No
     await worker.end()
 
 
+@on_virtual_time
 async def test_the_end_of_the_session_ends_the_stream(node: LocalNode) -> None:
     worker = Worker(node, await node.stubs.open_session(ttl_ms=200))
     await worker.greet(free_slots=1, claim_sequences=[1])
@@ -180,6 +182,7 @@ async def test_the_end_of_the_session_ends_the_stream(node: LocalNode) -> None:
     assert await unknown.refusal() == "SESSION_NOT_FOUND"
 
 
+@on_virtual_time
 async def test_the_end_of_a_session_is_told_to_its_own_streams_only(
     node: LocalNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:

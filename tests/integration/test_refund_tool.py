@@ -52,6 +52,7 @@ async def run(
         pytest.param(1_000, marks=[pytest.mark.long, pytest.mark.timeout(1_800)]),
     ],
 )
+@pytest.mark.slow
 async def test_no_refund_is_paid_twice(
     processes: ForkServerContext, tmp_path: Path, times: int
 ) -> None:

@@ -168,6 +168,7 @@ async def test_handlers_get_a_token_of_their_own_and_leave_none_behind(
         assert _secret(bot) not in process.log
 
 
+@pytest.mark.slow
 async def test_commands_in_any_language_get_a_token_of_their_own(
     admin: Client, bot: str, tmp_path: Path
 ) -> None:

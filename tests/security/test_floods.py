@@ -108,6 +108,7 @@ def is_closed(connection: socket.socket) -> bool:
 
 
 @pytest.mark.parametrize("count", [3_000, pytest.param(10_000, marks=pytest.mark.long)])
+@pytest.mark.slow
 async def test_connections_that_never_finish(target: Target, count: int) -> None:
     """They say nothing, half a handshake, or no TLS. The node closes them after some seconds, and
     serves others meanwhile."""

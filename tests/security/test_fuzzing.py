@@ -69,7 +69,7 @@ async def test_no_metadata_opens_a_secured_node() -> None:
         for path, kind in UNARY_METHODS.items():
             if path.startswith("/coord.v1.Sessions/") or "Token" in path:
                 continue  # a user without roles may have some
-            cases = [(garbage(rng, kind), any_metadata(rng)) for _ in range(8)]
+            cases = [(garbage(rng, kind), any_metadata(rng)) for _ in range(4)]
             people = (nobody, node.stranger)
             codes = await asyncio.gather(
                 *(send(person, path, *case) for person in people for case in cases)

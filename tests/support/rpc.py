@@ -136,7 +136,7 @@ async def local_node(
     `level`: the highest feature level that its build is said to support. `wiring`: of the server:
     its services, streams and interceptors."""
     settings = replace(settings, **changes)
-    member = Member(settings.node_id, "", "127.0.0.1:1")
+    member = Member(settings.node_id, "", MemoryPort().address if is_virtual() else "127.0.0.1:1")
     kind = FollowerReplicator if follower else LocalReplicator
     server = RpcServer(
         settings,
