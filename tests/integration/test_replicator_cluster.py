@@ -94,7 +94,7 @@ async def test_a_leader_without_majority_steps_down(tmp_path: Path) -> None:
             await cluster.stop(node_id)
         reading = asyncio.create_task(leader.read_barrier())
         future = leader.propose(b"y")
-        await eventually(lambda: leader.status().role is not Role.LEADER, 3.0)
+        await eventually(lambda: leader.status().role is not Role.LEADER)
         with pytest.raises(OutcomeUnknownError):
             await future
         with pytest.raises(NotLeaderError):

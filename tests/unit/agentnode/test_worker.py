@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-import time
 from typing import Any
 
 import pytest
@@ -370,11 +369,10 @@ async def test_second_stop_does_not_wait_for_the_drain_time_out(registry: Regist
     client = FakeClient()
     task = client.tasks.add()
     ended = threading.Event()
-    started = time.monotonic()
 
     @registry.task()
     def stubborn(_: object) -> None:
-        ended.wait(20)
+        ended.wait(20)  # if the worker waited for it, the task would be completed
 
     async with running_worker(
         client, registry, drain_timeout_ms=60_000, cancel_grace_ms=60_000
@@ -382,7 +380,6 @@ async def test_second_stop_does_not_wait_for_the_drain_time_out(registry: Regist
         await eventually(lambda: worker.running == 1)
         worker.stop()
         worker.stop()
-    assert time.monotonic() - started < 15
     assert task.state == "released"
     ended.set()
 

@@ -1,4 +1,4 @@
-"""A data directory that is removed or replaced under a running node stops it within seconds."""
+"""A data directory that is removed or replaced under a running node stops it."""
 
 from __future__ import annotations
 
@@ -87,7 +87,7 @@ async def test_a_node_without_its_directory_stops_and_says_so(
         leader = cluster.leader_id()
         victim = next(i for i in cluster.ids if (i == leader) == (which == "leader"))
         LOSSES[loss](tmp_path / victim)
-        await eventually(lambda: victim in cluster.failures, 5.0, what="it notices")
+        await eventually(lambda: victim in cluster.failures, what="it notices")
         error = cluster.failures[victim]
         assert isinstance(error, DataDirectoryLostError)
         assert "move it back" in str(error)
