@@ -8,6 +8,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.kv.budget import read_budget
@@ -27,7 +28,7 @@ class Store:
         self.revision = 0
 
     def apply(self, command: KvPut | KvDelete) -> None:
-        _, changed = self.kv.apply(command, self.revision + 1, 1)
+        _, changed = self.kv.apply(command, self.revision + 1, HIGHEST_LEVEL)
         self.revision += changed
 
     def put(self, key: bytes, value: bytes = b"v") -> None:
