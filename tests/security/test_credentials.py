@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -168,9 +169,9 @@ async def test_a_new_password_ends_the_tokens_of_the_old_one(node: Secured) -> N
 
 
 async def test_wrong_passwords_are_slowed_down(node: Secured) -> None:
-    reasons = [(await refused(login(node, "admin", f"guess {n}")))[1] for n in range(12)]
-    assert reasons[0] == "UNAUTHENTICATED"
-    assert reasons[-1] == "BUSY"
+    guesses = [refused(login(node, "admin", f"guess {n}")) for n in range(12)]
+    reasons = sorted(reason for _, reason, _, _ in await asyncio.gather(*guesses))
+    assert reasons == ["BUSY"] * 2 + ["UNAUTHENTICATED"] * 10
 
 
 # ---- JWTs

@@ -3,17 +3,28 @@ group does."""
 
 from __future__ import annotations
 
+import asyncio
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
+
+from tests.support.waiting import eventually
 
 ROOT = Path(__file__).resolve().parents[3]
 PYTEST = """#!/bin/sh
 echo "pytest $*"
 case "$*" in *" $FAILING "*) exit 1 ;; esac
+"""
+ENDLESS = f"""#!{sys.executable} -S
+import signal, sys, time
+signal.signal(signal.SIGINT, lambda *_: sys.exit("interrupted"))
+if "--collect-only" not in sys.argv:
+    open(f"running-{{sys.argv[sys.argv.index('-n') + 1]}}", "w").close()
+    time.sleep(600)
 """
 
 
@@ -64,3 +75,16 @@ def test_a_failure_in_any_group_fails_the_run(clone: Path, path: str, group: str
     done = run(clone, failing=path)
     assert done.returncode == 1
     assert done.stdout.splitlines()[-1].endswith(f"in: {group}")
+
+
+async def test_sigterm_interrupts_every_group(clone: Path) -> None:
+    (clone / ".venv" / "bin" / "python").write_text(ENDLESS)
+    script = await asyncio.create_subprocess_exec(
+        clone / "scripts" / "test", stdout=subprocess.PIPE
+    )
+    try:
+        await eventually(lambda: len(list(clone.glob("running-*"))) == 3, 60)
+    finally:
+        script.terminate()
+    said, _ = await script.communicate()
+    assert (script.returncode, said.splitlines()[-1]) == (143, b"interrupted")
