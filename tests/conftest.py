@@ -17,18 +17,16 @@ from coord.terminal.interrupts import take_interrupts
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE"):
     os.environ.pop(variable, None)  # of whoever runs the tests
-# By default structlog renders tracebacks with rich, which takes about 0.2 s each.
-structlog.configure(
-    processors=[
-        *structlog.get_config()["processors"][:-1],
-        structlog.dev.ConsoleRenderer(
-            colors=False, exception_formatter=structlog.dev.plain_traceback
-        ),
-    ]
-)
 take_interrupts()  # also when the suite is a background job; its children inherit it
 
 _PROCESS_STATE = (("coord.security.credentials", "_inherited"), ("agentnode.identity", "_taken"))
+# By default structlog renders tracebacks with rich, which takes about 0.2 s each.
+_LOGGING = structlog.get_config()
+_LOGGING["processors"] = [
+    *_LOGGING["processors"][:-1],
+    structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback),
+]
+structlog.configure(**_LOGGING)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -63,6 +61,7 @@ def process_as_it_was() -> Iterator[None]:
     tests differs from run to run."""
     before = dict(os.environ)
     yield
+    structlog.configure(**_LOGGING)
     for module, name in _PROCESS_STATE:
         if module in sys.modules:  # importing it would cost every run a second
             getattr(sys.modules[module], name).clear()

@@ -26,6 +26,7 @@ from tests.support.secured import authorization
 from tests.support.waiting import eventually
 
 KEEP = dt.timedelta(seconds=6)
+PAUSE_S = 0.05  # between the calls of one caller
 # A connection of its own for every call.
 OPTIONS = (("grpc.use_local_subchannel_pool", 1),)
 
@@ -48,12 +49,14 @@ class Load:
             assert found is not None
             assert found.value == str(number).encode()
             self.calls += 2
+            await asyncio.sleep(PAUSE_S)
 
     async def keep_connecting(self, node: NodePlan) -> None:
         """Make a new connection for each call, with the credentials as they are then."""
         while not self._stopping:
             await call_once(node, load_credentials(self._files.credentials))
             self.calls += 1
+            await asyncio.sleep(PAUSE_S)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -119,6 +122,7 @@ async def test_everything_is_replaced_under_load(
                         members = (await observer.cluster.status()).members
                         if all(one.certificate_expires_unix_ms > least for one in members):
                             return
+                        await asyncio.sleep(PAUSE_S)
 
             first = load_credentials(files.credentials)
             ClusterFiles(files.directory, files.plan, 500).renew()

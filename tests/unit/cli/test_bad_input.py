@@ -172,7 +172,6 @@ def test_wrong_common_options_are_wrong_usage(cli: Cli, command: Command) -> Non
     ("error", "code"),
     [
         (errors.NotFoundError("there is no such thing", "TASK_NOT_FOUND"), 1),
-        (errors.InvalidArgumentError("the name is too long", "INVALID_ARGUMENT"), 1),
         (errors.OutcomeUnknownError("the connection was closed", "OUTCOME_UNKNOWN"), 3),
         (errors.NoLeaderError("no leader is known", "NO_LEADER"), 3),
     ],

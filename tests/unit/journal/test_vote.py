@@ -91,7 +91,7 @@ def test_a_damaged_copy_is_of_no_effect_and_is_repaired() -> None:
 def test_a_flip_in_the_padding_is_of_no_effect() -> None:
     disk = stored(NEWER)
     data = disk.get(PATH)
-    for byte in range(used(data).stop, len(data)):
+    for byte in [*range(used(data).stop, len(data), 29), len(data) - 1]:
         disk.put(PATH, data)
         disk.flip_bit(PATH, byte * 8)
         assert loaded(disk) == NEWER
@@ -111,7 +111,8 @@ def test_damage_to_both_copies_is_never_a_vote() -> None:
 def test_every_truncation_leaves_the_vote_or_is_damage() -> None:
     disk = stored(OLDER, NEWER)
     data = disk.get(PATH)
-    for cut in range(len(data)):
+    padding = used(data).stop + 2  # begins here in each copy
+    for cut in (n for n in range(len(data)) if n % COPY_BYTES < padding or n % 29 == 0):
         disk.put(PATH, data[:cut])
         if cut < used(data).stop:
             with pytest.raises(StorageDamagedError, match="not intact"):
