@@ -122,6 +122,7 @@ class Door:
         self._name_source = name_source
         self._server: asyncio.Server | None = None
         self._tasks: set[asyncio.Task[None]] = set()
+        self._closed = False
 
     async def open(self, port: int = 0) -> int:
         """Listen on a port, or on any free one if it is 0. Return the port."""
@@ -130,8 +131,9 @@ class Door:
         return listening
 
     async def close(self) -> None:
+        self._closed = True
         if self._server is not None:
-            self._server.close()
+            await stop_listening(self._server)
         for task in tuple(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -139,6 +141,9 @@ class Door:
             await self._server.wait_closed()
 
     async def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        if self._closed:
+            writer.transport.abort()  # accepted just before `close`, which could not cancel it yet
+            return
         task = asyncio.current_task()
         assert task is not None
         self._tasks.add(task)
@@ -166,6 +171,20 @@ class Door:
             onward.transport.abort()
             raise
         onward.close()  # sends the data that is written but not yet taken
+
+
+async def stop_listening(server: asyncio.Server) -> None:
+    """Close a server without leaking a connection that it has just accepted.
+
+    asyncio creates the transport one turn after it accepts a socket, and never closes the socket if
+    the server was closed in between. So stop accepting first, and close one turn later.
+    """
+    try:
+        for listening in server.sockets:
+            asyncio.get_running_loop().remove_reader(listening.fileno())
+        await asyncio.sleep(0)
+    finally:
+        server.close()
 
 
 async def _until_may_open(forth: Link, back: Link) -> None:

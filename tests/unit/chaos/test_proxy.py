@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
+import socket
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
@@ -198,3 +200,18 @@ async def test_the_owner_of_a_connection_is_found() -> None:
     await writer.wait_closed()
     server.close()
     await server.wait_closed()
+
+
+@pytest.mark.parametrize("turns", range(6))
+async def test_a_connection_that_arrives_while_the_door_closes_is_closed(
+    path: Path, turns: int
+) -> None:
+    """The event loop takes several turns to accept a connection; the door may close in any."""
+    with socket.create_connection(("127.0.0.1", path.door.port)) as late:
+        late.setblocking(False)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await path.door.close()
+        with contextlib.suppress(ConnectionResetError):
+            received = asyncio.get_running_loop().sock_recv(late, 1)
+            assert await asyncio.wait_for(received, SOON_S) == b""
