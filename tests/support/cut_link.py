@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator
 
+from chaos.testbed.proxy import stop_listening
+
 
 class Link:
     """Passes bytes on while it is whole."""
@@ -17,6 +19,7 @@ class Link:
         self._whole = asyncio.Event()
         self._whole.set()
         self._pumps: set[asyncio.Task[None]] = set()
+        self._closed = False
 
     def cut(self) -> None:
         """From now on nothing arrives; connections stay open."""
@@ -27,7 +30,15 @@ class Link:
         self._whole.set()
 
     async def accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        there, back = await asyncio.open_connection(self._host, self._port)
+        try:
+            there, back = await asyncio.open_connection(self._host, self._port)
+        except BaseException:
+            writer.close()
+            raise
+        if self._closed:
+            writer.close()
+            back.close()
+            return
         for source, sink in ((reader, back), (there, writer)):
             task = asyncio.create_task(self._pump(source, sink))
             self._pumps.add(task)
@@ -39,6 +50,11 @@ class Link:
         for pump in pumps:
             pump.cancel()
         await asyncio.gather(*pumps, return_exceptions=True)
+
+    async def close(self) -> None:
+        """End every connection, including those that are still being set up."""
+        self._closed = True
+        await self.reset()
 
     async def _pump(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         try:
@@ -63,6 +79,6 @@ async def link_to(target: str) -> AsyncIterator[Link]:
     try:
         yield link
     finally:
-        server.close()
-        await link.reset()
+        await stop_listening(server)
+        await link.close()
         await server.wait_closed()
