@@ -14,7 +14,7 @@ from chaos.commands.failing import fail
 from chaos.commands.run import lacks, workload_names
 from chaos.histories.verdicts import EXIT_CODE, VERDICT_STYLE, word, worst
 from chaos.report.index import write_document, write_index
-from chaos.run.matrix import Cell, CellResult, latest, load, order, run_cells
+from chaos.run.matrix import Cell, CellResult, load, order, run_cells, worst_per_cell
 from chaos.run.schedule import ScheduleError, parse_specs
 from chaos.testbed.cluster import NETWORKS
 from chaos.workloads import WORKLOADS
@@ -58,7 +58,10 @@ def matrix(
         bool, typer.Option("--secure", help="With TLS, credentials and rules.")
     ] = False,
     again: Annotated[
-        bool, typer.Option("--again", help="Also run again what was not valid, with its seed.")
+        bool,
+        typer.Option(
+            "--again", help="Repeat the cells that were not valid. The worst verdict still counts."
+        ),
     ] = False,
     jobs: Annotated[int, whole("--jobs", low=1, high=16, help="Runs at the same time.")] = 1,
     seed: Annotated[int, whole("--seed", help="Decides the order, and each run's seed.")] = 0,
@@ -74,13 +77,13 @@ def matrix(
 ) -> None:
     """Run every nemesis against every workload until the budget is used up.
 
-    A later call with the same --out continues where this one stopped. Exit codes: 0 if every cell
-    so far is valid (by its last run), 1 if one is invalid, 2 if one is unknown or there is none.
+    A later call with the same --out continues where this one stopped. Exit codes: 0 if every run
+    so far is valid, 1 if one is invalid, 2 if one is unknown or there is none.
     """
     cells = order(cells_of(nodes, workload, nemesis, network, duration, secure=secure), seed)
     console = Console(emoji=False)
     wanted = set(cells)
-    before = latest(load(out))
+    before = worst_per_cell(load(out))
     done = sum(one.cell in wanted and (one.valid is True or not again) for one in before)
     console.print(f"{len(cells)} runs, {done} of them done before; {budget:g} s", highlight=False)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat SIGTERM like Ctrl-C
@@ -90,8 +93,8 @@ def matrix(
                 write_index(out)
                 _show(console, f"{number}/{len(cells)}", result)
     except KeyboardInterrupt:
-        console.print("interrupted; asked again, it goes on here")
-    results = latest(load(out))
+        console.print("interrupted; run the same command to continue")
+    results = load(out)
     write_index(out)
     if document is not None:
         write_document(document, out)

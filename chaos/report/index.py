@@ -13,7 +13,7 @@ from chaos.nemeses import NEMESES
 from chaos.report.matrix_plot import in_order, matrix_plot
 from chaos.report.pieces import badge, figure_row, milliseconds, page, section, table, words
 from chaos.report.png import can_draw, draw
-from chaos.run.matrix import CELLS, CellResult, latest, load
+from chaos.run.matrix import CellResult, load, worst_per_cell
 
 Grid = Mapping[tuple[str, str], CellResult]
 PICTURE = "matrix.png"
@@ -38,7 +38,7 @@ def _write_document(path: Path, picture: Path, results: Sequence[CellResult]) ->
     where = picture.relative_to(path.parent).as_posix()
     path.write_text(_document(results, where), encoding="utf-8")
     if can_draw():
-        picture.write_bytes(draw(matrix_plot(latest(results))))
+        picture.write_bytes(draw(matrix_plot(worst_per_cell(results))))
 
 
 def _figures(results: Sequence[CellResult]) -> dict[str, str]:
@@ -51,14 +51,14 @@ def _figures(results: Sequence[CellResult]) -> dict[str, str]:
 
 
 def _page(results: Sequence[CellResult]) -> str:
-    last = latest(results)
-    valid = worst(result.valid for result in last) if last else "unknown"
+    counted = worst_per_cell(results)
+    valid = worst(result.valid for result in counted) if counted else "unknown"
     return page(
         f"chaos matrix: {word(valid)}",
         f"<header><div><h1>Chaos matrix</h1></div>{badge(valid)}</header>"
         + figure_row(_figures(results)),
-        section("All together", words("The number of runs in each cell."), matrix_plot(last)),
-        *(_grid(title, grid) for title, grid in _grids(last).items()),
+        section("All together", words("The number of runs in each cell."), matrix_plot(counted)),
+        *(_grid(title, grid) for title, grid in _grids(counted).items()),
         _trouble(results),
     )
 
@@ -87,14 +87,14 @@ def _cell(result: CellResult | None) -> str:
         return ""
     told = f"{result.calls:,} calls, {result.faults} faults, seed {result.seed}, longest write gap "
     told += milliseconds(result.longest_write_gap_ms)
-    link = f"{CELLS}/{result.cell.name}/report.html"
+    link = f"{result.folder}/report.html"
     shown = badge(result.valid, small=True)
     return f'<a href="{escape(link)}" title="{escape(told)}">{shown}</a>'
 
 
 def _trouble(results: Sequence[CellResult]) -> str:
     lines = [f'<p class="mono wrong">{escape(line)}</p>' for line in _not_valid(results)]
-    return section("What was not valid", *lines) if lines else ""
+    return section("Runs that were not valid", *lines) if lines else ""
 
 
 def _not_valid(results: Sequence[CellResult]) -> Iterator[str]:
@@ -104,30 +104,30 @@ def _not_valid(results: Sequence[CellResult]) -> Iterator[str]:
         if result.valid is True:
             continue
         final = last[result.cell]
-        again = "" if final is result else f" (played again: {word(final.valid)})"
+        again = "" if final is result else f" (repeated: {word(final.valid)})"
         yield f"{word(result.valid)}{again}: {result.replay or result.cell.name}"
         yield from filter(None, (*result.anomalies, result.trouble))
 
 
 def _document(results: Sequence[CellResult], picture: str) -> str:
     """Return the document, with the seed of each run."""
-    last = latest(results)
+    counted = worst_per_cell(results)
     figures = _figures(results)
-    verdict = word(worst(result.valid for result in last)) if last else "unknown"
+    verdict = word(worst(result.valid for result in counted)) if counted else "unknown"
     lines = [
-        "# A matrix that was played",
+        "# Chaos matrix",
         "",
         f"{figures['runs']} runs, {figures['minutes']} minutes of running in all, "
         f"{figures['calls']} calls, {figures['faults']} faults. Verdict: {verdict}.",
         "",
         f"![Runs by nemesis and workload, coloured by verdict]({picture})",
         "",
-        *_how_to_repeat(last),
+        *_how_to_repeat(counted),
     ]
-    for title, grid in _grids(last).items():
+    for title, grid in _grids(counted).items():
         lines += ["", f"## {title}", "", *_markdown(grid)]
     if wrong := list(_not_valid(results)):
-        lines += ["", "## What was not valid", "", *(f"    {line}" for line in wrong)]
+        lines += ["", "## Runs that were not valid", "", *(f"    {line}" for line in wrong)]
     return "\n".join(lines) + "\n"
 
 
@@ -136,7 +136,7 @@ def _how_to_repeat(results: Sequence[CellResult]) -> list[str]:
     seconds = " or ".join(f"`--duration {one:g}`" for one in durations)
     return [
         "Each cell holds the verdict and the seed of a run. `chaos run --quiet 0.5:2` with "
-        f"{seconds} and its nodes, network, nemesis, workloads and seed plays it again.",
+        f"{seconds} and its nodes, network, nemesis, workloads and seed repeats it.",
     ]
 
 

@@ -61,4 +61,4 @@ def _key(plot: Plot, y: float) -> None:
     for n, kind in enumerate(("valid", "unknown", "INVALID", "none")):
         x = NAMES + n * KEY_WIDTH
         plot.rect(x, y, 14, 14, f"verdict {kind}")
-        plot.text(x + 20, y + 11, "not played" if kind == "none" else kind, "tick")
+        plot.text(x + 20, y + 11, "not run" if kind == "none" else kind, "tick")

@@ -2,7 +2,7 @@
 
 Each cell of the matrix is one `chaos run` with a process and a directory of its own. Its result is
 one line in `matrix.jsonl`. Cells that have a line are not run again, so a matrix that was stopped
-continues where it was.
+continues where it was. A cell that is repeated on request keeps the worst of its verdicts.
 
 The order is drawn from the seed and spread evenly, so that a short budget covers a bit of
 everything. Each cell's seed is drawn from the seed and the cell's name, so that it does not depend
@@ -20,11 +20,11 @@ import sys
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Generator, Hashable, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, Self
 
-from chaos.histories.verdicts import Verdict
+from chaos.histories.verdicts import Verdict, worst
 
 LINES = "matrix.jsonl"
 CELLS = "cells"
@@ -57,7 +57,7 @@ class Cell:
 @dataclass(frozen=True, slots=True)
 class CellResult:
     """The result of a cell. `valid` is also "unknown" if the run broke down; `trouble` then says
-    how."""
+    how. `attempt` counts the runs of the cell."""
 
     cell: Cell
     seed: int
@@ -69,6 +69,16 @@ class CellResult:
     longest_write_gap_ms: int = 0
     anomalies: tuple[str, ...] = field(default=())
     trouble: str = ""
+    attempt: int = 1
+
+    @property
+    def folder(self) -> str:
+        return _folder(self.cell, self.attempt)
+
+
+def _folder(cell: Cell, attempt: int) -> str:
+    """Return the folder of a run within that of the matrix. A repeat overwrites no evidence."""
+    return f"{CELLS}/{cell.name}" + (f".{attempt}" if attempt > 1 else "")
 
 
 def order(cells: Sequence[Cell], seed: int) -> list[Cell]:
@@ -102,9 +112,14 @@ def load(out: Path) -> list[CellResult]:
     return [_from_json(json.loads(line)) for line in lines if line]
 
 
-def latest(results: Sequence[CellResult]) -> list[CellResult]:
-    """Return the last result of every cell. It is the one that counts if the cell was run again."""
-    return list({result.cell: result for result in results}.values())
+def worst_per_cell(results: Sequence[CellResult]) -> list[CellResult]:
+    """Return the result that counts for each cell: the first one with its worst verdict."""
+    found: dict[Cell, CellResult] = {}
+    for result in results:
+        before = found.setdefault(result.cell, result)
+        if worst((before.valid, result.valid)) != before.valid:
+            found[result.cell] = result
+    return list(found.values())
 
 
 def run_cells(
@@ -123,7 +138,9 @@ def run_cells(
     the runs under way have stopped in an orderly way.
     """
     out.mkdir(parents=True, exist_ok=True)
-    done = {one.cell for one in latest(load(out)) if one.valid is True or not again}
+    before = load(out)
+    attempts = Counter(one.cell for one in before)
+    done = {one.cell for one in worst_per_cell(before) if one.valid is True or not again}
     left = deque(cell for cell in cells if cell not in done)
     ends_at = time.monotonic() + budget_s
     under_way: list[_Process] = []
@@ -133,7 +150,8 @@ def run_cells(
                 if time.monotonic() + left[0].duration_s + AROUND_S > ends_at:
                     left.clear()
                 else:
-                    under_way.append(_Process.start(left.popleft(), out, seed))
+                    cell = left.popleft()
+                    under_way.append(_Process.start(cell, out, seed, attempts[cell] + 1))
             if not under_way:
                 return
             time.sleep(LOOK_EVERY_S)
@@ -156,13 +174,14 @@ class _Process:
 
     cell: Cell
     seed: int
+    attempt: int
     directory: Path
     popen: subprocess.Popen[bytes]
     started: float
 
     @classmethod
-    def start(cls, cell: Cell, out: Path, matrix_seed: int) -> Self:
-        directory, seed = out / CELLS / cell.name, cell.seed(matrix_seed)
+    def start(cls, cell: Cell, out: Path, matrix_seed: int, attempt: int) -> Self:
+        directory, seed = out / _folder(cell, attempt), cell.seed(matrix_seed)
         directory.mkdir(parents=True, exist_ok=True)
         command = [
             *(sys.executable, "-m", "chaos", "run", "--out", str(directory)),
@@ -176,7 +195,7 @@ class _Process:
             # A session of its own, so that an interrupt reaches the process only from here, and
             # only once.
             popen = subprocess.Popen(command, stdout=log, stderr=log, start_new_session=True)
-        return cls(cell, seed, directory, popen, time.monotonic())
+        return cls(cell, seed, attempt, directory, popen, time.monotonic())
 
     @property
     def took_s(self) -> float:
@@ -194,8 +213,9 @@ class _Process:
         self.popen.send_signal(signal.SIGINT)
 
     def result(self) -> CellResult:
-        code = self.popen.returncode
-        return read_result(self.cell, self.seed, self.directory, round(self.took_s, 1), code)
+        took_s, code = round(self.took_s, 1), self.popen.returncode
+        found = read_result(self.cell, self.seed, self.directory, took_s, code)
+        return replace(found, attempt=self.attempt)
 
 
 def read_result(cell: Cell, seed: int, directory: Path, took_s: float, code: int) -> CellResult:
@@ -203,7 +223,7 @@ def read_result(cell: Cell, seed: int, directory: Path, took_s: float, code: int
     try:
         found: dict[str, Any] = json.loads((directory / "results.json").read_text("utf-8"))
     except (OSError, ValueError):
-        trouble = f"no results, exit code {code}; see {CELLS}/{cell.name}/run.log"
+        trouble = f"no results, exit code {code}; see {CELLS}/{directory.name}/run.log"
         return CellResult(cell, seed, "unknown", took_s, trouble=trouble)
     judged = {**found["workloads"], **found["promises"]}
     return CellResult(

@@ -12,12 +12,13 @@ from typer.testing import CliRunner
 
 from chaos.cli import app
 from chaos.commands.matrix import cells_of
+from chaos.histories.verdicts import Verdict, word
 from chaos.nemeses import NEMESES
 from chaos.nemeses.agents import AGENTS
 from chaos.report.index import PICTURE, write_index
 from chaos.report.matrix_plot import matrix_plot
 from chaos.run import matrix
-from chaos.run.matrix import LINES, Cell, CellResult, latest, load, order, read_result, run_cells
+from chaos.run.matrix import LINES, Cell, CellResult, load, order, read_result, run_cells
 from chaos.workloads import WORKLOADS
 
 CELL = Cell(3, "proxy", "kill:leader+delay", "set,bank", 5.0)
@@ -121,22 +122,39 @@ def test_the_index_shows_each_run_and_what_was_wrong(tmp_path: Path) -> None:
     assert "    INVALID: chaos run --seed 7\n    <lost>" in table
 
 
-def test_what_was_not_valid_can_be_played_again_and_is_not_forgotten(
+def test_a_repeat_keeps_the_files_of_the_first_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    bad = replace(GOOD, valid=False, anomalies=("set: lost",))
-    keep(tmp_path, bad)
+    stand_in(tmp_path, monkeypatch, "echo first")
+    (first,) = run_cells([CELL], tmp_path, 0, 100.0)
     assert list(run_cells([CELL], tmp_path, 0, 100.0)) == []
-    stand_in(tmp_path, monkeypatch, "exit 0")
-    (again,) = run_cells([CELL], tmp_path, 0, 100.0, again=True)
-    assert load(tmp_path) == [bad, again]
-    assert latest(load(tmp_path)) == [again]
-    keep(tmp_path, bad, GOOD)
-    assert list(run_cells([CELL], tmp_path, 0, 100.0, again=True)) == []
-    write_index(tmp_path)
-    told = (tmp_path / "index.md").read_text(encoding="utf-8")
-    assert "Verdict: valid." in told
-    assert "INVALID (played again: valid): chaos run --seed 7" in told
+    stand_in(tmp_path, monkeypatch, "echo second")
+    (second,) = run_cells([CELL], tmp_path, 0, 100.0, again=True)
+    assert load(tmp_path) == [first, second]
+    logs = [(tmp_path / run.folder / "run.log").read_text() for run in (first, second)]
+    assert logs == ["first\n", "second\n"]
+    assert second.trouble.endswith(f"{second.folder}/run.log")
+
+
+@pytest.mark.parametrize(
+    ("verdicts", "shown", "code"),
+    [
+        ((False, True), "INVALID", 1),
+        (("unknown", True), "unknown", 2),
+        (("unknown", False), "INVALID", 1),
+    ],
+)
+def test_a_repeat_never_improves_the_verdict(
+    tmp_path: Path, verdicts: tuple[Verdict, ...], shown: str, code: int
+) -> None:
+    keep(tmp_path, *(replace(GOOD, valid=valid) for valid in verdicts))
+    ended = CliRunner().invoke(app, ["matrix", "--out", str(tmp_path), "--budget", "0"])
+    assert ended.exit_code == code
+    document = (tmp_path / "index.md").read_text(encoding="utf-8")
+    assert f"Verdict: {shown}." in document
+    assert f"| kill:leader+delay | {shown} 7 |" in document
+    assert f"(repeated: {word(verdicts[-1])}): chaos run --seed 7" in document
+    assert f"chaos matrix: {shown}" in (tmp_path / "index.html").read_text(encoding="utf-8")
 
 
 def test_the_picture_counts_a_run_for_each_of_its_workloads(tmp_path: Path) -> None:
