@@ -58,7 +58,8 @@ class SteeredMachine:
 def main(folder: Path) -> int:
     """Serve until told to stop. Return an exit code of `coord serve`."""
     steered = SteeredMachine(folder)
-    machine = Hardware(steered.disk, steered.monotonic.now_ns, steered.wall.now_ns)
+    now_ns = steered.monotonic.now_ns
+    machine = Hardware(steered.disk, now_ns, steered.wall.now_ns, lambda: now_ns() / 1e9)
     return run(load_config(config_file=folder / "node.toml"), machine, steered.make_loop)
 
 

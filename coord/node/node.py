@@ -34,6 +34,7 @@ from coord.replication.port import (
     StateMachine,
 )
 from coord.replication.replicator import PySyncObjReplicator
+from coord.replication.responsive_clock import seconds_passed
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
 from coord.rpc.server import RpcServer, ServerSettings
 from coord.runtime.cluster_clock import ClusterClock
@@ -67,6 +68,7 @@ class Hardware:
     fs: FileSystem = field(default_factory=OsFileSystem)
     monotonic_ns: Callable[[], int] = time.monotonic_ns
     wall_ns: Callable[[], int] = time.time_ns
+    lease_clock: Callable[[], float] = seconds_passed  # for the leader lease and stale reads
 
 
 class Node:
@@ -194,6 +196,7 @@ class Node:
             machine,
             fs=own.fs,
             clock=lambda: own.monotonic_ns() / 1e9,
+            lease_clock=own.lease_clock,
             wall=lambda: own.wall_ns() / 1e9,
             security=self.security.peers if self.security else None,
         )

@@ -8,7 +8,6 @@ from coord.replication.callers import Callers
 from coord.replication.driver import ReplicaDriver
 from coord.replication.peers.transport import PeerTransport
 from coord.replication.port import Role
-from coord.replication.responsive_clock import seconds_passed
 from coord.replication.storage.storage import LogStorage
 
 
@@ -24,6 +23,7 @@ class NodePorts:
         callers: Callers,
         transport: PeerTransport,
         storage: LogStorage,
+        real_now: Callable[[], float],
         wall_ms: Callable[[], int],
         role_changed: Callable[[], None],
         talk_to: Callable[[dict[str, str]], None],
@@ -34,15 +34,12 @@ class NodePorts:
         self._role_changed = role_changed
         self._talk_to = talk_to
         self.now = driver.now
+        self.real_now = real_now
         self.wall_ms = wall_ms
         self.send = transport.send
         self.write = storage.write
         self.applied = callers.applied
         self.failed = failed
-
-    def real_now(self) -> float:
-        """See `ReplicaPorts.real_now`."""
-        return seconds_passed()
 
     def applied_by_snapshot(self, index: int) -> None:
         """Give up the proposals that the snapshot covers: their results will not be known."""

@@ -32,7 +32,7 @@ from coord.replication.problem_log import ProblemLog
 from coord.replication.replica import Replica
 from coord.replication.replica_status import status_before_start, status_of
 from coord.replication.requests import Requests
-from coord.replication.responsive_clock import ResponsiveClock
+from coord.replication.responsive_clock import ResponsiveClock, seconds_passed
 from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, SnapshotThread
 
@@ -53,6 +53,7 @@ class PySyncObjReplicator:
         fs: FileSystem | None = None,
         rng: Random | None = None,
         clock: Callable[[], float] = time.monotonic,
+        lease_clock: Callable[[], float] = seconds_passed,
         wall: Callable[[], float] = time.time,
         security: PeerSecurity | None = None,
     ) -> None:
@@ -60,6 +61,7 @@ class PySyncObjReplicator:
         self._machine = machine
         self._fs = fs or OsFileSystem()
         self._rng = rng or Random()
+        self._lease_clock = lease_clock
         self._wall = wall
         self._security = security
         longest_tick_s = max(config.tick_s * 3, config.replica.idle_heartbeat_s)
@@ -188,6 +190,7 @@ class PySyncObjReplicator:
             self._callers,
             links.transport,
             log_storage,
+            self._lease_clock,
             self._wall_ms,
             self._tell_role,
             links.talk_to,
