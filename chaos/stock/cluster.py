@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import random
 import sys
 from pathlib import Path
 
-from chaos.stock.client import StockClient, ask
+from chaos.stock.client import ask
 from chaos.testbed.cluster import ClusterUnderTest
 
 LOOK_TIMEOUT_S = 1.0
-TIMEOUT_MS = 1_000
 
 
 class StockCluster(ClusterUnderTest):
@@ -33,13 +31,3 @@ class StockCluster(ClusterUnderTest):
 
     async def serves(self) -> bool:
         return len(await self.roles()) == len(self.node_ids) and await self.leader() is not None
-
-    def connect(self, name: str, **options: object) -> StockClient:
-        """Return a client for a workload. Every client has its own order of nodes."""
-        timeout_ms = options.get("timeout_ms")
-        addresses = [self.address(node_id) for node_id in self.node_ids]
-        return StockClient(
-            addresses,
-            random.Random(name),
-            timeout_ms if isinstance(timeout_ms, int) else TIMEOUT_MS,
-        )

@@ -1,49 +1,100 @@
-"""The register workload on a cluster of stock PySyncObj whose leader is cut off from its peers, but
-not from its clients.
+"""A stale read from stock PySyncObj, whose leader is cut off from its peers but not from clients.
 
 The old leader believes that it leads for half a minute (`leaderFallbackTimeout`) and answers reads
-from its own state, while the other nodes elect a new leader and continue. The checker has to detect
-the stale reads.
+from its own state, while the other nodes elect a new leader and continue. The trial writes through
+the new leader and then reads from the old one, so every history ends with a stale read.
 """
 
 from __future__ import annotations
 
 import asyncio
+import random
 import tempfile
 from pathlib import Path
 
 from chaos.checkers import CHECKERS
 from chaos.checkers.result import CheckBounds, CheckResult
-from chaos.histories.recorder import Recorder
-from chaos.run.faults import FaultDriver
-from chaos.run.schedule import Part, Planned
+from chaos.histories.history import HistoryEvent
+from chaos.histories.recorder import Process, Recorder
+from chaos.nemeses.network import both_ways
+from chaos.stock.client import StockClient
 from chaos.stock.cluster import StockCluster
-from chaos.workloads.base import Surroundings, WorkloadOptions
-from chaos.workloads.register import RegisterWorkload
+from chaos.testbed.cluster import ClusterError
+from chaos.testbed.proxy import CLEAR, CUT
 
-NODES, CLIENTS, RATE, TIMEOUT_MS = 3, 6, 60.0, 1_000
-QUIET_S, HOLD_S = 1.0, 6.0  # the library's elections take up to 1.4 s if votes are not split
+NODES, KEY = 3, "register"
+CALL_MS, STEP_S, POLL_S = 10_000, 60.0, 0.05
 
 
-async def try_stock(seed: int, *, cut: bool = True, hold_s: float = HOLD_S) -> CheckResult:
-    """Return the result of the checker. Without the cut, it should find nothing."""
+async def try_stock(seed: int) -> CheckResult:
+    """Return the checker's verdict on a history with a stale read."""
+    return CHECKERS["register"](await record_stale_read(seed), CheckBounds())
+
+
+async def record_stale_read(seed: int) -> list[HistoryEvent]:
+    """Return a history whose last call is a stale read. Raises ClusterError."""
     recorder = Recorder()
-    options = WorkloadOptions(clients=CLIENTS, rate=RATE, timeout_ms=TIMEOUT_MS)
-    clients = RegisterWorkload(options, seed)
+    process = Process(recorder, "register", CALL_MS)
     with tempfile.TemporaryDirectory(prefix="chaos-stock-") as directory:
         cluster = StockCluster(Path(directory), NODES, seed=seed)
-        # The register workload needs no more of a client than this one has.
-        around = Surroundings(cluster.connect, recorder, asyncio.Event())  # type: ignore[arg-type]
+
+        def client_of(*node_ids: str) -> StockClient:
+            return StockClient([cluster.address(n) for n in node_ids], random.Random(seed), CALL_MS)
+
         try:
             await cluster.up()
-            running = asyncio.ensure_future(clients.run(around))
-            fault = Planned(QUIET_S, hold_s, (Part("partition", "isolate-leader", seed),))
-            await asyncio.gather(
-                FaultDriver(cluster, recorder).run([fault] if cut else []),
-                asyncio.sleep(QUIET_S + hold_s),
-            )
-            around.stopping.set()
-            await running
+            async with asyncio.timeout(STEP_S):
+                await _write(process, client_of(*cluster.node_ids), 1)
+                old = await _isolate_leader(cluster)
+                await _until_leader(cluster, other_than=old)
+                majority = client_of(*(n for n in cluster.node_ids if n != old))
+                await _write(process, majority, 2)
+                await _read(process, client_of(old))
+        except TimeoutError:
+            raise ClusterError(f"stock PySyncObj made no progress in {STEP_S:.0f} s") from None
         finally:
             await cluster.down()
-    return CHECKERS[clients.checker](recorder.events, CheckBounds())
+    return recorder.events
+
+
+async def _until_leader(cluster: StockCluster, other_than: str | None = None) -> None:
+    while await cluster.leader() in {other_than, None}:  # noqa: ASYNC110 - other processes
+        await asyncio.sleep(POLL_S)
+
+
+async def _isolate_leader(cluster: StockCluster) -> str:
+    """Cut all links between nodes except those among the followers. Return the leader.
+
+    The leader is determined while all links are cut, so that no election can replace it meanwhile.
+    """
+    every_link = both_ways(cluster.node_ids, cluster.node_ids)
+    leader = None
+    while leader is None:
+        cluster.links.clear()
+        await _until_leader(cluster)
+        for link in every_link:
+            cluster.links.between(*link).set(CUT)
+        leader = await cluster.leader()
+    for link in every_link:
+        if leader not in link:
+            cluster.links.between(*link).set(CLEAR)
+    return leader
+
+
+async def _write(process: Process, client: StockClient, value: int) -> None:
+    """Write until a write is acknowledged. The history also has those with unknown outcomes."""
+
+    async def put() -> int:
+        await client.put(KEY, str(value))
+        return value
+
+    while await process.call("write", KEY, value, put) is None:  # noqa: ASYNC110 - backoff
+        await asyncio.sleep(POLL_S)
+
+
+async def _read(process: Process, client: StockClient) -> None:
+    async def get() -> int | None:
+        found = await client.get(KEY)
+        return None if found is None else int(found.value)
+
+    await process.call("read", KEY, None, get, read_only=True)

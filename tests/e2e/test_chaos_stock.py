@@ -1,33 +1,30 @@
-"""Stock PySyncObj in real processes: with its leader cut off it answers stale reads, which the
-checker sees; without a fault it sees nothing."""
+"""Stock PySyncObj in real processes: an isolated leader serves a stale read, and the checker
+detects it."""
 
 from __future__ import annotations
 
-from typing import Any
+import tempfile
+from pathlib import Path
 
 import pytest
 
-from chaos.checkers.result import CheckResult
-from chaos.stock.trial import try_stock
+from chaos.checkers import CHECKERS
+from chaos.checkers.result import CheckBounds
+from chaos.stock.trial import record_stale_read
 from tests.support.chaos_clusters import node_processes
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
-async def trial(*, valid: bool, **options: Any) -> CheckResult:
-    """The first of three trials with this verdict, or the last. The library elects whenever this
-    machine stalls, which is a fault too; and no client may happen to read from the old leader."""
-    for seed in (1, 2, 3):
-        if (result := await try_stock(seed, **options)).valid is valid:
-            break
-    return result
-
-
-@pytest.mark.slow
-async def test_stale_reads_of_a_leader_that_was_cut_off_are_seen() -> None:
-    hurt = await trial(valid=False)
-    assert hurt.valid is False
-    assert "no order agrees with real time" in hurt.anomalies[0]
-    well = await trial(valid=True, cut=False, hold_s=2.0)
-    assert (well.valid, well.facts["keys"] > 0) == (True, True), well.anomalies
-    assert not node_processes("chaos-stock-")
+async def test_stale_reads_of_a_leader_that_was_cut_off_are_seen(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    history = await record_stale_read(seed=1)
+    assert (history[-1].f, history[-1].type) == ("read", "ok")
+    before_the_read = CHECKERS["register"](history[:-2], CheckBounds())
+    assert (before_the_read.valid, before_the_read.facts["keys"]) == (True, 1)
+    result = CHECKERS["register"](history, CheckBounds())
+    assert result.valid is False
+    assert "no order agrees with real time" in result.anomalies[0]
+    assert not node_processes(str(tmp_path))
