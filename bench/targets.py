@@ -34,6 +34,7 @@ SUSTAINED_S = 1_800
 SUSTAINED_RATE = 1_157
 KILLS = 100
 FLAT = 1.1
+SATURATED = ("saturation", "saturated for 300 s", "elections")
 FAIR = ("fairness", fairness.ROW, "off_percent")
 STREAMED = ("streams", streams.row(1_000), "p99_ms")
 STEPS = ("steps", steps.SIDE_BY_SIDE, "per_second")
@@ -157,6 +158,12 @@ def _failover(which: str, figure: str, bound_ms: float) -> Claim:
     return Claim(0, text, bound_ms, "ms", measured, at_most=True)
 
 
+def _rejoin_elections(figures: Figures) -> float | None:
+    rows = figures.rows("rejoin")
+    at_full_size = any("1,000,000" in row.label for row in rows)
+    return sum(row.medians.get("elections", 0) for row in rows) if at_full_size else None
+
+
 def _five_of_three(figures: Figures) -> float | None:
     rows = [row for row in figures.rows("nodes") if row.label.endswith(": 5 nodes")]
     return min((row.medians["of_smallest"] for row in rows), default=None)
@@ -240,6 +247,8 @@ CLAIMS: tuple[Claim, ...] = (
     Claim(0, "Longest pause with 1,000,000 tasks", 50, "ms", _longest_pause, at_most=True),
     _failover("median", "gap_p50_ms", 150),
     _failover("worst", "gap_worst_ms", 500),
+    _value(0, "Elections in 5 minutes of saturation", SATURATED, 0, ""),
+    Claim(0, "Elections during a rejoin, 1,000,000 tasks", 0, "", _rejoin_elections, at_most=True),
     _value(0, "Share of a tenant, off its weight", FAIR, 2, "%"),
     _value(0, "Claim with 90 % of 10,000 keys blocked: times slower", BLOCKED, 1.5, "x"),
     _value(0, "Output of 1,000 tasks, from emit to reader: p99", STREAMED, 100, "ms"),

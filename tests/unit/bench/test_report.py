@@ -103,6 +103,17 @@ def test_sustained_counts_at_its_full_length_only() -> None:
     assert verdicts(9, run(rate=300)) == [None, None, None]
 
 
+@pytest.mark.parametrize("elections", [0, 1])
+def test_an_election_without_a_fault_misses_a_target(elections: int) -> None:
+    samples = [
+        Sample("saturation", "saturated for 300 s", "coord", 1, {"elections": elections}),
+        Sample("rejoin", "is sent 1,000,000 tasks", "coord", 1, {"seconds": 1, "elections": 0}),
+        Sample("rejoin", "loads them", "coord", 1, {"seconds": 1, "elections": elections}),
+    ]
+    measured = [met for met in verdicts(0, *samples) if met is not None]
+    assert measured == [elections == 0] * 2
+
+
 def test_lost_tasks_miss_the_target() -> None:
     failed = Sample("sustained", "(failed)", "coord", 1, error="2 tasks committed more than once")
     assert verdicts(9, failed) == [False, False, False]
