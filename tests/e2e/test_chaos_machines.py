@@ -6,6 +6,7 @@ import asyncio
 import shutil
 import time
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import NamedTuple
 
 import pytest
@@ -13,24 +14,29 @@ import pytest_asyncio
 
 from chaos.nemeses import NEMESES
 from chaos.nemeses.base import Nemesis
+from chaos.nodes.control import read_faults
 from chaos.run.settle import equal_digests
 from chaos.testbed.cluster import ClusterUnderTest
 from coord.client import Client, CoordError
 from coord.localcluster.processes import ProcessState
 from tests.support.chaos_clusters import make, running, writes
+from tests.support.faults import STEADY
 from tests.support.waiting import eventually
 
 pytestmark = [
     pytest.mark.integration,
+    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="module"),
 ]
-BYTES = b"x" * 8_000  # a few of them fill a segment
+BYTES = b"x" * 8_000
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def shared(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[ClusterUnderTest]:
     directory = tmp_path_factory.mktemp("machines") / "cluster"
-    async with running(directory, steered=True, settings={"segment_bytes": 65_536}) as cluster:
+    # No clock jump of these tests reaches the election timeout.
+    settings = STEADY | {"election_timeout_ms": 60_000}
+    async with running(directory, steered=True, settings=settings) as cluster:
         yield cluster
 
 
@@ -65,7 +71,7 @@ async def ends_its_victim(cluster: ClusterUnderTest, nemesis: Nemesis) -> str:
     assert nemesis.victims is not None
     (victim,) = nemesis.victims
     async with Client(cluster.endpoints, name="load", use_session=False) as client:
-        deadline = time.monotonic() + 20
+        deadline = time.monotonic() + 60
         while not is_down(cluster, victim):
             assert time.monotonic() < deadline, f"{victim} is still running"
             try:
@@ -81,14 +87,15 @@ async def test_a_slow_disk_is_slow(cluster: ClusterUnderTest) -> None:
     await nemesis.begin()
     assert await put_ms(cluster) >= 500
     await nemesis.end()
-    assert min([await put_ms(cluster) for _ in range(3)]) < 500
+    for node_id in cluster.node_ids:  # `end` has waited until the nodes read this
+        assert read_faults(cluster.hardware.folder(node_id))[1].sync_delay_ms == 0
 
 
 async def test_a_full_disk_takes_nothing(cluster: ClusterUnderTest) -> None:
     nemesis = make("disk-full", "all", cluster)
     await nemesis.begin()
     async with Client(cluster.endpoints, name="refused", use_session=False) as client:
-        deadline, reason = time.monotonic() + 20, ""
+        deadline, reason = time.monotonic() + 60, ""
         while reason != "DISK_FULL":
             assert time.monotonic() < deadline, reason
             try:
@@ -112,27 +119,13 @@ async def test_a_power_cut_loses_what_was_not_synced(cluster: ClusterUnderTest) 
     await nemesis.end()
 
 
-async def tears_a_record(cluster: ClusterUnderTest) -> tuple[Nemesis, str, int, int]:
-    """The nemesis, its victim, and how many of how many bytes it kept. The power may also fail
-    while a new segment is made, whose header is no record: it has no name yet and is removed. On a
-    slow machine, every node may have to make one first."""
-    for _ in range(10):
-        victim = await ends_its_victim(cluster, nemesis := make("torn-write", "one", cluster))
-        kept, whole = (
-            int(word) for word in cluster.hardware.notes(victim)[-1].split() if word.isdigit()
-        )
-        if whole > len(BYTES):
-            return nemesis, victim, kept, whole
-        await nemesis.end()
-        assert await writes(cluster)
-    raise AssertionError("a new segment was being made each time")
-
-
 async def test_a_torn_write_leaves_half_a_record_that_is_cut_off(
     cluster: ClusterUnderTest,
 ) -> None:
-    nemesis, victim, kept, whole = await tears_a_record(cluster)
-    assert 0 < kept < whole
+    victim = await ends_its_victim(cluster, nemesis := make("torn-write", "one", cluster))
+    note = cluster.hardware.notes(victim)[-1]
+    kept, whole = (int(word) for word in note.split() if word.isdigit())
+    assert (0 < kept < whole, ".wal" in note) == (True, True), note
     log = cluster.log_path(victim)
     before = log.read_text().count("journal_tail_cut")
     await nemesis.end()
@@ -141,7 +134,7 @@ async def test_a_torn_write_leaves_half_a_record_that_is_cut_off(
 
 @pytest.mark.parametrize("variant", ["put-back", "emptied"])
 async def test_a_damaged_segment_is_refused(cluster: ClusterUnderTest, variant: str) -> None:
-    for _ in range(20):
+    for _ in range(3):
         await put_ms(cluster, BYTES)
     nemesis = make("damage", variant, cluster)
     await nemesis.begin()
@@ -178,17 +171,6 @@ async def read_leaders_clock(cluster: ClusterUnderTest) -> Reading:
                 return Reading(status.member.term, status.cluster_time_ms, asked_ms, answered_ms)
 
 
-async def readings_of_one_term(cluster: ClusterUnderTest) -> tuple[Reading, Reading]:
-    """Return two readings without an election between them, in which cluster time stands still."""
-    before = await read_leaders_clock(cluster)
-    while True:
-        await asyncio.sleep(0.4)  # what is measured is a rate
-        after = await read_leaders_clock(cluster)
-        if after.term == before.term:
-            return before, after
-        before = after
-
-
 async def leaders_wall_ms(cluster: ClusterUnderTest) -> int:
     async with Client(cluster.endpoints, name="wall") as client:
         session_id = await client.open_session()
@@ -196,14 +178,19 @@ async def leaders_wall_ms(cluster: ClusterUnderTest) -> int:
         return found.opened_unix_ms
 
 
+async def assert_wall_clock(cluster: ClusterUnderTest, ahead_ms: int) -> None:
+    before_ms = time.time() * 1_000
+    found_ms = await leaders_wall_ms(cluster) - ahead_ms
+    assert before_ms - 100 < found_ms < time.time() * 1_000 + 100
+
+
 async def test_a_wall_clock_jumps_and_is_set_right(cluster: ClusterUnderTest) -> None:
     day_ms = 24 * 3_600_000
     nemesis = make("wall-jump", "all", cluster, -day_ms)
     await nemesis.begin()
-    before = await leaders_wall_ms(cluster)
-    assert abs(before + day_ms - time.time() * 1_000) < 5_000
+    await assert_wall_clock(cluster, ahead_ms=-day_ms)
     await nemesis.end()
-    assert abs(await leaders_wall_ms(cluster) - time.time() * 1_000) < 5_000
+    await assert_wall_clock(cluster, ahead_ms=0)
 
 
 async def test_a_wall_clock_drifts(cluster: ClusterUnderTest) -> None:
@@ -215,8 +202,7 @@ async def test_a_wall_clock_drifts(cluster: ClusterUnderTest) -> None:
         time.time() * 1_000 - started
     )
     await nemesis.end()
-    before_ms = time.time() * 1_000
-    assert before_ms - 100 < await leaders_wall_ms(cluster) < time.time() * 1_000 + 100
+    await assert_wall_clock(cluster, ahead_ms=0)
 
 
 async def test_a_monotonic_clock_jumps(cluster: ClusterUnderTest) -> None:
@@ -234,7 +220,10 @@ async def test_a_monotonic_clock_drifts(cluster: ClusterUnderTest) -> None:
     nemesis = make("monotonic-drift", "all", cluster, 2_000)
     ahead_ms = cluster.hardware.ahead_ms
     await nemesis.begin()
-    before, after = await readings_of_one_term(cluster)
+    before = await read_leaders_clock(cluster)
+    await asyncio.sleep(0.4)  # what is measured is a rate
+    after = await read_leaders_clock(cluster)
+    assert after.term == before.term
     least_ms, most_ms = after.asked_ms - before.answered_ms, after.answered_ms - before.asked_ms
     assert 1.9 * least_ms < after.cluster_ms - before.cluster_ms < 2.1 * most_ms
     await nemesis.end()
@@ -257,22 +246,17 @@ async def test_snapshots_are_taken_and_the_log_before_them_goes(
         data = cluster.data_directory("n1")
         nemesis = make("snapshots", "", cluster)
         await nemesis.begin()
-        seen: set[str] = set()
-        segments: set[str] = set()
-        deadline = time.monotonic() + 60
-        while len(seen) < 3 or len(segments) < 3:
-            assert time.monotonic() < deadline, (seen, segments)
-            await nemesis.last(1.0)  # long enough for a round, which ends with a compaction
-            for _ in range(9):
-                await put_ms(cluster, BYTES)
-            seen |= {path.name for path in (data / "snapshots").iterdir()}
-            segments |= {path.name for path in (data / "journal").glob("*.wal")}
-        left = {path.name for path in (data / "journal").glob("*.wal")}
-        assert min(left) > min(segments), "the first segment is gone"
+        first_segment = min((data / "journal").glob("*.wal"))
+        snapshots: set[Path] = set()
+        lasting = asyncio.create_task(nemesis.last(600))
+        deadline = time.monotonic() + 120
         async with Client(cluster.endpoints, use_session=False) as client:
-            while not await is_compacted(client, 1):
-                assert time.monotonic() < deadline, "the history is never compacted"
-                await nemesis.last(1.0)
+            while len(snapshots) < 3 or first_segment.exists() or not await is_compacted(client, 1):
+                assert time.monotonic() < deadline, (snapshots, first_segment.exists())
+                await client.kv.put("fills segments", BYTES)
+                snapshots |= set((data / "snapshots").glob("*.snapshot"))
+        lasting.cancel()
+        await asyncio.wait({lasting})
         await nemesis.end()
         assert await writes(cluster)
 
@@ -286,7 +270,7 @@ async def test_a_node_without_data_whose_wall_clock_was_put_back_rejoins(
     await cluster.hardware.set(victim, wall_ahead_ms=-24 * 3_600_000)
     shutil.rmtree(cluster.data_directory(victim))
     await cluster.start(victim)
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while (await cluster.roles()).get(victim, ("", 0))[0] not in ("follower", "leader"):
         assert time.monotonic() < deadline, await cluster.roles()
         await asyncio.sleep(0.05)

@@ -1,7 +1,8 @@
-"""Nemeses of processes, links and leadership on real nodes: each does what it says, and heals."""
+"""Nemeses of processes, links, leadership and members on real nodes: each acts, and heals."""
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 import time
@@ -10,13 +11,16 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
+from chaos.run.settle import equal_digests
 from chaos.testbed.cluster import ClusterUnderTest
 from chaos.testbed.proxy import CLEAR
+from coord.client import Client
 from coord.localcluster.processes import ProcessState
 from tests.support.chaos_clusters import make, running, writes
 
 pytestmark = [
     pytest.mark.integration,
+    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="module"),
 ]
 
@@ -30,13 +34,15 @@ async def shared(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Clus
 @pytest_asyncio.fixture(loop_scope="module")
 async def cluster(shared: ClusterUnderTest) -> AsyncIterator[ClusterUnderTest]:
     """Works before and after."""
-    await shared.heal()
     assert await writes(shared)
     yield shared
-    assert await writes(shared)
+    shared.note_unexpected_ends(0)
+    assert shared.unexpected_ends == []
+    await shared.heal()
+    digests, complaint = await equal_digests(shared)
+    assert (len(digests), complaint) == (3, "")
 
 
-@pytest.mark.slow
 async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTest) -> None:
     assert await writes(cluster)
     pids = {node_id: cluster.pid(node_id) for node_id in cluster.node_ids}
@@ -45,7 +51,7 @@ async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTe
     await pause.begin()
     states = [cluster.state(node_id) for node_id in cluster.node_ids]
     assert states.count(ProcessState.PAUSED) == 2
-    assert not await writes(cluster, 1_000)
+    assert not await writes(cluster, 300)
     await pause.end()
     assert await writes(cluster)
     assert pids == {node_id: cluster.pid(node_id) for node_id in cluster.node_ids}
@@ -79,8 +85,6 @@ async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTe
     await restart.end()
     assert cluster.pid(leader) != before
     assert await writes(cluster)
-    cluster.note_unexpected_ends(0)
-    assert cluster.unexpected_ends == []
 
 
 async def test_the_network_is_cut_where_it_says(cluster: ClusterUnderTest) -> None:
@@ -98,7 +102,7 @@ async def test_the_network_is_cut_where_it_says(cluster: ClusterUnderTest) -> No
     everything = [make("partition", "isolate-one", cluster, n) for n in cluster.node_ids]
     for nemesis in everything:
         await nemesis.begin()
-    assert not await writes(cluster, 1_500), "nobody has a majority"
+    assert not await writes(cluster, 300), "nobody has a majority"
     for nemesis in everything:
         await nemesis.end()
     assert await writes(cluster)
@@ -114,13 +118,13 @@ async def test_the_network_is_cut_where_it_says(cluster: ClusterUnderTest) -> No
 
 async def test_leadership_moves(cluster: ClusterUnderTest) -> None:
     assert await writes(cluster)
-    term = max(term for _, term in (await cluster.roles()).values())
+    before = await cluster.leader()
     transfer = make("transfer", "", cluster)
     await transfer.begin()
-    await transfer.last(3.0)
+    async with asyncio.timeout(60):
+        while await cluster.leader() in {before, None}:
+            await transfer.last(0.1)
     await transfer.end()
-    assert await writes(cluster)
-    assert max(term for _, term in (await cluster.roles()).values()) > term
 
 
 async def test_a_node_that_ends_by_itself_is_noticed(cluster: ClusterUnderTest) -> None:
@@ -130,3 +134,27 @@ async def test_a_node_that_ends_by_itself_is_noticed(cluster: ClusterUnderTest) 
         assert time.monotonic() < deadline
         cluster.note_unexpected_ends(7)
     assert [(end.node_id, end.at_ns) for end in cluster.unexpected_ends] == [("n2", 7)]
+    cluster.unexpected_ends.clear()
+
+
+@pytest.mark.parametrize("variant", ["leader", "dead"])
+async def test_a_member_is_removed_and_added_again(cluster: ClusterUnderTest, variant: str) -> None:
+    async with Client(cluster.endpoints, name="look", use_session=False) as client:
+        nemesis = make("members", variant, cluster)
+        words = await nemesis.begin()
+        assert nemesis.victims is not None
+        (victim,) = nemesis.victims
+        assert words == f"{victim} was removed from the cluster"
+        assert await cluster.until_down(victim, 60), "it stops itself"
+        assert victim not in [member.id for member in await client.cluster.members()]
+        assert await writes(cluster), "the others continue"
+        await nemesis.end()
+        assert cluster.state(victim) is ProcessState.RUNNING
+        members = await client.cluster.members()
+    assert [(member.id, member.learner) for member in members] == [
+        (node_id, False) for node_id in cluster.node_ids
+    ]
+    # The node's addresses are those of the proxy again, so faults still reach it.
+    assert {(m.address, m.peer_address) for m in members} == {
+        cluster.member_addresses(node_id) for node_id in cluster.node_ids
+    }

@@ -24,9 +24,11 @@ from tests.support.chaos_clusters import make, running, writes
 
 pytestmark = [
     pytest.mark.integration,
+    pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.skipif(bool(NamespaceNetwork.why_not()), reason=NamespaceNetwork.why_not()),
 ]
+SILENCE_S = 0.3  # how long to wait for something that must not arrive
 
 
 def namespaces() -> set[str]:
@@ -51,45 +53,49 @@ async def cluster(shared: ClusterUnderTest) -> AsyncIterator[ClusterUnderTest]:
     assert await writes(shared)
 
 
-async def reaches(cluster: ClusterUnderTest, source: str, target: str) -> bool:
-    """Whether packets get from one node to another and back: a new connection is made."""
-    address = cluster.address(target).partition(":")[0]
-    command = [
-        *("timeout", "1", "bash", "-c"),
-        f"exec 3<>/dev/tcp/{address}/{cluster.address(target).partition(':')[2]}",
-    ]
+async def reaches(
+    cluster: ClusterUnderTest, source: str, target: str, within_s: float = 60
+) -> bool:
+    """Whether one node can open a connection to another, which takes packets in both directions."""
+    host, _, port = cluster.address(target).partition(":")
+    command = ["timeout", str(within_s), "bash", "-c", f"exec 3<>/dev/tcp/{host}/{port}"]
     process = await asyncio.create_subprocess_exec(*cluster.network.command(source, command))
     return await process.wait() == 0
 
 
-async def test_a_cut_holds_in_one_direction(cluster: ClusterUnderTest) -> None:
-    assert await reaches(cluster, "n1", "n2")
-    before = cluster.links.between("n1", "n2")
-    cluster.links.update("n1", "n2", mode=Mode.DROP)
-    assert not await reaches(cluster, "n1", "n2"), "n1's packets do not arrive"
-    assert not await reaches(cluster, "n2", "n1"), "n1's answers do not arrive"
-    assert await reaches(cluster, "n1", "n3")
-    cluster.links.clear()
-    assert before.condition == CLEAR
-    assert await reaches(cluster, "n1", "n2")
-    assert await reaches(cluster, "n2", "n1")
+async def assert_apart(cluster: ClusterUnderTest, *pairs: tuple[str, str]) -> None:
+    """Assert that these pairs of nodes cannot connect in either direction, and all others can."""
+    ways = list(itertools.permutations(cluster.node_ids, 2))
+    expected = [way not in pairs and way[::-1] not in pairs for way in ways]
+    found = await asyncio.gather(
+        *(
+            reaches(cluster, *way, within_s=60 if connects else SILENCE_S)
+            for way, connects in zip(ways, expected, strict=True)
+        )
+    )
+    assert found == expected, ways
 
 
-@pytest.mark.parametrize(
-    ("variant", "apart"),
-    [("halves", 4), ("one-way", 4), ("bridge", 2)],
-)
-async def test_a_partition_keeps_nodes_apart(
-    cluster: ClusterUnderTest, variant: str, apart: int
+async def test_a_cut_in_one_direction_prevents_connections_in_both(
+    cluster: ClusterUnderTest,
 ) -> None:
-    """`apart`: of the six ways to connect between three nodes, those that lead nowhere."""
+    cluster.links.update("n1", "n2", mode=Mode.DROP)
+    await assert_apart(cluster, ("n1", "n2"))
+    cluster.links.clear()
+    await assert_apart(cluster)
+
+
+@pytest.mark.parametrize(("variant", "links"), [("halves", 4), ("one-way", 2), ("bridge", 2)])
+async def test_a_partition_keeps_nodes_apart(
+    cluster: ClusterUnderTest, variant: str, links: int
+) -> None:
     partition = make("partition", variant, cluster)
     await partition.begin()
-    ways = list(itertools.permutations(cluster.node_ids, 2))
-    connected = await asyncio.gather(*(reaches(cluster, *way) for way in ways))
-    assert connected.count(False) == apart, dict(zip(ways, connected, strict=True))
+    cut = [(one.source, one.target) for one in cluster.links.all() if one.condition != CLEAR]
+    assert len(cut) == links
+    await assert_apart(cluster, *cut)
     await partition.end()
-    assert all(await asyncio.gather(*(reaches(cluster, *way) for way in ways)))
+    await assert_apart(cluster)
 
 
 async def test_an_isolated_leader_is_replaced_and_still_seen_by_the_harness(
@@ -98,36 +104,45 @@ async def test_an_isolated_leader_is_replaced_and_still_seen_by_the_harness(
     before = await cluster.leader()
     isolate = make("partition", "isolate-leader", cluster)
     await isolate.begin()
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + 60
     while await cluster.leader() in {before, None}:
         assert time.monotonic() < deadline
     assert await writes(cluster)
-    assert set(await cluster.roles()) == set(cluster.node_ids)
+    while set(await cluster.roles()) != set(cluster.node_ids):
+        assert time.monotonic() < deadline
     await isolate.end()
 
 
 async def test_clients_can_be_cut_off(cluster: ClusterUnderTest) -> None:
     for node_id in cluster.node_ids:
         cluster.links.update(CLIENTS, node_id, mode=Mode.DROP)
-    assert not await writes(cluster, 1_000)
-    assert await cluster.leader() is not None
+    assert not await writes(cluster, 300)
+    assert await cluster.roles(), "the harness still sees the nodes"
     cluster.links.clear()
 
 
-async def test_bandwidth_is_little(cluster: ClusterUnderTest) -> None:
-    async def put_s() -> float:
-        async with Client(cluster.endpoints, use_session=False) as client:
-            await client.kv.get("found the leader")
-            started = time.monotonic()
-            await client.kv.put("large", b"x" * 30_000)
-            return time.monotonic() - started
+async def rate_limits(cluster: ClusterUnderTest, node_id: str) -> str:
+    """The kernel's traffic classes for what the node sends."""
+    command = cluster.network.command(node_id, ["tc", "class", "show", "dev", "eth0"])
+    process = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
+    printed, _ = await process.communicate()
+    assert process.returncode == 0
+    return printed.decode()
 
-    assert min([await put_s() for _ in range(5)]) < 0.25
+
+async def test_bandwidth_is_limited(cluster: ClusterUnderTest) -> None:
     slow = make("bandwidth", "all", cluster, 100_000)
     await slow.begin()
-    assert await put_s() > 0.25
+    for node_id in cluster.node_ids:
+        assert "rate 800Kbit" in await rate_limits(cluster, node_id)
+    async with Client(cluster.endpoints, use_session=False, timeout_ms=60_000) as client:
+        await client.kv.get("found the leader")
+        started = time.monotonic()
+        await client.kv.put("large", b"x" * 30_000)
+        assert time.monotonic() - started > 0.25
     await slow.end()
-    assert min([await put_s() for _ in range(5)]) < 0.25
+    for node_id in cluster.node_ids:
+        assert "htb" not in await rate_limits(cluster, node_id)
 
 
 async def test_connections_are_reset(cluster: ClusterUnderTest) -> None:
@@ -156,9 +171,12 @@ with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as echo:
 """
 
 
-async def pings_ms(cluster: ClusterUnderTest, target: str, count: int) -> list[float]:
-    """How long datagrams took from clients to a node and back, by TCP neither mended nor merged;
-    those that did not come back within a while are left out."""
+async def pings_ms(
+    cluster: ClusterUnderTest, target: str, count: int, certain: int | None = None
+) -> list[float]:
+    """Return the round-trip times of the datagrams that come back from a node. Wait patiently for
+    the first `certain` of them (default: all), and only briefly for the rest."""
+    certain = count if certain is None else certain
     address = cluster.address(target).partition(":")[0]
     echo = await asyncio.create_subprocess_exec(
         *cluster.network.command(target, [sys.executable, "-c", ECHO, address]),
@@ -173,7 +191,7 @@ async def pings_ms(cluster: ClusterUnderTest, target: str, count: int) -> list[f
             await loop.sock_sendto(ping, f"{n} {time.monotonic()}".encode(), (address, port))
         with contextlib.suppress(TimeoutError):
             while len(took_ms) < count:
-                async with asyncio.timeout(1.0):
+                async with asyncio.timeout(60 if len(took_ms) < certain else SILENCE_S):
                     _, sent_s = (await loop.sock_recv(ping, 100)).split()
                 took_ms.append((time.monotonic() - float(sent_s)) * 1_000)
     echo.kill()
@@ -189,9 +207,11 @@ async def test_packets_are_delayed_in_the_direction_that_is_slow(
         cluster.links.update(source, target, delay_ms=150, jitter_ms=50)
         took_ms = await pings_ms(cluster, "n1", 20)
         assert (len(took_ms), min(took_ms) >= 150) == (20, True), (source, target)
-        assert min(await pings_ms(cluster, "n2", 20)) < 100, "the others are as fast as before"
+        cluster.links.update(source, target, delay_ms=200_000)  # longer than any wait here
+        assert await pings_ms(cluster, "n1", 5, certain=0) == []
+        assert len(await pings_ms(cluster, "n2", 20)) == 20, "other links are not delayed"
         cluster.links.clear()
-    assert min(await pings_ms(cluster, "n1", 20)) < 100
+    assert len(await pings_ms(cluster, "n1", 20)) == 20
 
     slow = make("delay", "all", cluster, (50, 100))
     await slow.begin()
@@ -205,7 +225,7 @@ async def test_packets_are_delayed_in_the_direction_that_is_slow(
 async def test_packets_are_lost_and_the_cluster_goes_on(cluster: ClusterUnderTest) -> None:
     for source, target in ((CLIENTS, "n1"), ("n1", CLIENTS)):
         cluster.links.update(source, target, loss_permille=500)
-        assert 60 < len(await pings_ms(cluster, "n1", 200)) < 140
+        assert 60 < len(await pings_ms(cluster, "n1", 200, certain=61)) < 140
         assert len(await pings_ms(cluster, "n2", 200)) == 200
         cluster.links.clear()
     assert len(await pings_ms(cluster, "n1", 200)) == 200
@@ -223,6 +243,6 @@ async def test_a_slow_link_between_nodes_can_also_be_cut(cluster: ClusterUnderTe
     assert await reaches(cluster, "n1", "n2")
     assert time.monotonic() - started > 0.15
     cluster.links.update("n1", "n2", mode=Mode.DROP)
-    assert not await reaches(cluster, "n1", "n2")
+    assert not await reaches(cluster, "n1", "n2", SILENCE_S)
     cluster.links.clear()
     assert await reaches(cluster, "n1", "n2")

@@ -22,7 +22,7 @@ from chaos.testbed.agents import QUEUE
 from chaos.testbed.netns import NamespaceNetwork
 from tests.support.chaos_clusters import node_processes
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -71,7 +71,7 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
             "--nemesis",
             "kill:leader,partition,pause",
         ),
-        *("--duration", "8", "--seed", "5", "--secure"),
+        *("--duration", "6", "--quiet", "0.5:1", "--seed", "5", "--secure"),
     )
     code, printed = run.wait()
     assert code == 0, printed
@@ -87,7 +87,8 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
         assert fault["name"].split(":")[0] in NEMESES
         assert 0 < fault["start_ns"] <= fault["end_ns"]
     assert results["longest_write_gap_ms"] > 0
-    assert "--seed 5 --secure" in printed
+    assert "--seed 5" in printed
+    assert "--secure" in results["replay"]
     assert sorted(path.name for path in (run.out / "logs").iterdir()) == [
         "n1.log",
         "n2.log",
@@ -116,12 +117,11 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     assert run.nothing_is_left()
 
 
-@pytest.mark.slow
 def test_an_interrupt_heals_stops_and_still_reports(tmp_path: Path) -> None:
     run = ChaosRun(
         tmp_path,
         *("--workload", "set", "--nemesis", "pause:all", "--duration", "600"),
-        *("--seed", "6", "--quiet", "0:0"),
+        *("--nodes", "1", "--seed", "6", "--quiet", "0.5:0.5"),
     )
     deadline = time.monotonic() + 60
     while not (run.history.exists() and run.history.stat().st_size > 2_000):
@@ -157,8 +157,10 @@ NEEDS_NETNS = pytest.mark.skipif(
 )
 
 
-@pytest.mark.parametrize("network", ["proxy", pytest.param("netns", marks=NEEDS_NETNS)])
-@pytest.mark.slow
+@pytest.mark.parametrize(
+    "network",
+    [pytest.param("proxy", marks=pytest.mark.long), pytest.param("netns", marks=NEEDS_NETNS)],
+)
 def test_nothing_outlives_a_harness_that_was_killed(tmp_path: Path, network: str) -> None:
     run = ChaosRun(
         tmp_path,
@@ -184,7 +186,6 @@ def test_nothing_outlives_a_harness_that_was_killed(tmp_path: Path, network: str
         time.sleep(0.05)
 
 
-@pytest.mark.slow
 def test_a_matrix_plays_its_runs_and_writes_about_them(tmp_path: Path) -> None:
     out = tmp_path / "out"
     ended = subprocess.run(
@@ -208,11 +209,10 @@ def test_a_matrix_plays_its_runs_and_writes_about_them(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("duration_s", "interval_s"),
     [
-        (10, 4),
+        (5, 2),
         pytest.param(1_800, 60, marks=[pytest.mark.long, pytest.mark.timeout(2_700)]),
     ],
 )
-@pytest.mark.slow
 def test_no_workflow_is_lost_doubled_or_stuck(
     tmp_path: Path, duration_s: int, interval_s: int
 ) -> None:

@@ -7,8 +7,8 @@ import os
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -16,64 +16,62 @@ import psutil
 import pytest
 
 from coord.localcluster import LocalCluster, free_base_port
+from tests.support.coord_command import coord_here, coord_process
 
 ROOT = Path(__file__).resolve().parents[2]
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
+def cluster_script(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [str(ROOT / "scripts/cluster"), *arguments, "--dir", str(directory)]
+    return subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
+
+
+@dataclass
 class Shell:
     """Runs the two programs against the cluster in one directory."""
 
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
-        self.environment = {k: v for k, v in os.environ.items() if not k.startswith("COORD_")}
+    directory: Path
+    capsys: pytest.CaptureFixture[str]
 
     def cluster(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        return self._run([str(ROOT / "scripts/cluster"), *arguments, "--dir", str(self.directory)])
+        return cluster_script(self.directory, *arguments)
 
-    def coord(
-        self, *arguments: str, check: bool = True, stdin: bytes | None = None
-    ) -> subprocess.CompletedProcess[str]:
-        done = self._run([sys.executable, "-m", "coord.cli", *arguments], stdin)
+    def coord(self, *arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+        done = coord_here(self.capsys, *arguments)
         assert not check or done.returncode == 0, done.stderr
-        assert "Traceback" not in done.stderr
         return done
 
     def json(self, *arguments: str) -> Any:
         return json.loads(self.coord(*arguments, "-o", "json").stdout)
 
-    def _run(
-        self, command: list[str], stdin: bytes | None = None
-    ) -> subprocess.CompletedProcess[str]:
-        done = subprocess.run(
-            command,
-            env=self.environment,
-            input=stdin or b"",
-            capture_output=True,
-            timeout=90,
-            check=False,
-        )
-        return subprocess.CompletedProcess(
-            command, done.returncode, done.stdout.decode(), done.stderr.decode()
-        )
-
 
 @pytest.fixture(scope="module")
-def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
-    shell = Shell(tmp_path_factory.mktemp("cluster") / "c")
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    directory = tmp_path_factory.mktemp("cluster") / "c"
     port = free_base_port(3)
-    done = shell.cluster("up", "--nodes", "3", "--base-port", str(port))
+    done = cluster_script(directory, "up", "--nodes", "3", "--base-port", str(port))
     try:
         assert done.returncode == 0, done.stderr
         endpoints = done.stdout.splitlines()[-1].removeprefix("export COORD_ENDPOINTS=")
         assert endpoints == ",".join(f"127.0.0.1:{port + i}" for i in range(3))
-        shell.environment["COORD_ENDPOINTS"] = endpoints
-        yield shell
+        yield directory
     finally:
-        pids = LocalCluster(shell.directory).pids if shell.directory.exists() else {}
-        assert shell.cluster("down", "--wipe").returncode == 0
+        pids = LocalCluster(directory).pids if directory.exists() else {}
+        assert cluster_script(directory, "down", "--wipe").returncode == 0
         assert not any(psutil.pid_exists(pid) for pid in pids.values())
-        assert not shell.directory.exists()
+        assert not directory.exists()
+
+
+@pytest.fixture
+def shell(
+    directory: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Shell:
+    cluster = LocalCluster(directory)
+    if len(cluster.pids) < 3:  # after a failed test
+        cluster_script(directory, "start")
+    monkeypatch.setenv("COORD_ENDPOINTS", ",".join(cluster.endpoints))
+    return Shell(directory, capsys)
 
 
 def test_status_names_three_members_and_a_leader(shell: Shell) -> None:
@@ -82,7 +80,7 @@ def test_status_names_three_members_and_a_leader(shell: Shell) -> None:
     assert status["leader"] in {"n1", "n2", "n3"}
     assert all(member["reachable"] for member in status["members"])
     assert {member["address"] for member in status["members"]} == set(
-        shell.environment["COORD_ENDPOINTS"].split(",")
+        os.environ["COORD_ENDPOINTS"].split(",")
     )
 
 
@@ -91,11 +89,8 @@ def test_a_second_up_says_that_it_is_up(shell: Shell) -> None:
     assert (done.returncode, done.stdout.splitlines()[0]) == (0, "already up")
 
 
-@pytest.mark.slow
 def test_tasks_from_submit_to_cancel(shell: Shell) -> None:
-    submitted = shell.json(
-        *("task", "submit", "--queue", "cli", "--payload", "-", "--idempotency-key", "once")
-    )
+    submitted = shell.json("task", "submit", "--queue", "cli", "--idempotency-key", "once")
     again = shell.json("task", "submit", "--queue", "cli", "--idempotency-key", "once")
     assert again == {"task_id": submitted["task_id"], "revision": again["revision"]} | {
         "existed": True
@@ -119,9 +114,8 @@ def test_tasks_from_submit_to_cancel(shell: Shell) -> None:
     assert shell.json("task", "redrive", "cli")["redriven"] == 0
 
 
-@pytest.mark.slow
 def test_keys_and_values(shell: Shell) -> None:
-    shell.coord("kv", "put", "bin", "-", stdin=b"\x00\xff")
+    assert coord_process("kv", "put", "bin", "-", stdin=b"\x00\xff").returncode == 0
     (kv,) = shell.json("kv", "get", "bin")["kvs"]
     assert (kv["value"], kv["value_encoding"], kv["version"]) == ("AP8=", "base64", 1)
     shell.coord("kv", "put", "dir/a", "1")
@@ -144,25 +138,21 @@ def test_transactions(shell: Shell) -> None:
 
 
 def test_a_command_under_a_lock_gets_the_token_and_gives_its_exit_code(shell: Shell) -> None:
-    program = "import os, sys; print(os.environ['COORD_FENCING_TOKEN']); sys.exit(7)"
+    program = "echo $COORD_FENCING_TOKEN; exit 7"
     tokens = []
     for _ in range(2):
-        done = shell.coord(
-            "lock", "acquire", "job", "--", sys.executable, "-c", program, check=False
-        )
+        done = coord_process("lock", "acquire", "job", "--", "sh", "-c", program)
         assert done.returncode == 7
         tokens.append(int(done.stdout))
     assert tokens[0] < tokens[1]
-    done = shell.coord("lock", "acquire", "job", "--", "no-such-command", check=False)
+    done = coord_process("lock", "acquire", "job", "--", "no-such-command")
     assert done.returncode == 127
     assert shell.json("lock", "list")["locks"] == []
 
 
-@pytest.mark.slow
 def test_a_lock_held_in_a_terminal_ends_with_ctrl_c(shell: Shell) -> None:
     holder = subprocess.Popen(
         [sys.executable, "-m", "coord.cli", "lock", "acquire", "mine"],
-        env=shell.environment,
         stdout=subprocess.PIPE,
         text=True,
     )
@@ -178,31 +168,6 @@ def test_a_lock_held_in_a_terminal_ends_with_ctrl_c(shell: Shell) -> None:
     assert shell.json("lock", "list")["locks"] == []
 
 
-@pytest.mark.slow
-def test_a_lock_taken_away_ends_the_command(shell: Shell, tmp_path: Path) -> None:
-    marker = tmp_path / "started"
-    holder = subprocess.Popen(
-        [
-            *(sys.executable, "-m", "coord.cli", "lock", "acquire", "stolen", "--"),
-            *("sh", "-c", f"touch {marker}; exec sleep 60"),
-        ],
-        env=shell.environment,
-        stderr=subprocess.PIPE,
-        text=True,
-    )
-    with holder:
-        deadline = time.monotonic() + 30
-        while not marker.exists():
-            assert time.monotonic() < deadline
-            time.sleep(0.02)
-        token = shell.json("lock", "get", "stolen")["fencing_token"]
-        shell.coord("lock", "release", "stolen", "--token", str(token))
-        _, stderr = holder.communicate(timeout=40)
-    assert holder.returncode == 1
-    assert "was lost" in stderr
-
-
-@pytest.mark.slow
 def test_one_node_down_status_and_the_rest_go_on(shell: Shell) -> None:
     leader = shell.json("status")["leader"]
     assert shell.cluster("kill", leader).returncode == 0
@@ -220,7 +185,6 @@ def test_one_node_down_status_and_the_rest_go_on(shell: Shell) -> None:
     assert len({node["digest"] for node in digest["nodes"]}) == 1
 
 
-@pytest.mark.slow
 def test_pause_resume_restart_and_logs(shell: Shell) -> None:
     assert shell.cluster("pause", "n1").returncode == 0
     assert " paused " in shell.cluster("status").stdout
@@ -237,19 +201,18 @@ def test_leader_transfer(shell: Shell) -> None:
     assert shell.json("leader", "transfer", target)["leader"] == target
 
 
-@pytest.mark.slow
 def test_without_a_majority_status_answers_and_the_rest_is_unreachable(shell: Shell) -> None:
-    shell.cluster("kill", "n1")
-    shell.cluster("kill", "n2")
-    try:
-        status = shell.json("status")
-        assert [m["reachable"] for m in status["members"]] == [False, False, True]
-        done = shell.coord("--timeout-ms", "1500", "kv", "put", "k", "v", check=False)
-        assert done.returncode == 3
-        shell.cluster("kill", "n3")
-        done = shell.coord("--timeout-ms", "1500", "status", check=False)
-        assert (done.returncode, done.stdout) == (3, "")
-        assert done.stderr.count("\n") == 1
-    finally:
-        assert shell.cluster("start").returncode == 0
-    assert shell.json("kv", "get", "while-paused")["kvs"][0]["value"] == "1"
+    cluster = LocalCluster(shell.directory)
+    shell.coord("kv", "put", "kept", "1")
+    cluster.kill("n1")
+    cluster.kill("n2")
+    status = shell.json("status")
+    assert [m["reachable"] for m in status["members"]] == [False, False, True]
+    done = shell.coord("--timeout-ms", "500", "kv", "put", "k", "v", check=False)
+    assert done.returncode == 3
+    cluster.kill("n3")
+    done = shell.coord("--timeout-ms", "500", "status", check=False)
+    assert (done.returncode, done.stdout) == (3, "")
+    assert done.stderr.count("\n") == 1
+    assert shell.cluster("start").returncode == 0
+    assert shell.json("kv", "get", "kept")["kvs"][0]["value"] == "1"

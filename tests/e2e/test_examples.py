@@ -1,4 +1,6 @@
-"""`scripts/example NAME` is all that it takes to run an example, and nothing stays behind."""
+"""`scripts/example NAME` is all that it takes to run an example, and nothing stays behind.
+
+tests/integration/test_examples.py checks the logic of every example on a cluster in memory."""
 
 from __future__ import annotations
 
@@ -29,9 +31,11 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        (["evaluation"], "twice"),
+        pytest.param(["evaluation"], "twice", marks=pytest.mark.long),
         (["placement"], "train    was done by gpu-machine"),
-        (["planner"], "the guard max_repeats of the definition allows 3"),
+        pytest.param(
+            ["planner"], "the guard max_repeats of the definition allows 3", marks=pytest.mark.long
+        ),
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",
 )
@@ -43,7 +47,7 @@ def test_an_example_runs(tmp_path: Path, arguments: list[str], words: str) -> No
     assert os.listdir(tmp_path) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_customers_lose_nothing_while_machines_are_killed(tmp_path: Path) -> None:
     """How fast they are served depends on the machine, so only the example judges that."""
     done = run(tmp_path, "support", "150")

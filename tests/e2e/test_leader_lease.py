@@ -1,45 +1,35 @@
-"""The leader lease on real nodes."""
+"""The leader lease on real nodes. The test controls their clocks, so the lease expires when
+the test says so, however slow the machine is."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from coord.client import Client, CoordError
-from coord.localcluster import LocalCluster
-from tests.support.faults import address_of, leader_and_followers, running_cluster
+from tests.support.chaos_clusters import running
 
-pytestmark = pytest.mark.integration
-
-
-@pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    settings = {"leader_lease_ms": 1_000, "election_timeout_ms": 1_500}
-    with running_cluster(tmp_path / "cluster", **settings) as running:
-        yield running
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+LEASE_MS = 1_000
+CRAWL_PERMILLE = 5  # the lease then lasts minutes of real time
 
 
-async def reads_alone(cluster: LocalCluster) -> int:
-    """Pause the followers. Return how many reads the leader answers until it stops doing so."""
-    leader, followers = leader_and_followers(cluster)
-    answered = 0
-    async with Client(address_of(cluster, leader), timeout_ms=5_000) as client:
-        await client.kv.get("k")
-        for follower in followers:
-            cluster.pause(follower)
-        async with asyncio.timeout(30):
-            with suppress(CoordError):
-                while await client.kv.get("k", timeout_ms=500) is None:
-                    answered += 1
-        for follower in followers:
-            cluster.resume(follower)
-    return answered
-
-
-async def test_a_leader_reads_alone_until_its_lease_is_over(cluster: LocalCluster) -> None:
-    # A stall of this test can outlast the lease. Without a lease, no try has an answer.
-    assert await reads_alone(cluster) or await reads_alone(cluster) or await reads_alone(cluster)
+async def test_a_leader_reads_alone_until_its_lease_expires(tmp_path: Path) -> None:
+    settings = {"leader_lease_ms": LEASE_MS, "election_timeout_ms": 2 * LEASE_MS}
+    async with running(tmp_path / "cluster", steered=True, settings=settings) as cluster:
+        for node_id in cluster.node_ids:
+            await cluster.hardware.set(node_id, monotonic_permille=CRAWL_PERMILLE)
+        leader = await cluster.leader()
+        assert leader is not None
+        async with Client(cluster.address(leader), use_session=False, timeout_ms=30_000) as client:
+            await client.kv.put("k", b"1")
+            await client.kv.get("k")  # renews the lease if it has expired
+            await cluster.pause(*(node for node in cluster.node_ids if node != leader))
+            found = await client.kv.get("k")
+            assert found is not None
+            assert found.value == b"1"
+            await cluster.hardware.set(leader, monotonic_ahead_ms=LEASE_MS)
+            with pytest.raises(CoordError):
+                await client.kv.get("k", timeout_ms=500)
+            assert await cluster.leader() == leader, "it still leads, so only the lease has ended"

@@ -21,6 +21,7 @@ from coord.localcluster import LocalCluster
 from coord.localcluster.processes import ProcessState
 from tests.support.acknowledged_load import AcknowledgedLoad, losses
 from tests.support.faults import (
+    STEADY,
     acknowledged_more,
     endpoints,
     lead,
@@ -33,12 +34,12 @@ from tests.support.faults import (
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    with running_cluster(tmp_path / "cluster") as cluster:
+    with running_cluster(tmp_path / "cluster", **STEADY) as cluster:
         yield cluster
 
 
@@ -49,7 +50,6 @@ class NewNode:
     node_id: str
     address: str
     peer_address: str
-    process: subprocess.Popen[bytes]
     log: Path
 
 
@@ -67,8 +67,8 @@ async def new_node(stack: ExitStack, cluster: LocalCluster, node_id: str) -> New
         f"members = {json.dumps(members)}",
     ]
     folder = cluster.directory.parent / node_id
-    process, log = stack.enter_context(own_node(folder, lines))
-    return NewNode(node_id, address, peer_address, process, log)
+    log = stack.enter_context(own_node(folder, lines))
+    return NewNode(node_id, address, peer_address, log)
 
 
 def coord(cluster: LocalCluster, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -102,7 +102,6 @@ async def removed(client: Client, node_id: str) -> None:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.slow
 async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
     cluster: LocalCluster,
 ) -> None:
@@ -146,7 +145,6 @@ def alive(cluster: LocalCluster, node_id: str) -> bool:
     return states[node_id] is ProcessState.RUNNING
 
 
-@pytest.mark.slow
 async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalCluster) -> None:
     async with Client(endpoints(cluster), name="writer") as client:
         for number in range(20):
@@ -183,12 +181,13 @@ async def test_changes_that_are_not_possible_are_refused(
     cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("coord.client.cluster.TRY_AGAIN_S", 1.0)  # the time for the last answer
+    unused, unused_peer = (f"127.0.0.1:{port}" for port in free_ports(2))
     leader, (dead, _) = await asyncio.to_thread(leader_and_followers, cluster)
     refused = await asyncio.to_thread(coord, cluster, "member", "remove", "n9")
     assert refused.returncode == 1
     said = "error: n9 is not a member; members are n1, n2, n3 (UNKNOWN_MEMBER)"
     assert refused.stderr.strip() == said
-    bad = ("--address", "nowhere", "--peer-address", "127.0.0.1:1")
+    bad = ("--address", "nowhere", "--peer-address", unused_peer)
     refused = await asyncio.to_thread(coord, cluster, "member", "add", "n4", *bad)
     assert refused.returncode == 2
     assert "--address must be HOST:PORT" in refused.stderr
@@ -197,8 +196,8 @@ async def test_changes_that_are_not_possible_are_refused(
             await client.cluster.promote_member("n9")
         taken = (await client.cluster.members())[0]
         with pytest.raises(FailedPreconditionError, match="one of these addresses"):
-            await client.cluster.add_member("n4", taken.address, "127.0.0.1:1")
-        await client.cluster.add_member("n4", "127.0.0.1:1", "127.0.0.1:2")  # runs nowhere
+            await client.cluster.add_member("n4", taken.address, unused_peer)
+        await client.cluster.add_member("n4", unused, unused_peer)  # runs nowhere
         with pytest.raises(FailedPreconditionError, match="n4 is not up to date"):
             await client.cluster.promote_member("n4", timeout_ms=2_500)
         await asyncio.to_thread(cluster.kill, dead)

@@ -3,19 +3,18 @@ nothing is started."""
 
 from __future__ import annotations
 
-import subprocess
-import sys
-from collections.abc import Callable, Iterator
+import socket
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import pytest
 
-from coord.localcluster.launch import node_environment
+from tests.support.coord_command import coord_here, coord_process
 from tests.support.faults import complaint
+from tests.support.ports import free_port
 
 pytestmark = pytest.mark.integration
 USAGE, CANNOT_START = 2, 1
-AT_ONCE = 3  # processes
 
 
 @dataclass(frozen=True)
@@ -68,56 +67,36 @@ CASES = {
         file="pipeline = 3",
         code=CANNOT_START,
     ),
-    "unusable address": Wrong(
-        ("cannot start", "192.0.2.1"),
-        (*DATA, "--insecure", "--listen", "192.0.2.1:7400", "--peer-listen", "127.0.0.1:1"),
+    "port in use": Wrong(
+        ("cannot start", "{taken}"),
+        (*DATA, "--listen", "{taken}", "--peer-listen", "{free}"),
         code=CANNOT_START,
     ),
 }
-
-
-@pytest.fixture(scope="module")
-def run(
-    tmp_path_factory: pytest.TempPathFactory,
-) -> Iterator[Callable[[str], tuple[int, str, str]]]:
-    """Exit code, output and error output of a case; all are started ahead, a few at a time."""
-    started: dict[str, subprocess.Popen[str]] = {}
-    waiting = list(CASES)
-
-    def start(name: str) -> None:
-        case, folder = CASES[name], tmp_path_factory.mktemp("config")
-        arguments = list(case.arguments)
-        if case.file:
-            (folder / "wrong.toml").write_text(case.file)
-            arguments += ["--config", "wrong.toml"]
-        started[name] = subprocess.Popen(
-            [sys.executable, "-m", "coord.cli", "serve", *arguments],
-            cwd=folder,
-            env=node_environment({"PATH": "/usr/bin:/bin"}) | case.environment,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-
-    def result(name: str) -> tuple[int, str, str]:
-        while waiting and (name in waiting or len(started) < AT_ONCE):
-            start(waiting.pop(0))
-        process = started.pop(name)
-        out, err = process.communicate(timeout=30)
-        return process.returncode, out, err
-
-    yield result
-    for process in started.values():
-        process.kill()
-        process.communicate()
+# The others run in this process: they are refused before anything is started.
+IN_A_PROCESS = {"two mistakes", "data directory is a file", "port in use"}
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_wrong_settings_are_named(run: Callable[[str], tuple[int, str, str]], name: str) -> None:
+def test_wrong_settings_are_named(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     case = CASES[name]
-    code, out, err = run(name)
-    line = complaint(code, err, out, expected_code=case.code)
+    monkeypatch.chdir(tmp_path)
+    for variable, value in case.environment.items():
+        monkeypatch.setenv(variable, value)
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        addresses = {
+            "taken": f"127.0.0.1:{taken.getsockname()[1]}",
+            "free": f"127.0.0.1:{free_port()}",
+        }
+        arguments = ["serve", *(one.format(**addresses) for one in case.arguments)]
+        if case.file:
+            (tmp_path / "wrong.toml").write_text(case.file)
+            arguments += ["--config", "wrong.toml"]
+        done = coord_process(*arguments) if name in IN_A_PROCESS else coord_here(capsys, *arguments)
+    line = complaint(done.returncode, done.stderr, done.stdout, expected_code=case.code)
     assert line.startswith(("error: ", "coord: "))
     for word in case.words:
-        assert word in line, line
-    assert "node.serving" not in out
+        assert word.format(**addresses) in line, line
+    assert "node.serving" not in done.stdout

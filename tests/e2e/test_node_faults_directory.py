@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import shutil
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -20,26 +19,12 @@ from tests.support.faults import (
     endpoints,
     equal_digests,
     leader_and_followers,
-    running_cluster,
     serve_refused,
     used,
     wait_for_log,
 )
 
 pytestmark = pytest.mark.integration
-
-
-@pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    with running_cluster(tmp_path_factory.mktemp("directory") / "cluster") as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def cluster(shared: LocalCluster) -> LocalCluster:
-    """All nodes are up."""
-    shared.start()
-    return shared
 
 
 async def write_some(cluster: LocalCluster, mark: str) -> None:
@@ -67,7 +52,7 @@ async def test_a_leader_whose_directory_is_removed_stops_and_another_takes_over(
     victim, _ = await asyncio.to_thread(leader_and_followers, cluster)
     shutil.rmtree(cluster.data_directory(victim))
     line = await asyncio.to_thread(
-        wait_for_log, cluster.log_path(victim), "node.fatal", "DataDirectoryLostError", within_s=8
+        wait_for_log, cluster.log_path(victim), "node.fatal", "DataDirectoryLostError"
     )
     assert "it was removed, moved or replaced while this node was running" in line
     await write_some(cluster, "the other two go on")
@@ -108,11 +93,12 @@ async def test_a_node_started_from_an_older_copy_ends_with_an_explanation(
     )
     line = await asyncio.to_thread(serve_refused, config_of(cluster, victim))
     assert f"remove {directory}/copied" in line, "nor does it start again by itself"
-    directory.rename(directory.with_name("older copy"))
+    shutil.rmtree(directory)
     await asyncio.to_thread(cluster.start, victim)
     await equal_digests(cluster)
 
 
+@pytest.mark.slow
 async def test_a_journal_cut_off_after_a_stop_in_order_is_told(
     cluster: LocalCluster,
 ) -> None:

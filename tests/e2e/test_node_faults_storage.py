@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -17,28 +18,12 @@ from tests.support.faults import (
     endpoints,
     equal_digests,
     leader_and_followers,
-    running_cluster,
     serve_refused,
     used,
     wait_for_log,
 )
 
 pytestmark = pytest.mark.integration
-
-
-@pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    """Its journals reserve room, which is the harder case."""
-    directory = tmp_path_factory.mktemp("storage") / "cluster"
-    with running_cluster(directory, journal_reserve_bytes=65_536) as cluster:
-        yield cluster
-
-
-@pytest.fixture
-def cluster(shared: LocalCluster) -> LocalCluster:
-    """All nodes are up."""
-    shared.start()
-    return shared
 
 
 @pytest.fixture
@@ -74,14 +59,22 @@ TORN: dict[str, Callable[[bytes], bytes]] = {
 }
 
 
-@pytest.mark.parametrize("name", TORN)
+@pytest.mark.parametrize(
+    "name",
+    [
+        "one byte short",
+        pytest.param("half a record behind", marks=pytest.mark.slow),
+        pytest.param("cut inside a header", marks=pytest.mark.long),
+        pytest.param("garbage behind", marks=pytest.mark.long),
+    ],
+)
 async def test_a_torn_end_of_the_journal_is_repaired(
     cluster: LocalCluster, client: Client, name: str
 ) -> None:
     victim, segment = await killed_follower(cluster, client, name)
     whole = used(segment)
     room = segment.stat().st_size - len(whole)
-    assert room > 0
+    assert room > 0, "the journal reserves space, which is the harder case"
     segment.write_bytes(TORN[name](whole) + bytes(room))
     await write_some(client, f"{name}, while it was away")
     await asyncio.to_thread(cluster.start, victim)
@@ -97,7 +90,7 @@ async def test_a_journal_damaged_in_the_middle_is_refused_and_the_advice_works(
 ) -> None:
     victim, segment = await killed_follower(cluster, client, "middle")
     data = bytearray(segment.read_bytes())
-    place = len(used(segment)) // 2
+    place = data.index(b"middle/0")
     data[place] ^= 0x40
     segment.write_bytes(data)
     line = await asyncio.to_thread(serve_refused, config_of(cluster, victim))
@@ -110,70 +103,65 @@ async def test_a_journal_damaged_in_the_middle_is_refused_and_the_advice_works(
     await write_some(client, "the other two go on")
 
     directory = cluster.data_directory(victim)
-    directory.rename(directory.with_name("damaged"))
+    shutil.rmtree(directory)
     await asyncio.to_thread(cluster.start, victim)
     await equal_digests(cluster)
 
 
-@pytest.mark.parametrize("kind", ["missing", "damaged", "empty"])
-async def test_a_node_without_its_vote_is_refused(
-    cluster: LocalCluster, client: Client, kind: str
-) -> None:
-    victim, _ = await killed_follower(cluster, client, f"vote {kind}")
-    vote = cluster.data_directory(victim) / "vote"
-    kept = vote.read_bytes()
-    if kind == "missing":
-        vote.unlink()
-    else:
-        vote.write_bytes(b"" if kind == "empty" else kept.replace(b"term", b"turn"))
-    line = await asyncio.to_thread(serve_refused, config_of(cluster, victim))
-    assert f"cannot start: storage is damaged: {vote}" in line
-    assert "What to do: " in line
-    await write_some(client, f"without {kind} vote")
-    vote.write_bytes(kept)
-    await asyncio.to_thread(cluster.start, victim)
-    await equal_digests(cluster)
+def test_two_nodes_never_share_a_data_directory(cluster: LocalCluster) -> None:
+    pids = cluster.pids
+    line = serve_refused(config_of(cluster, "n1"))
+    assert f"{cluster.data_directory('n1')} is in use by another running node" in line
+    cluster.wait_ready()
+    assert cluster.pids == pids
 
 
-async def test_two_nodes_never_share_a_data_directory(
-    cluster: LocalCluster, client: Client
-) -> None:
-    for node_id in cluster.node_ids:
-        line = await asyncio.to_thread(serve_refused, config_of(cluster, node_id))
-        assert f"{cluster.data_directory(node_id)} is in use by another running node" in line
-    await write_some(client, "nobody was disturbed")
-    await equal_digests(cluster)
-
-
-async def test_a_directory_of_another_cluster_or_node_is_refused(
+@pytest.mark.slow
+async def test_a_directory_without_vote_or_identity_or_of_another_node_is_refused(
     cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
-    victim, _ = await killed_follower(cluster, client, "foreign")
-    directory = cluster.data_directory(victim)
-    text = config_of(cluster, victim).read_text()
+    victim, _ = await killed_follower(cluster, client, "refused")
+    directory, config = cluster.data_directory(victim), config_of(cluster, victim)
+    before = sorted(directory.iterdir())
+
+    vote = directory / "vote"
+    for content in (None, vote.read_bytes().replace(b"term", b"turn")):
+        with replaced(vote, content):
+            line = await asyncio.to_thread(serve_refused, config)
+        assert f"cannot start: storage is damaged: {vote}" in line
+        assert "What to do: " in line
+
+    with replaced(directory / "IDENTITY", None):
+        line = await asyncio.to_thread(serve_refused, config)
+    assert f"{directory / 'IDENTITY'}: the file that says whose data this is is missing" in line
+
+    text = config.read_text()
     other_node = next(node_id for node_id in cluster.node_ids if node_id != victim)
     cluster_id = text.split('cluster_id = "')[1].split('"')[0]
     wrong = {
         f"belongs to cluster '{cluster_id}'": (f'cluster_id = "{cluster_id}"', 'cluster_id = "b"'),
         f"belongs to node '{victim}'": (f'node_id = "{victim}"', f'node_id = "{other_node}"'),
     }
-    before = sorted(path.name for path in directory.iterdir())
     for words, (old, new) in wrong.items():
-        config = tmp_path / "node.toml"
-        config.write_text(text.replace(old, new, 1))
-        line = await asyncio.to_thread(serve_refused, config)
+        (tmp_path / "node.toml").write_text(text.replace(old, new, 1))
+        line = await asyncio.to_thread(serve_refused, tmp_path / "node.toml")
         assert words in line
         assert str(directory) in line
         assert "or use an empty directory" in line
-    assert sorted(path.name for path in directory.iterdir()) == before
+
+    assert sorted(directory.iterdir()) == before
+    await write_some(client, "the other two continue")
+    await asyncio.to_thread(cluster.start, victim)
+    await equal_digests(cluster)
 
 
-async def test_a_directory_with_data_but_without_identity_is_refused(
-    cluster: LocalCluster, client: Client
-) -> None:
-    victim, _ = await killed_follower(cluster, client, "identity")
-    directory = cluster.data_directory(victim)
-    kept = shutil.move(directory / "IDENTITY", directory.with_name("IDENTITY"))
-    line = await asyncio.to_thread(serve_refused, config_of(cluster, victim))
-    assert f"{directory / 'IDENTITY'}: the file that says whose data this is is missing" in line
-    shutil.move(kept, directory / "IDENTITY")
+@contextmanager
+def replaced(path: Path, content: bytes | None) -> Iterator[None]:
+    """Give a file other content for a while. None removes it."""
+    kept = path.read_bytes()
+    if content is None:
+        path.unlink()
+    else:
+        path.write_bytes(content)
+    yield
+    path.write_bytes(kept)

@@ -41,16 +41,14 @@ def test_the_tour_works_when_pasted(tmp_path: Path) -> None:
     # Other ports and another place, because the usual ones may be in use here.
     up = f"scripts/cluster up --base-port {free_base_port(3)}\n"
     commands = commands.replace("scripts/cluster up\n", up)
+    # The killed agent's lease expires sooner than by default.
+    commands = commands.replace("agentnode run ", "agentnode run --lease-ttl-ms 3000 ")
     commands = commands.replace("; wait\n", "; wait || true\n")  # the agent was killed
     environment = {k: v for k, v in os.environ.items() if not k.startswith("COORD_")}
     environment["XDG_STATE_HOME"] = str(tmp_path)
     try:
         done = subprocess.run(
-            [
-                "bash",
-                "-c",
-                f"set -eo pipefail\nset -m\n{commands.replace('; wait', '; wait || true')}",
-            ],
+            ["bash", "-c", f"set -eo pipefail\nset -m\n{commands}"],
             cwd=ROOT,
             env=environment,
             capture_output=True,

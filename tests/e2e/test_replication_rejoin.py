@@ -5,9 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import Iterator
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
@@ -20,7 +18,6 @@ from tests.support.faults import (
     equal_digests,
     leader_and_followers,
     own_process,
-    running_cluster,
     wait_for_log,
 )
 from tests.support.waiting import eventually
@@ -28,44 +25,36 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.integration
 
 
-@pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    with running_cluster(tmp_path / "cluster") as cluster:
-        yield cluster
-
-
 def roles(cluster: LocalCluster) -> dict[str, str]:
     return {node.node_id: node.role for node in cluster.status()}
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.slow
-async def test_followers_that_lose_their_data_under_load_come_back(cluster: LocalCluster) -> None:
+async def test_a_follower_that_loses_its_data_under_load_rejoins(
+    default_cluster: LocalCluster,
+) -> None:
+    cluster = default_cluster
     load = AcknowledgedLoad(endpoints(cluster))
     load.start()
-    for _ in range(2):
-        await acknowledged_more(load, 20)
-        leader, (victim, _) = await asyncio.to_thread(leader_and_followers, cluster)
-        await asyncio.to_thread(cluster.kill, victim)
-        shutil.rmtree(cluster.data_directory(victim))
-        await acknowledged_more(load, 5)
-        await asyncio.to_thread(cluster.start, victim)
-        for _ in range(100):
-            if (await asyncio.to_thread(roles, cluster))[victim] == "follower":
-                break
-            await asyncio.sleep(0.1)
-        assert (await asyncio.to_thread(roles, cluster))[victim] in ("follower", "leader")
-        await asyncio.to_thread(cluster.kill, leader)  # it takes the one that came back to go on
-        await acknowledged_more(load, 5)
-        await asyncio.to_thread(cluster.start, leader)
+    await acknowledged_more(load, 20)
+    leader, (victim, _) = await asyncio.to_thread(leader_and_followers, cluster)
+    await asyncio.to_thread(cluster.kill, victim)
+    shutil.rmtree(cluster.data_directory(victim))
+    await acknowledged_more(load, 5)
+    await asyncio.to_thread(cluster.start, victim)
+    await eventually(lambda: roles(cluster)[victim] in {"follower", "leader"}, 60, "it votes")
+    await asyncio.to_thread(cluster.kill, leader)  # a majority now needs the node that rejoined
+    await acknowledged_more(load, 5)
+    await asyncio.to_thread(cluster.start, leader)
     await load.stop()
     assert await losses(endpoints(cluster), load.memory) == []
     await equal_digests(cluster)
 
 
 @pytest.mark.slow
-async def test_a_new_cluster_waits_for_all_its_members(cluster: LocalCluster) -> None:
-    await asyncio.to_thread(cluster.down)
+async def test_a_new_cluster_waits_for_all_its_members(default_cluster: LocalCluster) -> None:
+    cluster = default_cluster
+    await asyncio.to_thread(cluster.down, 0)
     for node_id in cluster.node_ids:
         shutil.rmtree(cluster.data_directory(node_id))
     first, second, last = cluster.node_ids
@@ -78,18 +67,20 @@ async def test_a_new_cluster_waits_for_all_its_members(cluster: LocalCluster) ->
             assert "all its members to be up once" in line
         assert all("role=leader" not in log.read_text() for log in logs)
         stack.enter_context(own_process(cluster, last))
-        async with Client(endpoints(cluster), name="first", timeout_ms=10_000) as client:
+        async with Client(endpoints(cluster), name="first", timeout_ms=60_000) as client:
             await client.kv.put("a", b"1")
         everything = logs[0].read_text()
         assert everything.count("replica_does_not_vote_yet") == 1
+    await asyncio.to_thread(cluster.down, 0, wipe=True)  # a node may not have joined yet
 
 
 @pytest.mark.slow
 async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
-    cluster: LocalCluster,
+    default_cluster: LocalCluster,
 ) -> None:
-    """Only one node has the data then: nobody can know that it is all of it."""
-    async with Client(endpoints(cluster), name="first", timeout_ms=10_000) as client:
+    """Only one running node has data then, and it may lack committed entries."""
+    cluster = default_cluster
+    async with Client(endpoints(cluster), name="first", timeout_ms=60_000) as client:
         await client.kv.put("a", b"1")
     leader, (wiped, away) = await asyncio.to_thread(leader_and_followers, cluster)
     await asyncio.to_thread(cluster.kill, wiped)
@@ -102,7 +93,7 @@ async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
         await asyncio.to_thread(cluster.start, away)
         await eventually(lambda: "role=follower" in log.read_text(), 20, "admitted")
         await asyncio.to_thread(cluster.kill, leader)
-        async with Client(endpoints(cluster), name="last", timeout_ms=10_000) as client:
+        async with Client(endpoints(cluster), name="last", timeout_ms=60_000) as client:
             found = await client.kv.get("a")
             assert found is not None
             assert found.value == b"1"

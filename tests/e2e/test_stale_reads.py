@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterator
 
 import grpc
 import grpc.aio
@@ -18,19 +17,12 @@ from tests.support.faults import (
     endpoints,
     equal_digests,
     leader_and_followers,
-    running_cluster,
 )
 from tests.support.rpc import Stubs, refused
 
 pytestmark = pytest.mark.integration
 USUAL_AGE_MS = 1_000  # far above what is usual, on a busy machine
-PAUSE_S = 1.5
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
-    with running_cluster(tmp_path_factory.mktemp("stale") / "cluster") as cluster:
-        yield cluster
+PAUSE_S = 0.5
 
 
 async def read(address: str, key: str, max_ms: int | None = None) -> tuple[bytes, Stale]:
@@ -64,7 +56,11 @@ async def put(cluster: LocalCluster, key: str, value: str) -> None:
         await client.kv.put(key, value)
 
 
-async def test_a_node_that_is_cut_off_answers_and_its_answers_age(cluster: LocalCluster) -> None:
+@pytest.mark.slow
+async def test_a_node_that_is_cut_off_answers_and_its_answers_age(
+    default_cluster: LocalCluster,
+) -> None:
+    cluster = default_cluster
     await put(cluster, "a", "1")
     leader, (alone, other) = await asyncio.to_thread(leader_and_followers, cluster)
     address = address_of(cluster, alone)
@@ -75,11 +71,12 @@ async def test_a_node_that_is_cut_off_answers_and_its_answers_age(cluster: Local
     try:
         first, young = await read(address, "a")
         await asyncio.sleep(PAUSE_S)
+        cut_off_ms = (time.monotonic() - cut_off_at) * 1000
         second, old = await read(address, "a")
         assert (first, second) == (b"1", b"1")
         assert young.age_ms is not None
         assert old.age_ms is not None
-        assert old.age_ms >= (time.monotonic() - cut_off_at) * 1000 - USUAL_AGE_MS
+        assert old.age_ms >= cut_off_ms - 1
         assert old.age_ms >= young.age_ms + PAUSE_S * 1000 - 1
         assert old.applied_index >= young.applied_index
         with pytest.raises(TooStaleError):

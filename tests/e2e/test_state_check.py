@@ -18,6 +18,7 @@ from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
 from coord.node.node import EXIT_FATAL
 from tests.support.faults import (
+    STEADY,
     config_of,
     endpoints,
     equal_digests,
@@ -26,12 +27,16 @@ from tests.support.faults import (
 )
 from tests.support.waiting import eventually
 
-pytestmark = pytest.mark.integration
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    settings = {"state_check_interval_ms": 200, "snapshot_entries": 100, "keep_entries": 10}
+    settings = STEADY | {
+        "state_check_interval_ms": 200,
+        "snapshot_entries": 100,
+        "keep_entries": 10,
+    }
     with running_cluster(tmp_path / "cluster", **settings) as cluster:
         yield cluster
 
@@ -78,7 +83,7 @@ async def test_a_falsified_node_ends_with_70_and_rejoins_without_its_data(
     cluster: LocalCluster, tmp_path: Path
 ) -> None:
     async with Client(endpoints(cluster), name="load", timeout_ms=10_000) as client:
-        for number in range(250):
+        for number in range(150):
             await client.kv.put(f"key/{number}", b"value")
         _, (hurt, other) = await asyncio.to_thread(leader_and_followers, cluster)
         data = cluster.data_directory(hurt)

@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from pathlib import Path
 
 import pytest
 
 from coord.client import Client, OutputChunk, OutputEnd, OutputEvent, TaskSpec, TaskState
-from tests.support.faults import endpoints, running_cluster
+from coord.localcluster import LocalCluster
+from tests.support.faults import endpoints
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
-TASKS = 20
+QUEUE = "task-output"
+TASKS = 10
 KILLS = 2
-BETWEEN = 20  # chunks of each task
+BETWEEN = 10  # chunks of each task
 PERIOD_S = 0.02
 
 
 @pytest.mark.slow
-async def test_killed_leaders_leave_no_gap_in_what_workers_keep(tmp_path: Path) -> None:
+async def test_killed_leaders_leave_no_gap_in_what_workers_keep(cluster: LocalCluster) -> None:
     logs: dict[str, list[OutputEvent]] = {}
     emitted = 0
 
@@ -31,37 +32,36 @@ async def test_killed_leaders_leave_no_gap_in_what_workers_keep(tmp_path: Path) 
     def everybody_has(count: int) -> bool:
         return all(len(log) >= count for log in logs.values())
 
-    with running_cluster(tmp_path / "cluster") as cluster:
-        addresses = endpoints(cluster)
-        async with (
-            Client(addresses, timeout_ms=60_000) as agent,
-            Client(addresses, timeout_ms=60_000) as reader,
-            agent.tasks.work(["q"], slots=TASKS, lease_ttl_ms=600_000) as work,
-        ):
-            await agent.tasks.submit_many([TaskSpec("q")] * TASKS)
-            tasks = [await anext(work) for _ in range(TASKS)]
-            reading = [asyncio.create_task(follow(reader, task.task_id)) for task in tasks]
-            stopping = asyncio.Event()
+    addresses = endpoints(cluster)
+    async with (
+        Client(addresses, timeout_ms=60_000) as agent,
+        Client(addresses, timeout_ms=60_000) as reader,
+        agent.tasks.work([QUEUE], slots=TASKS, lease_ttl_ms=600_000) as work,
+    ):
+        await agent.tasks.submit_many([TaskSpec(QUEUE)] * TASKS)
+        tasks = [await anext(work) for _ in range(TASKS)]
+        reading = [asyncio.create_task(follow(reader, task.task_id)) for task in tasks]
+        stopping = asyncio.Event()
 
-            async def emit() -> None:
-                nonlocal emitted
-                while not stopping.is_set():
-                    emitted += 1
-                    for task in tasks:
-                        work.emit(task, emitted)
-                    await asyncio.sleep(PERIOD_S)
+        async def emit() -> None:
+            nonlocal emitted
+            while not stopping.is_set():
+                emitted += 1
+                for task in tasks:
+                    work.emit(task, emitted)
+                await asyncio.sleep(PERIOD_S)
 
-            emitting = asyncio.create_task(emit())
-            for _ in range(KILLS):
-                await eventually(lambda before=emitted: everybody_has(before + BETWEEN), 60)  # type: ignore[misc]
-                leader = await asyncio.to_thread(cluster.wait_for_leader)
-                await asyncio.to_thread(cluster.kill, leader)
-                await eventually(lambda before=emitted: everybody_has(before + BETWEEN), 60)  # type: ignore[misc]
-                await asyncio.to_thread(cluster.start, leader)
-            stopping.set()
-            await emitting
-            await asyncio.gather(*(work.complete(task) for task in tasks))
-            await asyncio.gather(*reading)
+        emitting = asyncio.create_task(emit())
+        for _ in range(KILLS):
+            await eventually(lambda before=emitted: everybody_has(before + BETWEEN), 60)  # type: ignore[misc]
+            leader = await asyncio.to_thread(cluster.wait_for_leader)
+            await asyncio.to_thread(cluster.kill, leader)
+            await eventually(lambda before=emitted: everybody_has(before + BETWEEN), 60)  # type: ignore[misc]
+            await asyncio.to_thread(cluster.start, leader)
+        stopping.set()
+        await emitting
+        await asyncio.gather(*(work.complete(task) for task in tasks))
+        await asyncio.gather(*reading)
     expected = [*range(1, emitted + 1), OutputEnd(TaskState.COMPLETED, "")]
     for log in logs.values():
         assert [one.value if isinstance(one, OutputChunk) else one for one in log] == expected

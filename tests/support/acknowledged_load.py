@@ -9,7 +9,6 @@ tasks. Not verified: order, latency, and anything about calls that ended with an
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import itertools
 from collections import defaultdict
 from dataclasses import dataclass, field
@@ -17,18 +16,18 @@ from dataclasses import dataclass, field
 from coord.client import Client
 from coord.client.transport.errors import CoordError, DefiniteError
 
-QUEUE = "load"
+_numbers = itertools.count()
 
 
 @dataclass(slots=True)
 class Memory:
     """What the callers were told. `completed` has a list, so that a second commit would show."""
 
+    queue: str = field(default_factory=lambda: f"load-{next(_numbers)}")
     submitted: dict[str, bytes] = field(default_factory=dict)
     completed: dict[str, list[bytes]] = field(default_factory=lambda: defaultdict(list))
     unknown_calls: int = 0
     refused_calls: int = 0
-    write_times_s: list[float] = field(default_factory=list)
 
     def count_error(self, error: CoordError) -> None:
         if isinstance(error, DefiniteError):
@@ -42,7 +41,7 @@ class AcknowledgedLoad:
     `pause_s` after every call."""
 
     def __init__(
-        self, endpoints: str, submitters: int = 2, workers: int = 3, pause_s: float = 0.0
+        self, endpoints: str, submitters: int = 2, workers: int = 3, pause_s: float = 0.005
     ) -> None:
         self.memory = Memory()
         self._endpoints = endpoints
@@ -57,7 +56,6 @@ class AcknowledgedLoad:
             self._tasks.append(asyncio.create_task(self._submit_forever(number)))
         for number in range(workers):
             self._tasks.append(asyncio.create_task(self._work_forever(number)))
-        self._tasks.append(asyncio.create_task(self._probe_forever()))
 
     async def stop(self) -> None:
         self._stopping.set()
@@ -75,7 +73,10 @@ class AcknowledgedLoad:
                 payload = f"{number}:{sequence}".encode()
                 try:
                     task = await client.tasks.submit(
-                        QUEUE, payload, idempotency_key=f"{number}:{sequence}", max_attempts=1_000
+                        self.memory.queue,
+                        payload,
+                        idempotency_key=f"{number}:{sequence}",
+                        max_attempts=1_000,
                     )
                 except CoordError as error:
                     self.memory.count_error(error)
@@ -93,27 +94,11 @@ class AcknowledgedLoad:
 
     async def _work_once(self, client: Client, number: int) -> None:
         for task in await client.tasks.claim(
-            [QUEUE], max_tasks=4, lease_ttl_ms=3_000, wait_ms=200, worker=f"w{number}"
+            [self.memory.queue], max_tasks=4, lease_ttl_ms=3_000, wait_ms=200, worker=f"w{number}"
         ):
             result = b"%d:%d" % (number, task.fencing_token)
             await client.tasks.complete(task, result)
             self.memory.completed[task.task_id].append(result)
-
-    async def _probe_forever(self) -> None:
-        """Writes one key as often as it can; the longest gap is the unavailability callers see."""
-        loop = asyncio.get_running_loop()
-        async with self._client("probe") as client:
-            while not self._stopping.is_set():
-                with contextlib.suppress(CoordError):
-                    await client.kv.put("probe", b"x")
-                    self.memory.write_times_s.append(loop.time())
-                await asyncio.sleep(0.005)
-
-    def longest_gap_ms(self, since_s: float, until_s: float) -> float:
-        """The longest time without a successful probe write in the window, edges included."""
-        inside = [t for t in self.memory.write_times_s if since_s <= t <= until_s]
-        points = [since_s, *inside, until_s]
-        return max(b - a for a, b in itertools.pairwise(points)) * 1_000
 
 
 async def losses(endpoints: str, memory: Memory) -> list[str]:
@@ -130,7 +115,7 @@ async def losses(endpoints: str, memory: Memory) -> list[str]:
                 wrong.append(f"{task_id}: committed {len(results)} times: {results}")
             if task.state.name != "COMPLETED" or task.result != results[0]:
                 wrong.append(f"{task_id}: acknowledged {results[0]!r}, but {task.state.name}")
-        (queue,) = [q for q in await client.queues.list() if q.queue == QUEUE]
+        (queue,) = [q for q in await client.queues.list() if q.queue == memory.queue]
         held = queue.ready + queue.scheduled + queue.claimed
         ended = queue.completed_total + queue.dead_total + queue.cancelled_total
         if queue.submitted_total != held + ended:

@@ -34,7 +34,7 @@ def make(name: str, variant: str, cluster: ClusterUnderTest, *chosen: Any) -> Ne
     return NEMESES[name](cluster, variant, rng)
 
 
-async def writes(cluster: ClusterUnderTest, timeout_ms: int = 15_000) -> bool:
+async def writes(cluster: ClusterUnderTest, timeout_ms: int = 60_000) -> bool:
     """Whether a write succeeds in time."""
     async with Client(cluster.endpoints, name="test", use_session=False) as client:
         deadline = time.monotonic() + timeout_ms / 1_000
@@ -69,7 +69,7 @@ async def running(
     try:
         await cluster.up()
         yield cluster
-        await cluster.heal()
     finally:
+        await cluster.kill(*cluster.node_ids)  # quicker than an orderly stop
         await cluster.down()
     assert not node_processes(str(directory))

@@ -18,6 +18,10 @@ from coord.localcluster.ports import free_base_port
 from tests.support.acknowledged_load import AcknowledgedLoad
 from tests.support.waiting import eventually
 
+# A stalled machine causes no election with these settings. A leader that exits is still replaced
+# immediately, because its connections break.
+STEADY = {"election_timeout_ms": 10_000, "idle_heartbeat_interval_ms": 100}
+
 
 @contextmanager
 def running_cluster(directory: Path, **settings: str | int | bool) -> Iterator[LocalCluster]:
@@ -27,7 +31,7 @@ def running_cluster(directory: Path, **settings: str | int | bool) -> Iterator[L
     try:
         yield cluster
     finally:
-        cluster.down(grace_ms=3_000, wipe=True)
+        cluster.down(grace_ms=0, wipe=True)
 
 
 def endpoints(cluster: LocalCluster) -> str:
@@ -125,15 +129,8 @@ def complaint(code: int, stderr: str, stdout: str = "", *, expected_code: int = 
 
 
 @contextmanager
-def rogue_node(folder: Path, lines: Sequence[str]) -> Iterator[Path]:
-    """A node of its own, outside of any LocalCluster; gives its log, kills it afterwards."""
-    with own_node(folder, lines) as (_, log):
-        yield log
-
-
-@contextmanager
-def own_node(folder: Path, lines: Sequence[str]) -> Iterator[tuple[subprocess.Popen[bytes], Path]]:
-    """As `rogue_node`; gives its process as well."""
+def own_node(folder: Path, lines: Sequence[str]) -> Iterator[Path]:
+    """Run a node outside any LocalCluster. Yield the path of its log, and kill it afterwards."""
     folder.mkdir(parents=True)
     config, log = folder / "node.toml", folder / "node.log"
     config.write_text("\n".join([f'data_dir = "{folder / "data"}"', *lines]) + "\n")
@@ -142,7 +139,7 @@ def own_node(folder: Path, lines: Sequence[str]) -> Iterator[tuple[subprocess.Po
             node_command(config), stdout=output, stderr=output, env=node_environment({})
         )
         try:
-            yield process, log
+            yield log
         finally:
             process.kill()
             process.wait()
@@ -162,8 +159,8 @@ def own_process(cluster: LocalCluster, node_id: str) -> Iterator[Path]:
         try:
             yield log
         finally:
-            process.terminate()
-            process.wait(30)
+            process.kill()
+            process.wait()
 
 
 def used(segment: Path) -> bytes:
