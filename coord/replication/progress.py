@@ -25,6 +25,7 @@ class LeaderProgress:
     staleness: StalenessRounds
     thrifty: ThriftyReplication
     lease: LeaderLease
+    began_at: float  # on the clock of `real_now`
     boots: dict[str, int] = field(default_factory=dict)  # the latest run heard of each peer
     flows: dict[str, PeerFlow] = field(default_factory=dict)
     heard_at: dict[str, float] = field(default_factory=dict)
@@ -76,6 +77,12 @@ class LeaderAccount:
         """Return the progress of the present term, or None if this node does not lead."""
         return self.current() if self._engine.role is Role.LEADER else None
 
+    def awaits_first_answer(self, peer_id: str) -> bool:
+        """Return whether the term is so new that a connected peer may not have answered yet."""
+        progress = self.current()
+        is_new = self._real_now() - progress.began_at <= self._settings.election.max_s
+        return is_new and peer_id in self._connected and peer_id not in progress.heard_at
+
     def may_send_to(self, peer_id: str) -> bool:
         """Return whether more may be in flight to the peer."""
         progress = self.current()
@@ -109,4 +116,4 @@ class LeaderAccount:
         enough = self._electorate.is_majority
         thrifty = ThriftyReplication(enough, self._settings.thrifty_delay_s)
         lease = LeaderLease(enough, self._settings.election.promise_s, self._real_now)
-        return LeaderProgress(term, StalenessRounds(enough), thrifty, lease)
+        return LeaderProgress(term, StalenessRounds(enough), thrifty, lease, self._real_now())

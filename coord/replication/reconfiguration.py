@@ -196,6 +196,12 @@ class Reconfiguration:
         others = (voter for voter in after.voters if voter != self._self_id)
         missing = [voter for voter in others if not self._could_vote(voter)]
         if len(after.voters) - len(missing) < len(after.voters) // 2 + 1:
+            if awaited := list(filter(self._context.account.awaits_first_answer, missing)):
+                refuse(
+                    MembershipRefusal.LEADER_NOT_READY,
+                    f"this leader is new and has not heard from {', '.join(awaited)} yet; "
+                    "try again",
+                )
             refuse(
                 MembershipRefusal.QUORUM_AT_RISK,
                 f"with this change {len(after.voters) // 2 + 1} of {', '.join(after.voters)} would "

@@ -229,6 +229,16 @@ def test_a_learner_whose_build_is_behind_is_not_promoted() -> None:
     world.replica.change_members(Promote("n4"))
 
 
+def test_a_new_leader_waits_for_first_answers_before_it_refuses_a_removal() -> None:
+    """A leader that is removed hands over first, so the change reaches a leader that is new."""
+    world = leading()
+    assert refused(world, Remove("n2")) is MembershipRefusal.LEADER_NOT_READY
+    world.time += 2
+    assert refused(world, Remove("n2")) is MembershipRefusal.QUORUM_AT_RISK
+    acknowledge(world, "n3", 3)
+    world.replica.change_members(Remove("n2"))
+
+
 def test_a_removal_that_leaves_no_majority_in_reach_is_refused() -> None:
     world = leading()
     world.replica.disconnected("n3")
