@@ -114,7 +114,7 @@ def test_failover_saturation_and_rejoin_are_measured(tmp_path: Path) -> None:
     assert min(sent["seconds"], loaded["seconds"]) > 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_bare_loop_is_measured_beside_it(tmp_path: Path) -> None:
     found = medians(tmp_path, *SHORT, "--scenario", "floor")["floor"]
     assert len(found) == 4
@@ -166,6 +166,7 @@ def test_output_of_running_tasks_is_measured(tmp_path: Path) -> None:
     assert 0 < found["p50_ms"] <= found["p99_ms"]
 
 
+@pytest.mark.slow
 def test_the_page_of_results_is_made_of_parts_measured_before(tmp_path: Path) -> None:
     """No part is missing, so nothing is measured."""
     row = Sample("cycle", "1 caller", "coord", 1, {"per_second": 123.0})

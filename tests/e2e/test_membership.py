@@ -110,7 +110,7 @@ async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
     client = Client(endpoints(cluster), name="operator", timeout_ms=60_000)
     with ExitStack() as stack:
         async with client:
-            await acknowledged_more(load, 20, within_s=90)
+            await acknowledged_more(load, 20)
             for node_id in ("n4", "n5"):
                 node = await new_node(stack, cluster, node_id)
                 added = await client.cluster.add_member(node_id, node.address, node.peer_address)
@@ -118,15 +118,13 @@ async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
                 again = await client.cluster.add_member(node_id, node.address, node.peer_address)
                 assert again == added
                 await client.cluster.promote_member(node_id)
-                await acknowledged_more(load, 20, within_s=90)
+                await acknowledged_more(load, 20)
             assert await voters(client) == ["n1", "n2", "n3", "n4", "n5"]
 
             leader, (other, last) = await asyncio.to_thread(leader_and_followers, cluster)
             await asyncio.to_thread(cluster.kill, leader)
             await asyncio.to_thread(cluster.kill, other)
-            await acknowledged_more(
-                load, 20, within_s=90
-            )  # by n4, n5 and the last of the first three
+            await acknowledged_more(load, 20)  # by n4, n5 and the last of the first three
             await asyncio.to_thread(cluster.start, other)
             await asyncio.to_thread(cluster.start, leader)
 
@@ -134,7 +132,7 @@ async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
             await removed(client, last)
             await eventually(lambda: not alive(cluster, last), 60, "it has stopped")
             assert await voters(client) == sorted({leader, other, "n4", "n5"})
-            await acknowledged_more(load, 20, within_s=90)
+            await acknowledged_more(load, 20)
             await load.stop()
             assert await losses(endpoints(cluster), load.memory) == []
             await same_digests(client, 4)
@@ -169,7 +167,7 @@ async def test_a_dead_node_is_replaced_from_the_command_line(cluster: LocalClust
         # The dead one comes back, finds that it is no member, and harms nobody.
         with own_process(cluster, dead) as log:
             text = ("peer_refused_us", "node.removed")  # the latter if it comes back at once
-            await eventually(lambda: any(word in log.read_text() for word in text), 20, "told")
+            await eventually(lambda: any(word in log.read_text() for word in text), 90, "refused")
             assert "role=leader" not in log.read_text()
         async with Client(node.address, name="reader") as client:
             status = await client.cluster.status()

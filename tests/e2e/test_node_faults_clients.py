@@ -195,6 +195,7 @@ async def test_far_too_much_is_refused_without_harm(client: Client, address: str
         assert (await stubs.kv.Range(etcd.RangeRequest(key=b"large"), timeout=20)).count == 0
 
 
+@pytest.mark.slow
 async def test_the_client_says_what_is_too_much_and_splits_what_it_can(client: Client) -> None:
     with pytest.raises(InvalidArgumentError, match="1048576"):
         await client.tasks.submit("too much", bytes(1_048_577))

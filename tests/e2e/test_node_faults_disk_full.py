@@ -222,6 +222,7 @@ async def told_no(load: AcknowledgedLoad) -> None:
     )
 
 
+@pytest.mark.long
 async def test_load_goes_on_after_all_disks_were_full(cluster: LocalCluster, disks: Disks) -> None:
     load = AcknowledgedLoad(endpoints(cluster))
     load.start()

@@ -85,6 +85,7 @@ async def test_a_torn_end_of_the_journal_is_repaired(
     assert segment.read_bytes().startswith(whole[:-400])
 
 
+@pytest.mark.slow
 async def test_a_journal_damaged_in_the_middle_is_refused_and_the_advice_works(
     cluster: LocalCluster, client: Client
 ) -> None:

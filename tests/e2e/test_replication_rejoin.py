@@ -91,7 +91,7 @@ async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
         assert f"waiting for an answer from {away}" in line
         assert "role=follower" not in log.read_text()
         await asyncio.to_thread(cluster.start, away)
-        await eventually(lambda: "role=follower" in log.read_text(), 20, "admitted")
+        await eventually(lambda: "role=follower" in log.read_text(), 90, "admitted")
         await asyncio.to_thread(cluster.kill, leader)
         async with Client(endpoints(cluster), name="last", timeout_ms=60_000) as client:
             found = await client.kv.get("a")

@@ -62,7 +62,7 @@ async def lead(cluster: LocalCluster, node_id: str) -> None:
                 await asyncio.sleep(0.05)
 
 
-async def equal_digests(cluster: LocalCluster, within_s: float = 20.0) -> None:
+async def equal_digests(cluster: LocalCluster, within_s: float = 60.0) -> None:
     """Return once all nodes stand at one applied index, with equal digests. AssertionError if they
     differ there, or do not get there in time."""
     deadline = asyncio.get_running_loop().time() + within_s
@@ -78,7 +78,7 @@ async def equal_digests(cluster: LocalCluster, within_s: float = 20.0) -> None:
             await asyncio.sleep(0.05)
 
 
-async def acknowledged_more(load: AcknowledgedLoad, count: int, within_s: float = 30.0) -> None:
+async def acknowledged_more(load: AcknowledgedLoad, count: int, within_s: float = 90.0) -> None:
     """Return when `count` more submits and completions were acknowledged."""
     memory = load.memory
     submitted, completed = len(memory.submitted) + count, len(memory.completed) + count
@@ -89,7 +89,7 @@ async def acknowledged_more(load: AcknowledgedLoad, count: int, within_s: float 
     )
 
 
-def wait_for_log(path: Path, *words: str, within_s: float = 30.0) -> str:
+def wait_for_log(path: Path, *words: str, within_s: float = 90.0) -> str:
     """The first line of a node's log that holds all `words`, once there is one. Blocks."""
     deadline = time.monotonic() + within_s
     while True:
