@@ -22,7 +22,7 @@ from chaos.nodes.control import (
     write_faults,
 )
 
-SEEN_WITHIN_S = 10.0
+SEEN_WITHIN_S = 60.0  # the node may still be starting
 
 
 class HardwareError(Exception):

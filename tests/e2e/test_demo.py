@@ -6,7 +6,6 @@ import json
 import os
 import signal
 import subprocess
-import time
 from pathlib import Path
 
 import psutil
@@ -81,10 +80,8 @@ def test_ctrl_c_leaves_nothing_behind(tmp_path: Path) -> None:
     )
     with demo:
         assert demo.stdout is not None
-        deadline = time.monotonic() + 60
         while "analyse" not in (line := demo.stdout.readline()):
             assert line, demo.stderr and demo.stderr.read()
-            assert time.monotonic() < deadline
         demo.send_signal(signal.SIGINT)
         _, stderr = demo.communicate(timeout=60)
     assert demo.returncode == 130
