@@ -113,6 +113,7 @@ async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
             await acknowledged_more(load, 20)
             for node_id in ("n4", "n5"):
                 node = await new_node(stack, cluster, node_id)
+                await asyncio.to_thread(wait_for_log, node.log, "node.serving")
                 added = await client.cluster.add_member(node_id, node.address, node.peer_address)
                 assert [m.id for m in added if m.learner] == [node_id]
                 again = await client.cluster.add_member(node_id, node.address, node.peer_address)

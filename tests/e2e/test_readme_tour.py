@@ -5,8 +5,10 @@ from __future__ import annotations
 import os
 import re
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
+import psutil
 import pytest
 
 from coord.localcluster import LocalCluster, free_base_port
@@ -22,6 +24,14 @@ def tour() -> str:
     text = (ROOT / "README.md").read_text(encoding="utf-8")
     section = text.partition("## Five-minute tour\n")[2].partition("\n## ")[0]
     return "\n".join(re.findall(r"^```bash\n(.*?)^```$", section, re.MULTILINE | re.DOTALL))
+
+
+def kill_leftovers(state_home: Path) -> None:
+    """Kill what a failed tour has left running, such as its agent in the background."""
+    for process in psutil.process_iter(["environ"]):
+        if (process.info["environ"] or {}).get("XDG_STATE_HOME") == str(state_home):
+            with suppress(psutil.NoSuchProcess):
+                process.kill()
 
 
 def test_the_readme_is_short() -> None:
@@ -57,6 +67,7 @@ def test_the_tour_works_when_pasted(tmp_path: Path) -> None:
             check=False,
         )
     finally:
+        kill_leftovers(tmp_path)
         LocalCluster(tmp_path / "coord" / "cluster").down(wipe=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert '"Hello, Grace!"' in done.stdout
