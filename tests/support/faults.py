@@ -136,7 +136,11 @@ def own_node(folder: Path, lines: Sequence[str]) -> Iterator[Path]:
     config.write_text("\n".join([f'data_dir = "{folder / "data"}"', *lines]) + "\n")
     with log.open("wb") as output:
         process = subprocess.Popen(
-            node_command(config), stdout=output, stderr=output, env=node_environment({})
+            node_command(config),
+            stdout=output,
+            stderr=output,
+            env=node_environment({}),
+            start_new_session=True,  # like other nodes: Linux divides processor time by session
         )
         try:
             yield log
@@ -155,6 +159,7 @@ def own_process(cluster: LocalCluster, node_id: str) -> Iterator[Path]:
             stdout=output,
             stderr=output,
             env=node_environment({}),
+            start_new_session=True,
         )
         try:
             yield log
