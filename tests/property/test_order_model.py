@@ -18,7 +18,6 @@ from coord.core.tasks.commands import (
     ReleaseTasks,
     TaskState,
 )
-from tests.support.effort import seeds
 from tests.support.ordered_queue import FEW, OrderedQueue
 
 STEPS = 120
@@ -107,7 +106,11 @@ class Pair:
         )
 
 
-@pytest.mark.parametrize("seed", seeds(0, 1, 6))
+# Seeds 0 and 3 catch the mutants that name this test.
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "seed", [0, 3, *[pytest.param(seed, marks=pytest.mark.long) for seed in (1, 2, 4, 5)]]
+)
 def test_every_order_is_that_of_a_plain_sort(seed: int) -> None:
     pair = Pair(seed)
     for _ in range(STEPS):
