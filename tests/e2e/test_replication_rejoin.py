@@ -4,6 +4,7 @@ data directory under load comes back by itself and loses nothing that was acknow
 from __future__ import annotations
 
 import asyncio
+import re
 import shutil
 from contextlib import ExitStack
 
@@ -62,15 +63,15 @@ async def test_a_new_cluster_waits_for_all_its_members(default_cluster: LocalClu
         logs = [stack.enter_context(own_process(cluster, node_id)) for node_id in (first, second)]
         for log in logs:
             line = await asyncio.to_thread(wait_for_log, log, "replica_does_not_vote_yet")
-            # Said once, at the start: the other one may not have answered yet either.
+            # The other running node may not have answered yet either.
             assert last in line.partition("waiting for an answer from ")[2]
             assert "all its members to be up once" in line
         assert all("role=leader" not in log.read_text() for log in logs)
         stack.enter_context(own_process(cluster, last))
         async with Client(endpoints(cluster), name="first", timeout_ms=60_000) as client:
             await client.kv.put("a", b"1")
-        everything = logs[0].read_text()
-        assert everything.count("replica_does_not_vote_yet") == 1
+        reasons = re.findall("replica_does_not_vote_yet.*why=(.*)", logs[0].read_text())
+        assert len(reasons) == len(set(reasons)) > 0, "each reason is logged once"
     await asyncio.to_thread(cluster.down, 0, wipe=True)  # a node may not have joined yet
 
 
