@@ -3,19 +3,30 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+import sys
+from collections.abc import AsyncIterator, Generator, Iterator
 from contextlib import nullcontext
-from unittest import mock
 
 import pytest
+import structlog
 from hypothesis import settings
 
+from coord.runtime.gc import building
 from coord.terminal.interrupts import take_interrupts
 
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE"):
     os.environ.pop(variable, None)  # of whoever runs the tests
 take_interrupts()  # also when the suite is a background job; its children inherit it
+
+_PROCESS_STATE = (("coord.security.credentials", "_inherited"), ("agentnode.identity", "_taken"))
+# By default structlog renders tracebacks with rich, which takes about 0.2 s each.
+_LOGGING = structlog.get_config()
+_LOGGING["processors"] = [
+    *_LOGGING["processors"][:-1],
+    structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback),
+]
+structlog.configure(**_LOGGING)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -49,11 +60,11 @@ def process_as_it_was() -> Iterator[None]:
     """Undo what commands do to their process when a test runs them in this one. The order of the
     tests differs from run to run."""
     before = dict(os.environ)
-    with (
-        mock.patch("coord.security.credentials._inherited", []),
-        mock.patch("agentnode.identity._taken", {}),
-    ):
-        yield
+    yield
+    structlog.configure(**_LOGGING)
+    for module, name in _PROCESS_STATE:
+        if module in sys.modules:  # importing it would cost every run a second
+            getattr(sys.modules[module], name).clear()
     # Only what differs is touched, because threads of gRPC may read the environment meanwhile.
     for name in os.environ.keys() - before.keys():
         del os.environ[name]
@@ -61,10 +72,12 @@ def process_as_it_was() -> Iterator[None]:
 
 
 @pytest.fixture
-def time_for_the_last_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let clients give up a second before their deadlines. A refusal that a stall delays beyond the
-    deadline would be another error."""
-    monkeypatch.setattr("coord.client.transport.retry.LAST_ATTEMPT_S", 1.0)
+async def virtual_time() -> AsyncIterator[None]:
+    """See `tests.support.virtual_time`."""
+    from tests.support.virtual_time import virtual_clock
+
+    with virtual_clock():
+        yield
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -72,6 +85,13 @@ def pytest_configure(config: pytest.Config) -> None:
     the change at hand. The long forms search for new ones."""
     settings.register_profile("suite", derandomize=not config.getoption("--long"), deadline=None)
     settings.load_profile("suite")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Keep the garbage collector away from modules and test items, which live until the end."""
+    with building():
+        return (yield)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:

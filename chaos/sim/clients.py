@@ -14,6 +14,7 @@ from typing import Any, Protocol
 from chaos.sim.children import Parenting
 from chaos.sim.clock import SimClock
 from chaos.sim.flows import Flowing
+from chaos.sim.invariants import Violation
 from chaos.sim.journals import Journaling, journal_for
 from chaos.sim.plan import SimPlan
 from chaos.sim.promises import Promises
@@ -122,14 +123,14 @@ class SimClient:
             choices = [self._bulk]
         if self._scheduling.changes():
             choices = [self._reschedule]
+        if self._flows.works():
+            choices = [self._complete if self._tasks else self._claim]
         if self._journals.acts(self._tasks):
             choices = [self._journal]
         if self._waiting.acts():
             choices = [self._wait if self._tasks and self._waiting.waits() else self._signal]
         if self._flows.acts():
             choices = [self._workflow]
-        elif self._flows.works():
-            choices = [self._complete if self._tasks else self._claim]
         if self._parenting.acts():
             choices = [self._cancel_parent]
         rng.choice(choices)()
@@ -328,7 +329,8 @@ class SimClient:
         raw = journal_pb2.WriteJournalRequest(items=[item])
 
         def finish(reply: Any) -> tuple[bool, Any]:
-            assert isinstance(reply, JournalWritten)
+            if not isinstance(reply, JournalWritten):
+                raise Violation(f"client {self.number} got the reply to another request: {reply}")
             (written,) = reply.items
             self._journals.written(item, written, value)
             if written.rejected is not None or self._journals.is_lost():

@@ -2,7 +2,7 @@
 
 This comes with feature level 5, in most of its runs. A *warden* makes the rules hold, gives every
 client a user and some of them a token, and takes these away and gives them back until the faults
-end. Half of the clients may not change limits and queues.
+end. Half of the clients may not manage limits, queues and workflows.
 
 Checked, for every entry: what a caller asks for that is revoked at that place of the log has no
 effect, and nobody else is refused as unknown. The account of who is revoked is kept from the
@@ -17,7 +17,7 @@ from random import Random
 from typing import Any, Final, Protocol
 
 from chaos.sim.clock import SimClock
-from chaos.sim.plan import SimPlan
+from chaos.sim.plan import RULES_LEVEL, SimPlan
 from chaos.sim.service import Done, Outcome, Service, item_of
 from coord.codec.auth import AuthKind
 from coord.codec.envelope import EnvelopeItem
@@ -30,13 +30,14 @@ from coord.core.auth.commands import (
     RevokeToken,
     TokenCreated,
 )
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Reply, Request
 from coord.core.tasks.commands import Matched
+from coord.core.tasks.levels import CALLER_FIRST_LEVEL, WORKFLOW_LEVEL
 from coord.pb import auth_pb2 as pb
 
-_LEVEL: Final = 5
 _AGAIN_S: Final = 0.05  # until a request of the warden is repeated
 _PAUSE_S: Final = (0.02, 0.4)  # between two changes
 _ADMIN: Final = "user:admin"
@@ -89,7 +90,8 @@ class Warden:
         rng, clients = self._rng, range(self._plan.clients)
         secret_hash = sha256(b"root").digest()
         yield "", AuthKind.BOOTSTRAP, pb.BootstrapRequest(secret_hash=secret_hash), None
-        rules = [pb.Rule(verb="manage", thing=thing) for thing in ("limit", "queue")]
+        things = ["limit", "queue", *(["workflow"] if self._plan.level >= WORKFLOW_LEVEL else [])]
+        rules = [pb.Rule(verb="manage", thing=thing) for thing in things]
         yield _ADMIN, AuthKind.PUT_ROLE, pb.PutRoleRequest(name=_MANAGER, rules=rules), None
         for number in clients:
             yield self._user(number, disabled=False)
@@ -134,7 +136,7 @@ class Warden:
         attempt = _Attempt()
 
         def write(service: Service, done: Done) -> None:
-            if service.host.inner.state.level < _LEVEL:
+            if service.host.inner.state.level < RULES_LEVEL:
                 done(Outcome("elsewhere"))
             else:
                 service.write(item, done, owner="warden")
@@ -173,13 +175,17 @@ class Revocations:
     users: dict[str, bool] = field(default_factory=dict)  # whether each is enabled
     tokens: dict[str, str] = field(default_factory=dict)  # id -> user
 
-    def check(self, requests: Iterable[Request], replies: Iterable[Reply]) -> str | None:
-        """Take in one entry. Return what is wrong with its replies, or None."""
+    def check(
+        self, requests: Iterable[Request], replies: Iterable[Reply], level: int = HIGHEST_LEVEL
+    ) -> str | None:
+        """Take in one entry, applied at this feature level. Return what is wrong with its replies,
+        or None."""
         for request, reply in zip(requests, replies, strict=True):
             wrong = self._judge(request.principal, reply) if self.holds else None
             if isinstance(reply, Matched) and self.holds:
                 for claim, answer in zip(request.command.claims, reply.replies, strict=True):
-                    wrong = wrong or self._judge(claim.principal, answer)
+                    if level >= CALLER_FIRST_LEVEL or not _is(answer, Reason.SESSION_NOT_FOUND):
+                        wrong = wrong or self._judge(claim.principal, answer)
             if wrong is not None:
                 return wrong
             if not isinstance(reply, Rejected):
@@ -187,7 +193,7 @@ class Revocations:
         return None
 
     def _judge(self, principal: Principal, reply: Reply) -> str | None:
-        refused = isinstance(reply, Rejected) and reply.reason is Reason.UNAUTHENTICATED
+        refused = _is(reply, Reason.UNAUTHENTICATED)
         if refused and self._is_known(principal):
             return f"{principal} is known, and was refused"
         if not refused and not self._is_known(principal):
@@ -211,3 +217,7 @@ class Revocations:
             self.tokens[reply.token_id] = command.user
         elif isinstance(command, RevokeToken):
             self.tokens.pop(command.token_id)
+
+
+def _is(reply: Reply, reason: Reason) -> bool:
+    return isinstance(reply, Rejected) and reply.reason is reason

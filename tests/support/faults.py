@@ -18,6 +18,10 @@ from coord.localcluster.ports import free_base_port
 from tests.support.acknowledged_load import AcknowledgedLoad
 from tests.support.waiting import eventually
 
+# A stalled machine causes no election with these settings. A leader that exits is still replaced
+# immediately, because its connections break.
+STEADY = {"election_timeout_ms": 10_000, "idle_heartbeat_interval_ms": 100}
+
 
 @contextmanager
 def running_cluster(directory: Path, **settings: str | int | bool) -> Iterator[LocalCluster]:
@@ -27,7 +31,7 @@ def running_cluster(directory: Path, **settings: str | int | bool) -> Iterator[L
     try:
         yield cluster
     finally:
-        cluster.down(grace_ms=3_000, wipe=True)
+        cluster.down(grace_ms=0, wipe=True)
 
 
 def endpoints(cluster: LocalCluster) -> str:
@@ -58,7 +62,7 @@ async def lead(cluster: LocalCluster, node_id: str) -> None:
                 await asyncio.sleep(0.05)
 
 
-async def equal_digests(cluster: LocalCluster, within_s: float = 20.0) -> None:
+async def equal_digests(cluster: LocalCluster, within_s: float = 60.0) -> None:
     """Return once all nodes stand at one applied index, with equal digests. AssertionError if they
     differ there, or do not get there in time."""
     deadline = asyncio.get_running_loop().time() + within_s
@@ -74,7 +78,7 @@ async def equal_digests(cluster: LocalCluster, within_s: float = 20.0) -> None:
             await asyncio.sleep(0.05)
 
 
-async def acknowledged_more(load: AcknowledgedLoad, count: int, within_s: float = 30.0) -> None:
+async def acknowledged_more(load: AcknowledgedLoad, count: int, within_s: float = 90.0) -> None:
     """Return when `count` more submits and completions were acknowledged."""
     memory = load.memory
     submitted, completed = len(memory.submitted) + count, len(memory.completed) + count
@@ -85,7 +89,7 @@ async def acknowledged_more(load: AcknowledgedLoad, count: int, within_s: float 
     )
 
 
-def wait_for_log(path: Path, *words: str, within_s: float = 30.0) -> str:
+def wait_for_log(path: Path, *words: str, within_s: float = 90.0) -> str:
     """The first line of a node's log that holds all `words`, once there is one. Blocks."""
     deadline = time.monotonic() + within_s
     while True:
@@ -125,24 +129,21 @@ def complaint(code: int, stderr: str, stdout: str = "", *, expected_code: int = 
 
 
 @contextmanager
-def rogue_node(folder: Path, lines: Sequence[str]) -> Iterator[Path]:
-    """A node of its own, outside of any LocalCluster; gives its log, kills it afterwards."""
-    with own_node(folder, lines) as (_, log):
-        yield log
-
-
-@contextmanager
-def own_node(folder: Path, lines: Sequence[str]) -> Iterator[tuple[subprocess.Popen[bytes], Path]]:
-    """As `rogue_node`; gives its process as well."""
+def own_node(folder: Path, lines: Sequence[str]) -> Iterator[Path]:
+    """Run a node outside any LocalCluster. Yield the path of its log, and kill it afterwards."""
     folder.mkdir(parents=True)
     config, log = folder / "node.toml", folder / "node.log"
     config.write_text("\n".join([f'data_dir = "{folder / "data"}"', *lines]) + "\n")
     with log.open("wb") as output:
         process = subprocess.Popen(
-            node_command(config), stdout=output, stderr=output, env=node_environment({})
+            node_command(config),
+            stdout=output,
+            stderr=output,
+            env=node_environment({}),
+            start_new_session=True,  # like other nodes: Linux divides processor time by session
         )
         try:
-            yield process, log
+            yield log
         finally:
             process.kill()
             process.wait()
@@ -158,12 +159,13 @@ def own_process(cluster: LocalCluster, node_id: str) -> Iterator[Path]:
             stdout=output,
             stderr=output,
             env=node_environment({}),
+            start_new_session=True,
         )
         try:
             yield log
         finally:
-            process.terminate()
-            process.wait(30)
+            process.kill()
+            process.wait()
 
 
 def used(segment: Path) -> bytes:

@@ -24,6 +24,7 @@ PLACEMENT_LEVEL: Final = 4
 WORKFLOW_LEVEL: Final = 6
 CHARGES_LEVEL: Final = 8
 PAYLOAD_FORM_LEVEL: Final = 8
+CALLER_FIRST_LEVEL: Final = 8  # from here on, a match checks a claim's caller before its session
 
 
 def _submit(command: SubmitTasks) -> None:

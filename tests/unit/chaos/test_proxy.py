@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
+import socket
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
@@ -11,6 +13,7 @@ import pytest
 
 from chaos.testbed.proxy import CLEAR, CUT, RETRANSMISSION_MS, Condition, Door, Link, Links, Mode
 from chaos.testbed.socket_owner import CLIENTS, owner_of
+from tests.support.virtual_time import on_virtual_time
 
 SOON_S, NEVER_S = 5.0, 0.15
 
@@ -141,6 +144,7 @@ async def test_delay_holds_every_byte_that_long(path: Path) -> None:
     writer.close()
 
 
+@on_virtual_time
 async def test_what_is_lost_comes_a_retransmission_later(path: Path) -> None:
     reader, writer = await path.connect()
     path.forth.set(Condition(loss_permille=500))
@@ -196,3 +200,18 @@ async def test_the_owner_of_a_connection_is_found() -> None:
     await writer.wait_closed()
     server.close()
     await server.wait_closed()
+
+
+@pytest.mark.parametrize("turns", range(6))
+async def test_a_connection_that_arrives_while_the_door_closes_is_closed(
+    path: Path, turns: int
+) -> None:
+    """The event loop takes several turns to accept a connection; the door may close in any."""
+    with socket.create_connection(("127.0.0.1", path.door.port)) as late:
+        late.setblocking(False)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        await path.door.close()
+        with contextlib.suppress(ConnectionResetError):
+            received = asyncio.get_running_loop().sock_recv(late, 1)
+            assert await asyncio.wait_for(received, SOON_S) == b""

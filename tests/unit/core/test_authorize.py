@@ -39,6 +39,7 @@ from coord.core.auth.queries import (
 )
 from coord.core.auth.records import Binding, Rule, serial_in
 from coord.core.base.access import ALL_NAMES, Span, Thing, Verb, beginning_with
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected, denied
 from coord.core.base.request import RequestId
@@ -47,7 +48,7 @@ from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import REGISTRY, text_of
 from coord.core.kv.commands import KvPut
 from coord.core.machine import Machine
-from coord.core.sessions.commands import OpenSession
+from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands import (
     Claimed,
     ClaimTasks,
@@ -56,6 +57,7 @@ from coord.core.tasks.commands import (
     TaskSpec,
     WaitingClaim,
 )
+from coord.core.tasks.levels import CALLER_FIRST_LEVEL
 from tests.support.core_identity import hash_of
 
 MAX_CALL_US = 5.0
@@ -67,7 +69,7 @@ CLAIM = ClaimTasks(("q",), 1, 1_000)
 @pytest.fixture
 def machine() -> Machine:
     machine = Machine()
-    start: list[Command] = [RaiseLevel(5), Bootstrap(hash_of("root"))]
+    start: list[Command] = [RaiseLevel(HIGHEST_LEVEL), Bootstrap(hash_of("root"))]
     start += [
         PutUser(name, (Binding("worker", ""), Binding("submitter", ""))) for name in ("ann", "bob")
     ]
@@ -220,6 +222,27 @@ def test_a_waiting_claim_is_its_callers(machine: Machine) -> None:
     assert nobody.reason is Reason.UNAUTHENTICATED
 
 
+@pytest.mark.parametrize(
+    ("level", "reason"),
+    [
+        (CALLER_FIRST_LEVEL, Reason.UNAUTHENTICATED),
+        (CALLER_FIRST_LEVEL - 1, Reason.SESSION_NOT_FOUND),
+    ],
+)
+def test_a_waiting_claim_of_a_revoked_caller_whose_session_is_gone(
+    machine: Machine, level: int, reason: Reason
+) -> None:
+    machine.state.ctx.level = level
+    (opened,) = ask(machine, ANN, OpenSession(60_000, b"n"))
+    ask(machine, ANN, CloseSession(opened.session_id))
+    ask(machine, ADMIN, PutUser("ann", disabled=True))
+    (single,) = ask(machine, ANN, CLAIM, session=opened.session_id)
+    assert single.reason is Reason.UNAUTHENTICATED
+    claims = [WaitingClaim(RequestId(opened.session_id, 1, 0), CLAIM, who) for who in (ANN, BOB)]
+    (matched,) = ask(machine, INTERNAL, MatchTasks("q", tuple(claims)))
+    assert [reply.reason for reply in matched.replies] == [reason, Reason.SESSION_NOT_FOUND]
+
+
 def test_a_node_manages_the_cluster_and_no_more(machine: Machine) -> None:
     node = Principal("node", "n1")
     quota, put = ask(machine, node, SetQuota(0), KvPut(b"a", b""))
@@ -248,7 +271,7 @@ def test_intervals_that_touch_are_one() -> None:
 def test_hashes_of_passwords_are_not_shown() -> None:
     machine = Machine()
     command = PutUser("ann", password_hash="$argon2id$hidden")
-    ask(machine, INTERNAL, RaiseLevel(5), command)
+    ask(machine, INTERNAL, RaiseLevel(HIGHEST_LEVEL), command)
     assert "hidden" not in f"{command} {get_user(machine.state, 'ann')}"
 
 
