@@ -104,7 +104,7 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
             outcome = _done(handler, context, await work)
     except BaseException as error:
         run.escaped(error)
-        is_stopped = isinstance(error, asyncio.CancelledError) and held.cancelled.is_set()
+        is_stopped = issubclass(type(error), asyncio.CancelledError) and held.cancelled.is_set()
         outcome = Stopped() if is_stopped else from_exception(error, handler.permanent)
     finally:
         _end_a_fork(process)

@@ -19,13 +19,12 @@ from agentnode.errors import (
     SideEffectNotDoneError,
     TaskCancelledError,
 )
-from agentnode.ports import JournalEntry, JournalState, JournalWrite
+from agentnode.ports import CoordError, JournalEntry, JournalState, JournalWrite
 from agentnode.replay import timeouts
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.effects import Announced
 from agentnode.replay.events import WaitOptions, duration_of
-from agentnode.replay.failures import record_of
 from agentnode.replay.journal import Written, is_without_journal
 from agentnode.replay.matching import Request
 from agentnode.replay.order import Turn
@@ -214,9 +213,7 @@ class DurableCall:
         try:
             announced = await self._announce(repeatable)
             if isinstance(announced, bytes):
-                self._outcome = announced
-                await self._await_turn(self._run.journal.next_position())
-                return self._call.decode(announced)
+                return await self._ended_earlier(announced)
             value = await self._act(announced)
         except BaseException as error:
             await self._failed(error)
@@ -228,6 +225,16 @@ class DurableCall:
             items = effects.ending(announced, self._slot, self._outcome)
             await self._submit_outcome(items, self._succeeded).wait()
         return value
+
+    async def _ended_earlier(self, outcome: bytes) -> Any:
+        """Return an outcome that the history did not have, and give it a position."""
+        self._outcome = outcome
+        try:
+            await self._submit([self._run.effects.position(self._slot)], lambda _: None).wait()
+        except CoordError as refusal:
+            if not is_without_journal(refusal):
+                raise
+        return self._call.decode(outcome)
 
     async def _announce(self, repeatable: bool) -> bytes | Announced:
         """Announce an effect. If the call is cancelled meanwhile, the announcement is withdrawn."""
@@ -258,7 +265,7 @@ class DurableCall:
             is_failure = isinstance(error, Exception) and not isinstance(error, TaskCancelledError)
         if not is_failure or not self._run.is_recording:
             return
-        item = self._run.failure(self._slot, Note.FAILED, record_of(error))
+        item = self._run.exception(self._slot, error)
         try:
             await self._submit_outcome([item], self._run.learn).wait()
         except Exception as refusal:
@@ -375,6 +382,7 @@ class DurableCall:
             for timer in fired:
                 timeouts.expire(timer)
             if may_run and not fired and not timeouts.has_sleeping_task(run.branches):
+                run.order.activity()
                 turn.finish()
             elif not timers:
                 patience_s = _PATIENCE_S + 1.5 * record["after_ms"] / 1_000
@@ -397,7 +405,8 @@ class DurableCall:
                 )
             )
         run.history.drop(slot)
-        await run.journal.write_in_order(run.dropping([entry.stored_key], attempt_failed=False))
+        # The call keeps its place in the order, so it does not wait for this write.
+        run.journal.submit([run.dropping([entry.stored_key], attempt_failed=False)], lambda _: None)
 
 
 async def _withdraw(

@@ -97,12 +97,14 @@ class Effects:
     def ending(self, announced: Announced, slot: Slot, outcome: bytes) -> list[JournalWrite]:
         """Return the items that record an outcome. The effect's entry keeps the number of its
         announcement, so a note marks the end if other entries have come in between."""
-        key = announced.call.identity
-        end = JournalWrite(JournalState.EFFECT_DONE, key, outcome)
-        if announced.writes == self._journal.writes:
-            return [end]
-        note = slot.address.key(Note.ENDED)
-        return [JournalWrite(JournalState.STEP, note, json.dumps(key).encode()), end]
+        end = JournalWrite(JournalState.EFFECT_DONE, slot.key, outcome)
+        return [end] if announced.writes == self._journal.writes else [self.position(slot), end]
+
+    @staticmethod
+    def position(slot: Slot) -> JournalWrite:
+        """Return the note that marks when the handler observes the outcome of an effect."""
+        key = slot.address.key(Note.ENDED)
+        return JournalWrite(JournalState.STEP, key, json.dumps(slot.key).encode())
 
     async def finish_in_ledger(self, intent: ledger.Intent, outcome: bytes) -> None:
         """Record the outcome of an effect that is in the ledger."""

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import math
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 from agentnode.ports import JournalEntry, JournalState
@@ -23,10 +24,15 @@ _OUTCOMES: Final = {
 _UNFINISHED: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_NOT_DONE)
 
 
+def failure_id(key: str) -> str:
+    """Return the short name by which other entries refer to the failure under a key."""
+    return digest(key, 8)
+
+
 def drop_entry(keys: Iterable[str], *, attempt_failed: bool, token: int) -> tuple[str, bytes]:
     """Return the key and content of an entry that drops the failures under `keys`. If the attempt
     has failed, it also drops those after the last success."""
-    listed = [digest(key, 8) for key in keys]
+    listed = [failure_id(key) for key in keys]
     content = json.dumps({"attempt_failed": attempt_failed, "failures": listed})
     return f"{_DROP}{token};{digest(content)}", content.encode()
 
@@ -45,6 +51,22 @@ class History:
         self.last_success = 0  # the position of the last step, effect or signal
         self._passed_on: set[str] = set()  # keys of waits whose signal went to another wait
         self._abandoned: list[range] = []
+
+    def load(self, entries: Sequence[JournalEntry]) -> None:
+        """Index the journal that earlier runs have left."""
+        for entry in entries:
+            self.learn(entry)
+        # An effect that ended after its worker had lost the task has no note of its position. No
+        # handler has observed it, so it is treated as new when one does.
+        earliest_ms = math.inf
+        for entry in reversed(entries):
+            at = Kind.EFFECT, entry.stored_key
+            is_done = entry.state is JournalState.EFFECT_DONE
+            has_no_note = is_done and self.outcomes[at].position == entry.number
+            if has_no_note and entry.written_unix_ms > earliest_ms:
+                del self.outcomes[at]
+            if entry.fencing_token:  # it is not a signal
+                earliest_ms = min(earliest_ms, entry.written_unix_ms)
 
     def learn(self, entry: JournalEntry) -> None:
         """Index the next entry of the journal."""
@@ -102,7 +124,7 @@ class History:
             slot.absorbs = json.loads(entry.outcome)
         elif note is Note.ENDED:
             at = Kind.EFFECT, json.loads(entry.outcome)
-            if at in self.outcomes:
+            if at in self.outcomes and self.outcomes[at].position == self.outcomes[at].entry.number:
                 self.outcomes[at] = self.outcomes[at]._replace(position=entry.number)
                 self.last_success = entry.number
         elif note is Note.SIGNAL:
@@ -119,12 +141,15 @@ class History:
 
     def _drop(self, position: int, attempt_failed: bool, failures: Collection[str]) -> None:
         listed, first = set(failures), position
+        for key, slot in reversed(self.failures.items()):
+            if slot.failure is not None and failure_id(key) in listed:
+                listed.update(json.loads(slot.failure.entry.outcome).get("caused_by", ()))
         for key, slot in list(self.failures.items()):
             assert slot.failure is not None
             at = slot.failure.position
             # A cancellation after a dropped failure was its consequence, as in a TaskGroup.
             follows = at > self.last_success or (slot.cancelled and at > first)
-            is_dropped = digest(key, 8) in listed or (attempt_failed and follows)
+            is_dropped = failure_id(key) in listed or (attempt_failed and follows)
             if is_dropped and slot.key not in self._passed_on:
                 first = min(first, at)
                 self.drop(slot)

@@ -27,7 +27,7 @@ from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.effects import Effects
 from agentnode.replay.hints import Describer, Hints, call_site
-from agentnode.replay.history import History, drop_entry
+from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.journal import Journal, Written
 from agentnode.replay.matching import Matcher, Request
 from agentnode.replay.order import Order
@@ -95,8 +95,7 @@ class Run:
 
     async def load(self) -> None:
         """Read the journal. This comes before the handler, whose timeouts it might exceed."""
-        for entry in await self.journal.load():
-            self.history.learn(entry)
+        self.history.load(await self.journal.load())
         newest = next(reversed(self.history.failures.values()), None)
         if newest is None or newest.failure is None:
             return
@@ -151,19 +150,23 @@ class Run:
             self._escaped = None
 
     async def _drop_failures(self) -> None:
-        chain = () if self._escaped is None else failures.chain_of(self._escaped)
-        keys = [self._raised[id(one)].key for one in chain if id(one) in self._raised]
+        keys = [] if self._escaped is None else self._failures_in(self._escaped)
         with contextlib.suppress(Exception):  # the failure of the attempt must still be reported
             await self.journal.write_in_order(self.dropping(keys, attempt_failed=True))
+
+    def _failures_in(self, error: BaseException) -> list[str]:
+        """Return the keys of the recorded failures that an exception stems from."""
+        raised = (self._raised.get(id(one)) for one in failures.chain_of(error))
+        return [one.key for one in raised if one is not None]
 
     def _lost_type(self) -> ReplayError | None:
         """Return an error if a failure that the handler once caught has escaped for lack of its
         class. Dropping it would make the step run again, with another outcome."""
         error = self._escaped
-        if not isinstance(error, StepFailedError) or error.has_its_type:
-            return None
         raised = self._raised.get(id(error))
-        slot = raised and self.history.failures.get(raised.key)
+        if raised is None or not isinstance(error, StepFailedError) or error.has_its_type:
+            return None
+        slot = self.history.failures.get(raised.key)
         if not slot or not slot.failure or slot.failure.position > self.history.last_success:
             return None
         return ReplayError(
@@ -247,6 +250,8 @@ class Run:
 
     def observe(self, call: Call, origin: Origin, outcome: bytes | BaseException) -> None:
         """Report what the handler gets from a call to whoever checks the replay."""
+        if isinstance(outcome, TaskCancelledError):
+            return  # it ends the run, and is no outcome of the call
         if self.services.observe is not None and origin.scope is None:
             seen = outcome if isinstance(outcome, bytes) else failures.type_name(outcome)
             name = f"{call.kind} {call.identity!r}"
@@ -268,6 +273,12 @@ class Run:
     def _attempt(self) -> int:
         """The number of the attempt, not counting those that ended with a lost lease."""
         return self.held.claim.attempt - self.held.claim.lost_leases
+
+    def exception(self, slot: Slot, error: BaseException) -> JournalWrite:
+        """Return the item that records an exception. It names the failures that led to it, as of a
+        nested step, so that they are dropped together."""
+        causes = [failure_id(key) for key in self._failures_in(error)]
+        return self.failure(slot, Note.FAILED, {**failures.record_of(error), "caused_by": causes})
 
     def failure(self, slot: Slot, note: Note, content: dict[str, Any]) -> JournalWrite:
         """Return the item that records a failure or a cancellation."""

@@ -13,11 +13,10 @@ from agentnode.ports import JournalState, JournalWrite
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call
 from agentnode.replay.effects import Announced
-from agentnode.replay.failures import record_of
 from agentnode.replay.journal import is_without_journal
 from agentnode.replay.run import Run
 from agentnode.replay.scope import Scope
-from agentnode.replay.slots import Note, Slot
+from agentnode.replay.slots import Slot
 
 OnLoop = Callable[[Coroutine[Any, Any, Any]], Any]
 """Runs a coroutine on the worker's event loop, and blocks until it has returned."""
@@ -122,7 +121,7 @@ class BlockingCall:
         run = self._run
         if isinstance(error, TaskCancelledError) or not run.is_recording:
             return
-        item = run.failure(self._slot, Note.FAILED, record_of(error))
+        item = run.exception(self._slot, error)
         try:
             self._on_loop(self._note(item))
         except Exception as refusal:

@@ -16,6 +16,8 @@ from coord.client import (
     Compare,
     Get,
     HeartbeatItem,
+    JournalState,
+    JournalWrite,
     NotFoundError,
     OutputEnd,
     Put,
@@ -261,6 +263,7 @@ async def _(face: Face, _: Cluster) -> None:
 @sample("journal.begin")
 @sample("journal.end")
 @sample("journal.withdraw")
+@sample("journal.write")
 @sample("journal.read")
 async def _(face: Face, _: Cluster) -> None:
     task = await face.claimed()
@@ -271,8 +274,11 @@ async def _(face: Face, _: Cluster) -> None:
         await face.call("journal.withdraw", task, "effect")
     assert await face.call("journal.begin", task, "effect") is None
     await face.call("journal.end", task, "effect", b"done")
+    items = [JournalWrite(JournalState.STEP, key, b"new") for key in ("step", "other")]
+    known, new = await face.call("journal.write", task, items)
+    assert (known.known.outcome, new) == (b"one", (None, None))
     entries = await face.call("journal.read", task.task_id)
-    assert [entry.outcome for entry in entries] == [b"one", b"done"]
+    assert [entry.outcome for entry in entries] == [b"one", b"done", b"new"]
 
 
 # ---- queues

@@ -672,24 +672,6 @@ LATER_FIELDS: list[tuple[K, Message, Command]] = [
         SubmitTasks([TaskSpec("q", b"")], gang=True),
     ),
     (
-        K.SUBMIT_TASKS,
-        task_pb2.SubmitRequest(
-            header=HEADER,
-            tasks=[task_pb2.TaskSpec(queue="q")],
-            parent=task_pb2.Parent(task_id="t1", fencing_token=2, called=True),
-        ),
-        SubmitTasks([TaskSpec("q", b"")], parent=Parent("t1", 2, called=True)),
-    ),
-    (
-        K.START_WORKFLOW,
-        StartWorkflowRequest(
-            header=HEADER,
-            definition="w",
-            parent=task_pb2.Parent(task_id="t1", fencing_token=2, hedged=True),
-        ),
-        StartWorkflow("", "w", b"", parent=Parent("t1", 2, hedged=True)),
-    ),
-    (
         K.SET_LIMIT,
         scheduling_pb2.SetLimitRequest(header=HEADER, name="l", slots=2, by="user"),
         SetLimit("l", 2, by="user"),
@@ -717,29 +699,61 @@ LATER_FIELDS_5: list[tuple[K, Message, Command]] = [
 """Those that came with feature level 5."""
 
 
-WITH_CHARGES: tuple[K, Message, Command] = (
-    K.WRITE_JOURNAL,
-    journal_pb2.WriteJournalRequest(
-        header=HEADER,
-        items=[
-            journal_pb2.JournalItem(
-                task_id="t1",
-                fencing_token=2,
-                state=journal_pb2.JOURNAL_STATE_STEP,
-                key="k",
-                charges=scheduling_pb2.Charges(new={"l": 3}),
-            )
-        ],
+LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
+    (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(
+            header=HEADER,
+            tasks=[task_pb2.TaskSpec(queue="q")],
+            parent=task_pb2.Parent(task_id="t1", fencing_token=2, called=True),
+        ),
+        SubmitTasks([TaskSpec("q", b"")], parent=Parent("t1", 2, called=True)),
     ),
-    WriteJournal([JournalItem("t1", 2, "k", 1, report=Charges((("l", 3),)))]),
-)
+    (
+        K.START_WORKFLOW,
+        StartWorkflowRequest(
+            header=HEADER,
+            definition="w",
+            parent=task_pb2.Parent(task_id="t1", fencing_token=2, hedged=True),
+        ),
+        StartWorkflow("", "w", b"", parent=Parent("t1", 2, hedged=True)),
+    ),
+    (
+        K.WRITE_JOURNAL,
+        journal_pb2.WriteJournalRequest(
+            header=HEADER,
+            items=[
+                journal_pb2.JournalItem(
+                    task_id="t1",
+                    fencing_token=2,
+                    state=journal_pb2.JOURNAL_STATE_STEP,
+                    key="k",
+                    charges=scheduling_pb2.Charges(new={"l": 3}),
+                )
+            ],
+        ),
+        WriteJournal([JournalItem("t1", 2, "k", 1, report=Charges((("l", 3),)))]),
+    ),
+    (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(header=HEADER, tasks=[task_pb2.TaskSpec(queue="r", payload_form=2)]),
+        SubmitTasks([TaskSpec("r", b"", payload_form=2)]),
+    ),
+    (
+        K.WAIT_TASK,
+        wait_pb2.SuspendRequest(
+            header=HEADER, task_id="t1", fencing_token=2, timeout_ms=3, journal_length=4
+        ),
+        WaitTask("t1", 2, "", (), 3, journal_length=4),
+    ),
+]
+"""Those that came with feature level 8."""
 
 
 def all_samples() -> list[tuple[K, Message, Command]]:
     """Every sample, in no order that means something."""
     first = [(kind, message, command) for kind, (message, command) in SAMPLES.items()]
-    first.append(WITH_CHARGES)
-    return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7
+    return first + LATER_FIELDS + LATER_FIELDS_5 + LATER_FIELDS_6 + LATER_FIELDS_7 + LATER_FIELDS_8
 
 
 def raw(kind: K) -> bytes:

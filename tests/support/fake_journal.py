@@ -15,6 +15,7 @@ from agentnode.ports import (
     JournalState,
     JournalWrite,
 )
+from coord.client.journal_types import split_key
 
 STEP, BEGUN = JournalState.STEP, JournalState.EFFECT_BEGUN
 DONE, NOT_DONE = JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE
@@ -43,7 +44,9 @@ class FakeJournal:
         return Handover("w", claim.attempt, "lost", 1, len(entries), tuple(entries[begin:]), ())
 
     def states(self, task_id: str) -> dict[str, JournalState]:
-        return {entry.key: entry.state for entry in self.entries.get(task_id, [])}
+        """The states of the entries that have plain keys, which leaves out notes."""
+        entries = self.entries.get(task_id, [])
+        return {entry.key: entry.state for entry in entries if not split_key(entry.key)[1]}
 
     async def write(self, task: ClaimedTask, items: list[JournalWrite]) -> list[JournalResult]:
         return [

@@ -89,8 +89,9 @@ class World:
         self.tick = tick
         self.drawn = 0
         self.effects = []
-        self.children = []
+        self.children = {}
         self.charged_in_steps = 0
+        self.charged_late = 0  # by steps that were still running when the handler had ended
         self.charged_outside = set()
         self.failed_attempts = 0
         self.fails_at = None  # the path after which the handler fails, until the attempt is over
@@ -120,6 +121,7 @@ class Run:
         await asyncio.sleep(world.rng.choice([0, 0, 5, 10, 15, 25, 40, 70]) / 1_000)
         self._ctx.charge(LIMIT, 1)
         world.charged_in_steps += 1
+        world.charged_late += self.is_over
         world.drawn += 1
         value = f"v{world.drawn}"
         await world.tick("end")

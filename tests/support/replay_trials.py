@@ -31,10 +31,11 @@ class Trial:
         self.points = []
         self.runs = []
         self.task_id = ""
-        self.crashed = False
+        self.crashed = self.drained = False
         self._check = False  # the last run has yet to be compared
         self._bench = bench
         self._expected = []
+        self._old_values = set()  # recorded in attempts that have failed
         self._problems = []
         self._about = f"seed {seed}, plan {plan}, sleep after {sleep_after}, program {program}"
 
@@ -45,6 +46,7 @@ class Trial:
             self.crashed = True
             await self._bench.cluster.crash()
         elif interruption == "drain":
+            self.drained = True
             self._bench.drain()
         elif interruption == "retry" and where == "seen" and not self._has_seen(path):
             self.world.fails_at = self.world.fails_at or path
@@ -73,7 +75,9 @@ class Trial:
         self.world.failed_attempts += 1
         self.world.fails_at = None
         escaped = {id(one) for one in _chain(error)}
-        last = max((at for at, one in enumerate(run.seen) if one.kind == "value"), default=-1)
+        values = [(at, one.outcome) for at, one in enumerate(run.seen) if one.kind == "value"]
+        last = max((at for at, value in values if value not in self._old_values), default=-1)
+        self._old_values.update(value for _, value in values)
         self._expected = []
         for at, one in enumerate(run.seen):
             if one.kind == "failure" and (at > last or id(one.error) in escaped):
@@ -103,7 +107,7 @@ class Trial:
             )
         problems += [
             f"{path} ran {times} times"
-            for path, times in Counter(world.effects + world.children).items()
+            for path, times in Counter([*world.effects, *world.children.values()]).items()
             if times > 1
         ]
         for run in self.runs:
@@ -112,8 +116,10 @@ class Trial:
                 problems.append(f"a signal was received twice: {run.seen}")
         counted = divmod(spent, 1_000)
         charged = len(world.charged_outside), world.charged_in_steps
-        # A crash loses what was charged after the last write to the journal.
-        if any(map(operator.gt if self.crashed else operator.ne, counted, charged)):
+        # A crash loses what was charged after the last write to the journal. A worker that has
+        # left cannot report for steps that outlive it, as they do only in a cluster in memory.
+        is_exact = not self.crashed and not (self.drained and world.charged_late)
+        if any(map(operator.ne if is_exact else operator.gt, counted, charged)):
             problems.append(f"charged {charged} outside and inside steps, but counted {counted}")
         assert not problems, f"{problems[0]}\n{self._about}"
 
@@ -142,8 +148,8 @@ class Bench:
             return await self._trial.handle(ctx)
 
         @agent.task()
-        async def child(path: str) -> str:
-            self._trial.world.children.append(path)
+        async def child(ctx: Context, path: str) -> str:
+            self._trial.world.children[ctx.task_id] = path  # a task restarts if its worker crashes
             return f"child {path}"
 
         self._program, self.child = program, child

@@ -91,10 +91,31 @@ print(json.dumps(answer["reason"]))
     assert json.loads(task.results[0]) == "UNFINISHED"
 
 
+async def test_a_failure_is_replayed_until_it_fails_the_attempt() -> None:
+    task, _ = await run(
+        """
+first = ask({"step": "first"})
+if "run" in first:
+    first = ask({"step": "first", "error": f"down in attempt {task['attempt']}"})
+ask({"step": "fallback", "outcome": 1})
+last = ask({"step": "last"})
+if task["attempt"] == 1:
+    ask({"step": "last", "error": "down"})
+    sys.exit(1)
+print(json.dumps([first, last]))
+""",
+        attempts=2,
+    )
+    assert json.loads(task.results[0]) == [
+        {"step": "first", "error": "down in attempt 1", "reason": "FAILED"},
+        {"step": "last", "run": True},
+    ]
+
+
 async def test_wrong_requests_are_answered() -> None:
     task, _ = await run(
         """
-asked = [{"step": 5}, {"step": ""}, {"wait": []}, {"sleep_ms": "long"}, {"sleep_ms": -1}]
+asked = [{"step": 5}, {"step": ""}, {"wait": []}, {"sleep_ms": "long"}, {"sleep_ms": 10**12}]
 print(json.dumps([ask(one).get("reason") for one in asked]))
 """
     )

@@ -23,6 +23,7 @@ from coord.core.tasks.commands import (
     ItemOutcome,
     ItemOutcomes,
     Matched,
+    Parent,
     QueueDeleted,
     Redriven,
     Submitted,
@@ -90,10 +91,13 @@ def test_every_reply_of_a_domain_has_a_number() -> None:
     """All named tuples beside its commands are replies, or parts of them. Those of a match are
     never kept: each of its claims keeps a reply of its own."""
     for domain in DOMAINS:
+        if not domain.commands:
+            assert not domain.replies
+            continue
         commands = import_module(next(iter(domain.commands)).__module__)
         own = [one for one in vars(commands).values() if isinstance(one, type)]
         own = [one for one in own if one.__module__ == commands.__name__]
-        made = {one for one in own if issubclass(one, tuple)} - {Matched, WaitingClaim}
+        made = {one for one in own if issubclass(one, tuple)} - {Matched, Parent, WaitingClaim}
         assert made == {kind.made for kind in domain.replies.values()}, domain.name
 
 

@@ -51,6 +51,7 @@ GIVEN: dict[str, Any] = {
     "ageing_ms": 1,
     "placement_seed": 1,
     "timeout_ms": 1,
+    "journal_length": 0,
     "quota_tasks": 1,
     "quota_bytes": 1,
     "parent": Parent("t1", 2),
@@ -59,7 +60,8 @@ GIVEN: dict[str, Any] = {
 # Fields that may be empty, and something that can be in them.
 FILLED: dict[str, Any] = {"items": (CommittedItem(b"more"),)}
 digest_of = REGISTRY.digest_of
-MAY_CHANGE = {(AcquireLock, "wait_ms")}
+# A client that has been upgraded may repeat a submit with the form of its payload.
+MAY_CHANGE = {(AcquireLock, "wait_ms"), (TaskSpec, "payload_form")}
 
 
 def others(value: Any) -> list[Any]:

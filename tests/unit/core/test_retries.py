@@ -66,6 +66,7 @@ EVERY_SETTING = TaskSpec(
     deadline_ms=1_500,
     weight=16,
     size=17,
+    payload_form=2,
 )
 
 

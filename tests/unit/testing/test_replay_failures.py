@@ -177,6 +177,23 @@ async def test_a_retry_repeats_the_failure_that_escaped_but_not_the_cleanup(clus
     assert cleaned == [1]
 
 
+async def test_a_retry_repeats_the_nested_step_whose_failure_escaped(cluster):
+    flaky = once_then(OSError())
+
+    async def body(ctx):
+        async def outer():
+            return await ctx.step(flaky)
+
+        try:
+            return await ctx.step(outer)
+        except OSError:
+            await ctx.step(str, "cleanup")
+            await ctx.sleep(10)
+            raise
+
+    assert await result(cluster, body, attempts=2) == "works now"
+
+
 async def test_a_retry_runs_what_a_task_group_had_cancelled(cluster):
     flaky = once_then(OSError())
 

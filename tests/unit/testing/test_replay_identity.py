@@ -93,6 +93,24 @@ async def test_nested_steps_have_their_own_count(cluster):
     assert len(set(before)) == 3
 
 
+async def test_a_step_that_runs_again_finds_its_own_nested_steps(cluster):
+    agent, inner = Agent(), []
+
+    @agent.task()
+    async def work(ctx: Context) -> None:
+        async def outer() -> None:
+            inner.append(await ctx.step(fresh))
+            if len(inner) == 2:
+                await cluster.crash()
+
+        for _ in range(2):
+            await ctx.step(outer)
+
+    cluster.work(agent)
+    await (await work.submit()).result()
+    assert inner[0] != inner[1] == inner[2]
+
+
 async def test_branches_that_await_other_things_keep_their_outcomes(cluster):
     delays = [1, 2, 3]
 

@@ -14,6 +14,7 @@ from scripts.lib.mutate.mutants import (
     keys,
     ordering,
     output,
+    replay,
     replication,
     scheduling,
     sdk,
@@ -34,5 +35,6 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *calls.MUTANTS,
     *output.MUTANTS,
     *sdk.MUTANTS,
+    *replay.MUTANTS,
     *testing.MUTANTS,
 )

@@ -1,0 +1,63 @@
+"""Bugs in the replay of durable calls."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from scripts.lib.mutate.mutant import Mutant, mutant
+
+_PROGRAMS: Final = "tests/property/test_replay_programs.py"
+_IDENTITY: Final = "tests/unit/testing/test_replay_identity.py"
+_FAILURES: Final = "tests/unit/testing/test_replay_failures.py"
+
+MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "outcomes-replay-in-the-order-of-the-calls",
+        "agentnode/replay/order.py",
+        "(position, next(self._numbers), turn)",
+        "(0, next(self._numbers), turn)",
+        _PROGRAMS,
+    ),
+    mutant(
+        "caught-failure-runs-again",
+        "agentnode/replay/coroutines.py",
+        "if not is_failure or not self._run.is_recording:",
+        "if is_failure or not self._run.is_recording:",
+        _PROGRAMS,
+    ),
+    mutant(
+        "cancelled-step-succeeds-on-replay",
+        "agentnode/replay/coroutines.py",
+        "            await self._record_cancellation()\n",
+        "            pass\n",
+        _PROGRAMS,
+    ),
+    mutant(
+        "unfinished-effect-runs-again",
+        "agentnode/replay/effects.py",
+        "if known and not self._is_unused(entry):",
+        "if False:",
+        _PROGRAMS,
+    ),
+    mutant(
+        "escaped-failure-is-replayed",
+        "agentnode/replay/history.py",
+        "failure_id(key) in listed or",
+        "False or",
+        _FAILURES,
+    ),
+    mutant(
+        "nested-steps-share-their-count",
+        "agentnode/replay/slots.py",
+        "address.identity if address.named else address.label",
+        "address.identity",
+        _IDENTITY,
+    ),
+    mutant(
+        "bound-object-is-no-hint",
+        "agentnode/replay/hints.py",
+        "bound.append(function.__self__)",
+        "bound.append(None)",
+        _IDENTITY,
+    ),
+)
