@@ -27,7 +27,8 @@ new level. The level never goes down.
     level 8   a task can wait for several things at the same time;
               charges count as they are reported, also after a lease has ended;
               tasks and workflows record the task that submitted them, and are kept for it;
-              a task records how its payload holds its arguments
+              a task records how its payload holds its arguments;
+              a waiting claim is refused for its caller before its session
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 beside it, because old logs are replayed with it.
