@@ -24,7 +24,7 @@ from agentnode.child_kinds import FAILURES, ChildKind
 from agentnode.errors import PermanentError, WaitTimeoutError
 from agentnode.replay import signals
 from agentnode.replay.branches import Origin
-from agentnode.replay.calls import Call, Kind, step_of
+from agentnode.replay.calls import Call, Kind, step_of, wait_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import WaitOptions
 from agentnode.replay.run import Run
@@ -74,7 +74,7 @@ class ChildCall(Generic[R]):
 
     async def result(self, timeout_ms: int | None, *, keep_concurrency: bool) -> R:
         """Wait for the child, and return its result or raise its failure."""
-        if self._failure is None:
+        while self._result is None and self._failure is None:  # another waiter may take a failure
             await self.settle(timeout_ms, keep_concurrency=keep_concurrency)
         failure, self._failure = self._failure, None
         if failure is not None:
@@ -84,6 +84,9 @@ class ChildCall(Generic[R]):
 
     async def settle(self, timeout_ms: int | None, *, keep_concurrency: bool = False) -> None:
         """Wait until the child has ended. Raises DeadlineError after `timeout_ms`."""
+        if timeout_ms is not None and self._on_loop is None and self._settling.locked():
+            await self._settle_after_others(timeout_ms, keep_concurrency)
+            return
         async with self._settling:
             while self._result is None and self._failure is None:
                 if not self._signalled:
@@ -138,6 +141,27 @@ class ChildCall(Generic[R]):
             return await DurableCall(self._run, call, origin).step()
         return BlockingCall(self._run, call, origin, self._on_loop).step()
 
+    async def _settle_after_others(self, timeout_ms: int, keep_concurrency: bool) -> None:
+        """Queue behind the branch that waits for the signal, and race that against a sleep."""
+        options: WaitOptions = {"timeout_ms": timeout_ms, "keep_concurrency": keep_concurrency}
+        sleep = DurableCall(self._run, wait_of([], self._key("timeout")), self._run.origin())
+        timer = asyncio.ensure_future(sleep.wait([], options))
+        settled = asyncio.ensure_future(self.settle(None, keep_concurrency=keep_concurrency))
+        try:
+            await asyncio.wait([timer, settled], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            timer.cancel()
+            settled.cancel()
+        if settled.done():
+            settled.result()
+        else:
+            timer.result()
+            raise self._timed_out()
+
+    def _timed_out(self) -> DeadlineError:
+        message = f"child {self.ids[0]} has not ended within the timeout"
+        return DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+
     async def _await_signal(self, timeout_ms: int | None, keep_concurrency: bool) -> int | None:
         """Wait until a copy has ended, and start the second one when it is due. Return what is left
         of the timeout."""
@@ -153,8 +177,7 @@ class ChildCall(Generic[R]):
                     continue  # an earlier version of the handler had a timeout here
                 if hedge_ms:
                     self._hedge_in_ms = max(1, hedge_ms - max(0, timeout_ms))
-                message = f"child {self.ids[0]} has not ended within the timeout"
-                raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+                raise self._timed_out()
             timeout_ms = None if timeout_ms is None else timeout_ms - hedge_ms
             copy = await self._step("hedge", self._hedge)
             self._hedge_in_ms = 0 if copy else 2 * hedge_ms

@@ -399,3 +399,19 @@ async def test_below_level_8_a_call_names_the_remedy():
     async with running_worker(client, agent.registry, lease_ttl_ms=60_000):
         await eventually(lambda: task.state == "dead")
     assert "coord cluster level raise" in str(task.errors[0])
+
+
+@agent.task(retry=Retry(1))
+async def several_waiters(ctx: Context, who: str) -> list[str]:
+    child = await ctx.start(pay, who, 100)
+    waits = [child.result(timeout_ms=one) for one in (None, 1_000, 200_000, 300_000)]
+    outcomes = await asyncio.gather(*waits, return_exceptions=True)
+    await ctx.sleep(400_000)  # the replay comes after every deadline
+    return [type(one).__name__ for one in outcomes]
+
+
+@pytest.mark.parametrize(("who", "outcome"), [("ann", "Receipt"), ("bob", "TaskFailedError")])
+async def test_each_waiter_for_a_child_has_its_own_timeout(cluster, who, outcome):
+    broken.add("bob")
+    assert await run(several_waiters, who) == [outcome, "DeadlineError", outcome, outcome]
+    cluster.check_replays()
