@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import zlib
 from collections import Counter
 from dataclasses import dataclass, field
@@ -9,6 +10,7 @@ from dataclasses import dataclass, field
 from agentnode.outcome import Done, Failed, Outcome
 from agentnode.ports import ClaimedTask
 from agentnode.services import Observation
+from coord.client.journal_types import HINT_MARK
 
 _SHOWN_BYTES = 60
 _ADVICE = (
@@ -22,6 +24,7 @@ class HandlerRun:
 
     attempt: int
     has_checkpoint: bool
+    follows_failure: bool = False
     seen: list[Observation] = field(default_factory=list)
     outcome: Outcome | None = None
 
@@ -42,6 +45,7 @@ class Replays:
     def begin(self, claim: ClaimedTask) -> HandlerRun:
         """Return the record of a run that starts."""
         run = HandlerRun(claim.attempt - claim.lost_leases, bool(claim.checkpoint))
+        run.follows_failure = _follows_failure(claim)
         self._runs.setdefault(f"{claim.task_id} ({claim.type})", []).append(run)
         return run
 
@@ -52,11 +56,25 @@ class Replays:
             for before, run in zip([runs[0], *runs], runs, strict=False):
                 if run.has_checkpoint:
                     expected = []  # the handler may skip what its checkpoint covers
-                elif run.attempt != before.attempt or isinstance(before.outcome, Failed):
+                elif (
+                    run.attempt != before.attempt
+                    or run.follows_failure
+                    or isinstance(before.outcome, Failed)
+                ):
                     expected = _before_any_failure(expected)
                 if problem := _difference(expected, run):
                     raise AssertionError(f"after a restart, task {task} {problem}. {_ADVICE}")
                 expected = max(run.seen, expected, key=len)
+
+
+def _follows_failure(claim: ClaimedTask) -> bool:
+    """Return whether the journal ends with a failed attempt. Its worker may have crashed before it
+    reported the failure, so the number of the attempt does not show this."""
+    entries = claim.handover.journal if claim.handover else ()
+    last = next((entry for entry in reversed(entries) if entry.fencing_token), None)
+    if last is None or not last.stored_key.startswith(f"failures dropped{HINT_MARK}"):
+        return False
+    return bool(json.loads(last.outcome)["attempt_failed"])
 
 
 def _before_any_failure(seen: list[Observation]) -> list[Observation]:
