@@ -17,6 +17,7 @@ from chaos.sim.plan import SimPlan
 from chaos.sim.scheduler import NodeScheduler, SimOutcome
 from coord.codec.commands import Decode, decode, request_id
 from coord.codec.envelope import BatchCache, EnvelopeItem
+from coord.codec.kinds import KIND_LEVEL
 from coord.codec.principal import principal_in
 from coord.codec.row import Kind
 from coord.core.base.principal import ANONYMOUS
@@ -243,6 +244,8 @@ class Service:
         level = self.host.inner.state.level
         # As a real node does, in the first moments of a cluster. The tasks of a gang are equal, so
         # they would look like one that was submitted twice.
+        if (needed := KIND_LEVEL.get(item.kind, 0)) > level:
+            raise level_too_low(type(command).__name__, level, needed)
         if isinstance(command, SubmitTasks) and command.gang and level < PLACEMENT_LEVEL:
             raise level_too_low("gang", level, PLACEMENT_LEVEL)
         gone_at = self.scheduler.time() + CALL_S
