@@ -6,6 +6,7 @@ timeouts enclose it. asyncio does not relate tasks to each other, so a task fact
 from __future__ import annotations
 
 import asyncio
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
@@ -34,13 +35,16 @@ class Branch:
     """A task of the handler. `hint` stands for its function and arguments and for those of its
     ancestors. `work` is its coroutine."""
 
-    __slots__ = ("has_spawned", "hint", "parent", "work")
+    __slots__ = ("cleanup", "has_spawned", "hint", "parent", "timeouts", "work")
 
     def __init__(self, hint: str, parent: Branch | None, work: Any) -> None:
         self.hint = hint
         self.parent = parent
         self.work = work
         self.has_spawned = False
+        # It was started while an exception was being handled.
+        self.cleanup: bool = parent is not None and (parent.cleanup or sys.exception() is not None)
+        self.timeouts: dict[str, Any] | None = None  # see `timeouts.around`
 
     def lineage(self) -> Iterator[Branch]:
         """Yield this branch and its ancestors."""
@@ -122,16 +126,23 @@ class Branches:
             return self.root
         return self._others.get(task) or self._add(task, Branch("", self.root, task.get_coro()))
 
-    def hint(self, site: str) -> str:
-        """Return the hint of the current task or thread, which makes a call at `site`."""
+    def origin(self, scope: Scope | None) -> Origin:
+        """Return where the current task or thread makes a call."""
+        site, callers = call_site()
+        cleanup = sys.exception() is not None
         if self._thread:
-            return "" if threading.get_ident() == self._thread else _THREAD
+            hint = "" if threading.get_ident() == self._thread else _THREAD
+            return Origin(site, callers, hint, scope, cleanup)
+        branch = self._running() if self._others else self.root
+        self._seen.add((branch.hint, outermost_code(site)))
+        return Origin(site, callers, branch.hint, scope, cleanup or branch.cleanup)
+
+    def _running(self) -> Branch:
         try:
-            hint = self._others.get(asyncio.current_task(), self.root).hint  # type: ignore[arg-type]
-        except RuntimeError:
-            hint = ""  # another thread prepares a call for the event loop
-        self._seen.add((hint, outermost_code(site)))
-        return hint
+            task = asyncio.current_task()
+        except RuntimeError:  # another thread prepares a call for the event loop
+            task = None
+        return self.root if task is None else self._others.get(task, self.root)
 
     def exists(self, hints: Hints) -> bool:
         """Return whether recorded hints belong to a branch of this run."""
@@ -142,13 +153,14 @@ class Branches:
         frame = getattr(work, "cr_frame", None)
         if self._root_task is None or frame is None:
             return
-        if str(frame.f_globals.get("__name__")).startswith(_CLIENT):
+        code = code_of(frame.f_code, frame.f_globals)
+        if code.module.startswith(_CLIENT):
             return
-        parent = self._others.get(asyncio.current_task(), self.root)  # type: ignore[arg-type]
+        parent = self._running()
+        parent.timeouts, hint = None, parent.hint
         if not parent.has_spawned and current_step() is None:
             parent.has_spawned = True
-            self.hint(call_site()[0])
-        code, hint = code_of(frame.f_code, frame.f_globals), parent.hint
+            self.origin(None)  # the parent exists, even if it makes no call itself
         if not code.is_library:
             shared = frame.f_code.co_freevars  # objects among these are those of all branches
             arguments = self._describer.values(

@@ -58,6 +58,12 @@ class Call(NamedTuple):
         """Return an outcome as it is stored. Raises PermanentError if it cannot be stored."""
         return encode_outcome(value, self.returns, self.identity)
 
+    def round_trip(self, value: object) -> tuple[bytes, Any]:
+        """Return an outcome as it is stored, and as every run will see it."""
+        outcome, kind = self.encode(value), type(value)
+        is_exact = kind in (str, int, bool) and (self.returns is Any or self.returns is kind)
+        return outcome, value if is_exact else self.decode(outcome)
+
     def decode(self, data: bytes) -> Any:
         """Return a stored outcome as the declared type. Raises PermanentError if it does not
         fit."""

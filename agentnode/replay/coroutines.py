@@ -93,7 +93,7 @@ class DurableCall:
         self._branch = run.branches.current() if run.order.is_open else None
         if self._branch is not None and self._branch.parent is not None:
             # A parent may leave the block of its timeout before this call learns of it.
-            self._timeouts_at_start = self._timeouts()
+            self._timeouts_at_start = timeouts.around(self._branch.parent)
         found = run.begin(self._call, self._origin)
         try:
             if isinstance(found, Slot):
@@ -197,8 +197,7 @@ class DurableCall:
         except BaseException as error:
             await self._failed(error)
             raise
-        outcome = self._outcome = self._call.encode(value)
-        value = self._call.decode(outcome)
+        outcome, value = self._call.round_trip(value)
         item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
         await self._submit_outcome([item], self._succeeded).wait()
         return value if self._outcome == outcome else self._call.decode(self._outcome)
@@ -229,8 +228,14 @@ class DurableCall:
     async def _ended_earlier(self, outcome: bytes) -> Any:
         """Return an outcome that the history did not have, and give it a position."""
         self._outcome = outcome
+
+        def placed(written: Written) -> None:
+            position, note = written.recorded
+            recorded = Recorded(position, note._replace(outcome=outcome))
+            self._run.history.outcomes[Kind.EFFECT, self._slot.key] = recorded
+
         try:
-            await self._submit([self._run.effects.position(self._slot)], lambda _: None).wait()
+            await self._submit([self._run.effects.position(self._slot)], placed).wait()
         except CoordError as refusal:
             if not is_without_journal(refusal):
                 raise

@@ -87,10 +87,9 @@ class Effects:
 
     @staticmethod
     def outcome_of(call: Call, value: object) -> tuple[bytes, object]:
-        """Return what an effect returned as it is stored, and as every run will see it."""
+        """Do the same as `Call.round_trip`, with an error that says that the effect happened."""
         try:
-            outcome = call.encode(value)
-            return outcome, call.decode(outcome)
+            return call.round_trip(value)
         except PermanentError as error:
             raise PermanentError(f"an effect has happened, but {error}") from None
 

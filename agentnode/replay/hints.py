@@ -72,6 +72,7 @@ class Code:
 
     def __init__(self, code: CodeType, module: str) -> None:
         self._code = code
+        self.module = module
         self.is_entry_point = f"{module}.".startswith(_ENTRY_POINTS)
         self.is_library = f"{module}.".startswith(_LIBRARIES)
         self._frames: dict[int, str] = {}
@@ -138,7 +139,7 @@ def call_site() -> tuple[str, list[Code]]:
     parts: list[str] = []
     codes: list[Code] = []
     while frame is not None:
-        code = code_of(frame.f_code, frame.f_globals)
+        code = _codes.get(id(frame.f_code)) or code_of(frame.f_code, frame.f_globals)
         if code.is_entry_point:
             break
         if not code.is_library:
@@ -183,10 +184,11 @@ class Describer:
         if isinstance(function, FunctionType):
             code = code_of(function.__code__, function.__globals__)
             behavior = code.behavior
-            bound += _captured(function, code)
+            if function.__closure__ or function.__defaults__ or function.__kwdefaults__:
+                bound += _captured(function, code)
         else:
             bound.append(getattr(function, "__self__", function))
-        return behavior, digest(f"{[type(one).__name__ for one in args]}{self.values(bound)}")
+        return behavior, _state(tuple(map(type, args)), self.values(bound) if bound else "")
 
     def values(self, values: Iterable[object]) -> str:
         """Return a text of bounded size that depends on the values, and not on the process."""
@@ -205,6 +207,11 @@ class Describer:
                 text = type(value).__name__
             known = self._seen[id(value)] = value, text
         return known[1]
+
+
+@functools.lru_cache(256)
+def _state(argument_types: tuple[type, ...], bound: str) -> str:
+    return digest(f"{[one.__name__ for one in argument_types]}{bound}")
 
 
 def _captured(function: FunctionType, code: Code) -> list[object]:

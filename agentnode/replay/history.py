@@ -124,7 +124,7 @@ class History:
             slot.absorbs = json.loads(entry.outcome)
         elif note is Note.ENDED:
             at = Kind.EFFECT, json.loads(entry.outcome)
-            if at in self.outcomes and self.outcomes[at].position == self.outcomes[at].entry.number:
+            if at in self.outcomes:
                 self.outcomes[at] = self.outcomes[at]._replace(position=entry.number)
                 self.last_success = entry.number
         elif note is Note.SIGNAL:

@@ -110,6 +110,8 @@ class Journal:
         self, write: Callable[[], Awaitable[JournalEntry | None]]
     ) -> Recorded | None:
         """Make another request that may add an entry, between two writes."""
+        # It is counted twice, because it may overtake writes and be overtaken until it is sent.
+        self.writes += 1
         async with self._lock:
             self.writes += 1
             entry = await write()

@@ -20,6 +20,8 @@ from agentnode.replay.slots import Address, Slot, address_in, shortened
 WAITS_LEVEL: Final = 8
 """The feature level from which a task can wait for several things, and waits have hints."""
 
+_ONCE: Final = (1, 1, 1, 1, 1)
+
 
 def groups_of(address: Address) -> tuple[Hashable, ...]:
     """Return the groups in which a call is counted, narrowest first."""
@@ -55,6 +57,7 @@ class Matcher:
         self._claim = claim
         self._is_branch = is_branch
         self._counts: Counter[Hashable] = Counter()
+        self._firsts: dict[Hashable, Address] = {}
         self._legacy_counts: Counter[str] = Counter()
         self._index: dict[tuple[Hashable, int], list[Slot]] = {}
         self._left: Counter[Hashable] = Counter()  # slots that no call has taken, by identity
@@ -71,9 +74,16 @@ class Matcher:
     def count(self, call: Call, hints: Hints, callers: Sequence[Code]) -> Slot | Request:
         """Count a call that starts, and return its slot. If order has to decide, return a request
         for `choose` instead. That gives concurrent calls time to take their own entries first."""
-        address = Address(call.kind, call.named, shortened(call.identity), (), hints)
-        groups, counts = groups_of(address), self._counts
-        address = address._replace(counts=tuple([counts[group] + 1 for group in groups]))
+        who, counts = (call.kind, call.named, shortened(call.identity)), self._counts
+        if who not in counts and who not in self._left:
+            # Most identities occur once, so their groups are counted only when they recur.
+            counts[who] = 1
+            first = self._firsts[who] = Address(*who, _ONCE[: 1 if call.named else None], hints)
+            return self._open(call, self._history.slot(first))
+        if (earlier := self._firsts.pop(who, None)) is not None:
+            counts.update(groups_of(earlier)[:-1])
+        groups = groups_of(Address(*who, (), hints))
+        address = Address(*who, tuple([counts[group] + 1 for group in groups]), hints)
         for slot in self._index.get((groups[0], address.counts[0]), ()):
             if not slot.taken:
                 for group, count in zip(groups, slot.address.counts, strict=True):

@@ -16,7 +16,7 @@ from agentnode.replay.branches import Branches
 
 # The handler has reacted once none of its tasks has started, ended or made a call for so many
 # iterations of the event loop. A completion takes two or three to reach the parent task.
-_QUIET_ITERATIONS: Final = 8
+_QUIET_ITERATIONS: Final = 6
 _MAX_ITERATIONS: Final = 512  # for a handler that never becomes quiet
 
 
@@ -62,6 +62,7 @@ class Order:
         self._quiet = 0
         self._iterations = 0
         self._running = False
+        self._loop: asyncio.AbstractEventLoop
         self.is_open = False  # otherwise every turn comes immediately
         branches.on_activity = self.activity
 
@@ -96,7 +97,8 @@ class Order:
         """Look at the turns again."""
         if not self._running:
             self._running = True
-            asyncio.get_running_loop().call_soon(self._iterate)
+            self._loop = asyncio.get_running_loop()
+            self._loop.call_soon(self._iterate)
 
     def close(self) -> None:
         """Stop ordering, because the handler has ended or is being unwound."""
@@ -106,11 +108,14 @@ class Order:
         self._turns.clear()
 
     def _iterate(self) -> None:
-        self._running = False
         self._quiet += 1
         self._iterations += 1
-        is_reacting = self._quiet < _QUIET_ITERATIONS and not self._branches.alone
-        if (is_reacting and self._iterations < _MAX_ITERATIONS) or self._advance():
+        is_reacting = self._quiet < _QUIET_ITERATIONS and self._iterations < _MAX_ITERATIONS
+        if is_reacting and not self._branches.alone:
+            self._loop.call_soon(self._iterate)
+            return
+        self._running = False
+        if self._advance():
             self.resume()
 
     def _advance(self) -> bool:

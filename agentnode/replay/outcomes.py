@@ -6,6 +6,7 @@ import functools
 import json
 import typing
 from collections.abc import Callable
+from types import FunctionType
 from typing import Any, Final
 
 from agentnode.errors import PermanentError
@@ -14,6 +15,11 @@ from agentnode.ports import JournalEntry
 from agentnode.values import UNUSABLE, ValueType, annotated, encode
 
 _BYTES: Final = b"\0"  # precedes an outcome that is not JSON
+_MAX_CACHED: Final = 1_024
+
+# Both are keyed by the identity of objects that their values keep alive.
+_value_types: dict[int, ValueType] = {}
+_return_types: dict[tuple[int, int], tuple[Any, object]] = {}
 
 
 def encode_outcome(value: object, returns: Any, name: str) -> bytes:
@@ -26,9 +32,18 @@ def encode_outcome(value: object, returns: Any, name: str) -> bytes:
     return encode(value, repr(name), functools.partial(_write, returns))
 
 
+def _value_type(returns: Any) -> ValueType:
+    found = _value_types.get(id(returns))
+    if found is None:
+        if len(_value_types) >= _MAX_CACHED:
+            _value_types.clear()
+        found = _value_types[id(returns)] = ValueType(returns, strict=False)
+    return found
+
+
 def _write(returns: Any, value: object) -> bytes:
     try:
-        return ValueType(returns, strict=False).write(value)
+        return _value_type(returns).write(value)
     except ValueError as error:
         raise ValueError(f"it does not fit its return annotation: {error}") from None
 
@@ -38,7 +53,7 @@ def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
     if returns is Any or data[:1] == _BYTES:
         return stored(data)
     try:
-        return ValueType(returns, strict=False).read(data)
+        return _value_type(returns).read(data)
     except ValueError as error:
         raise PermanentError(
             f"the outcome of {name!r} does not fit its return annotation: {text_of(error)}"
@@ -64,9 +79,21 @@ def signal_value(entry: JournalEntry, returns: Any) -> Any:
 
 def return_type(function: Callable[..., Any], name: str) -> Any:
     """Return the annotation by which outcomes are read: Any for those that are plain JSON."""
-    one = annotated(function)
-    if "return" not in getattr(one, "__annotations__", {}):
+    is_plain = type(function) is FunctionType and not function.__dict__
+    one = function if is_plain else annotated(function)
+    written = getattr(one, "__annotations__", {}).get("return", Any)
+    if written is Any:
         return Any
+    source = getattr(one, "__code__", one)
+    known = _return_types.get((id(source), id(written)))
+    if known is None:
+        if len(_return_types) >= _MAX_CACHED:
+            _return_types.clear()
+        known = _return_types[id(source), id(written)] = _resolved(one, name), (source, written)
+    return known[0]
+
+
+def _resolved(one: Any, name: str) -> Any:
     try:
         found = typing.get_type_hints(one)["return"]
         if found in (bytes, type(None)):

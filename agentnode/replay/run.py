@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-import sys
 import threading
 from collections.abc import Callable
 from functools import cached_property
@@ -26,7 +25,7 @@ from agentnode.replay import failures
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind
 from agentnode.replay.effects import Effects
-from agentnode.replay.hints import Describer, Hints, call_site
+from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.journal import Journal, Written
 from agentnode.replay.matching import Matcher, Request
@@ -39,6 +38,8 @@ from coord import clock
 
 GRACE_S: Final = 0.05
 """How long a handler with several branches must be without durable calls before it suspends."""
+
+_NO_HINTS: Final = Hints()
 
 
 class _Unwinding(asyncio.CancelledError, TaskSuspended):
@@ -183,10 +184,8 @@ class Run:
 
     def origin(self) -> Origin:
         """Return where the current call is made."""
-        site, callers = call_site()
         scope = current_step()
-        scope = scope if scope is not None and scope.owner is self else None
-        return Origin(site, callers, self.branches.hint(site), scope, sys.exception() is not None)
+        return self.branches.origin(scope if scope is not None and scope.owner is self else None)
 
     def check(self) -> None:
         """Raise an exception if no call may start."""
@@ -199,7 +198,7 @@ class Run:
     def begin(self, call: Call, origin: Origin) -> Slot | Request:
         """Count a call, which is open until `end`. Raises StepRunningError if it could not be told
         from one that is open."""
-        hints = Hints()
+        hints = _NO_HINTS
         if not call.named:
             described = ("", "")
             if call.function is not None:

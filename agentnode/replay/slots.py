@@ -9,6 +9,7 @@ step entries, so they need no support from the cluster."""
 
 from __future__ import annotations
 
+import functools
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -52,9 +53,13 @@ class Address(NamedTuple):
         """Return the key of an entry about this call. A call whose failure was dropped may fail
         again, so such notes include the fencing `token`."""
         shown = f"{self.label} ({note})" if note else self.label
-        counts = ",".join(map(str, self.counts))
-        fields = f"{note};{token or ''};{self.kind};{self.named:d};{counts};{';'.join(self.hints)}"
-        return f"{shown}{HINT_MARK}{fields}"
+        fields = note, str(token or ""), self.kind, "01"[self.named], _listed(self.counts)
+        return shown + HINT_MARK + ";".join(fields + self.hints)
+
+
+@functools.lru_cache(64)
+def _listed(counts: tuple[int, ...]) -> str:
+    return ",".join(map(str, counts))
 
 
 def shortened(identity: str) -> str:

@@ -76,8 +76,7 @@ class BlockingCall:
         except Exception as error:
             self._failed(error)
             raise
-        outcome = self._call.encode(value)
-        value = self._call.decode(outcome)
+        outcome, value = self._call.round_trip(value)
         counts = self._record(JournalWrite(JournalState.STEP, self._slot.key, outcome))
         return counts, value if counts == outcome else self._call.decode(counts)
 

@@ -39,14 +39,21 @@ class _Waiter(NamedTuple):
 Timer = asyncio.Timeout | _Waiter
 
 
-def enclosing(branch: Branch) -> dict[str, Timer]:
+def enclosing(branch: Branch, start: int = 0) -> dict[str, Timer]:
     """Return the timeouts of a branch and its ancestors, by names that the next run will share.
     Those of a task that is running are not found."""
     return {
         f"{depth}.{number}": timer
-        for depth, one in enumerate(branch.lineage())
+        for depth, one in enumerate(branch.lineage(), start)
         for number, timer in enumerate(_timers_of(one.work))
     }
+
+
+def around(parent: Branch) -> dict[str, Timer]:
+    """Return the timeouts that enclose the tasks which a branch has started last."""
+    if parent.timeouts is None:
+        parent.timeouts = enclosing(parent, 1)
+    return parent.timeouts
 
 
 def expire(timer: Timer) -> None:
