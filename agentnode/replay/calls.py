@@ -23,6 +23,7 @@ from agentnode.outcome import text_of
 from agentnode.replay.outcomes import decode_outcome, encode_outcome, return_type
 
 MAX_KEY_BYTES: Final = 1_024
+_IMMUTABLE: Final = (str, int, float, bool, bytes, type(None))
 _NO_KEYWORDS: Final[Mapping[str, Any]] = {}
 
 
@@ -86,6 +87,17 @@ def step_of(
         identity = _identity(function, args, context, _without_defaults)
     returns = return_type(function, name)
     return Call(Kind.STEP, identity, key is not None, returns, function, args, kwargs)
+
+
+def has_changed_arguments(call: Call, scope: str) -> bool:
+    """Return whether the arguments of a step no longer give its identity."""
+    assert call.function is not None
+    if call.named or all(type(one) in _IMMUTABLE for one in (*call.args, *call.kwargs.values())):
+        return False
+    try:
+        return step_of(call.function, call.args, call.kwargs, None, scope).identity != call.identity
+    except PermanentError:
+        return True
 
 
 def effect_of(

@@ -197,6 +197,7 @@ class DurableCall:
         except BaseException as error:
             await self._failed(error)
             raise
+        self._run.check_arguments(self._call, self._origin)
         outcome, value = self._call.round_trip(value)
         item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
         await self._submit_outcome([item], self._succeeded).wait()
@@ -303,7 +304,7 @@ class DurableCall:
         return ended[0]
 
     def _has_timeout(self) -> bool:
-        return bool(self._timeouts()) or timeouts.has_sleeping_task(self._run.branches)
+        return bool(self._timeouts())
 
     # ---- cancellation
 

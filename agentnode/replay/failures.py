@@ -7,8 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, Final, NoReturn
 
 import pydantic
@@ -16,9 +15,9 @@ import pydantic_core
 
 from agentnode.errors import StepFailedError
 from agentnode.outcome import text_of
+from agentnode.replay.snapshots import Lost, is_complete, loaded, name_of, restore, snapshot
 
-_MAX_VALUE_BYTES: Final = 16_384
-_MAX_ATTRIBUTES: Final = 32
+_MAX_ARGUMENTS: Final = 32
 _MAX_EXCEPTIONS: Final = 32  # in one record, with causes and members of groups
 _MAX_RECORD_BYTES: Final = 524_288
 # Built-in exceptions keep these outside `__dict__`.
@@ -29,21 +28,20 @@ _BUILT_IN: Final = {
     UnicodeError: ("encoding", "object", "start", "end", "reason"),
 }
 
-Lost = Callable[[str], NoReturn]
-"""Called when the handler reads a part of a replayed exception that could not be recorded."""
-
 
 def record_of(error: BaseException) -> dict[str, Any]:
     """Return an exception as plain data of bounded size."""
     found = _record(error, [_MAX_EXCEPTIONS])
     if len(json.dumps(found)) <= _MAX_RECORD_BYTES:
         return found
-    return {**_header(error), "args": None, "attributes": {}, "lost": [*found["attributes"]]}
+    nothing = snapshot(object())
+    attributes = dict.fromkeys(found["attributes"], nothing)
+    return {**_header(error), "args": [nothing], "attributes": attributes}
 
 
 def _header(error: BaseException) -> dict[str, Any]:
     kinds = [kind for kind in type(error).__mro__ if issubclass(kind, BaseException)]
-    names = [_name(kind) for kind in kinds if kind is not StepFailedError]
+    names = [name_of(kind) for kind in kinds if kind is not StepFailedError]
     return {"types": [*dict.fromkeys(names)], "message": text_of(error)}
 
 
@@ -53,15 +51,13 @@ def _record(error: BaseException, left: list[int]) -> dict[str, Any]:
     for kind, names in _BUILT_IN.items():
         if isinstance(error, kind):
             attributes |= {one: v for one in names if (v := getattr(error, one, None)) is not None}
-    plain = {name: _plain(one) for name, one in list(attributes.items())[:_MAX_ATTRIBUTES]}
     found = {
         **_header(error),
-        "args": _plain(list(error.args)),
-        "attributes": {name: one[0] for name, one in plain.items() if one is not None},
-        "lost": [name for name in attributes if plain.get(name) is None],
+        "args": [snapshot(one) for one in error.args[:_MAX_ARGUMENTS]],
+        "attributes": {name: snapshot(one) for name, one in attributes.items()},
     }
     if isinstance(error, BaseExceptionGroup):
-        found["message"] = error.message
+        found["message"], found["args"] = error.message, [error.message]
         found["members"] = [_record(one, left) for one in error.exceptions[: max(1, left[0])]]
     if isinstance(error, pydantic.ValidationError):
         with contextlib.suppress(Exception):  # its input may be any object
@@ -70,17 +66,6 @@ def _record(error: BaseException, left: list[int]) -> dict[str, Any]:
     if error.__cause__ is not None and left[0] > 0:
         found["cause"] = _record(error.__cause__, left)
     return found
-
-
-def _plain(value: object) -> list[Any] | None:
-    """Return the value in a list of one, or None if it would not come back from JSON as it is."""
-    try:
-        text = json.dumps(value, allow_nan=False)
-        if len(text) <= _MAX_VALUE_BYTES and repr(json.loads(text)) == repr(value):
-            return [value]
-    except Exception:  # it is any object of the user
-        return None
-    return None
 
 
 def rebuild(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
@@ -104,9 +89,9 @@ def _exact(record: dict[str, Any], call: str, lost: Lost) -> BaseException | Non
             return BaseExceptionGroup.__new__(kind, record["message"], members)
         if "validation" in record:
             return _validation_error(**record["validation"])
-        error = _instance(kind, record)
-        if not record["lost"] and record["args"] and text_of(error) == record["message"]:
-            return error
+        if all(map(is_complete, [*record["args"], *record["attributes"].values()])):
+            error = _instance(kind, record, call, lost)
+            return error if text_of(error) == record["message"] else None
     return None
 
 
@@ -129,12 +114,6 @@ def _validation_error(title: str, problems: list[dict[str, Any]]) -> BaseExcepti
 def _stand_in(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
     kinds = [_loaded(name) for name in record["types"]]
     name = record["types"][0].rpartition(":")[2].rpartition(".")[2]
-
-    def missing(self: BaseException, attribute: str) -> NoReturn:
-        if attribute in record["lost"]:
-            lost(f"the attribute {attribute!r} of the {name} that {call} raised")
-        raise AttributeError(attribute)
-
     for kind in kinds:
         if kind is None or kind in (Exception, BaseException):
             continue
@@ -142,40 +121,37 @@ def _stand_in(record: dict[str, Any], call: str, lost: Lost) -> BaseException:
             "__module__": kind.__module__,
             "__qualname__": kind.__qualname__,
             "__str__": lambda _: record["message"],
-            "__getattr__": missing,
             "type_name": name,
             "has_its_type": kind is kinds[0],
         }
         with contextlib.suppress(Exception):  # the class is final, or cannot be combined
-            return _instance(type(name, (kind, StepFailedError), members), record)
+            return _instance(type(name, (kind, StepFailedError), members), record, call, lost)
     error = StepFailedError(f"{call} raised {name}: {record['message']}")
     error.type_name = name
     return error
 
 
-def _instance(kind: type[BaseException], record: dict[str, Any]) -> BaseException:
+def _instance(
+    kind: type[BaseException], record: dict[str, Any], call: str, lost: Lost
+) -> BaseException:
+    def lost_here(part: str) -> NoReturn:
+        lost(f"`{part}` of the {kind.__name__} that {call} raised")
+
     base: Any = next(one for one in kind.__mro__ if one.__module__ == "builtins")
     error: BaseException = base.__new__(kind)
-    error.args = tuple(record["args"][0]) if record["args"] else (record["message"],)
+    error.args = tuple(restore(one, "args", lost_here) for one in record["args"])
     for name, value in record["attributes"].items():
-        object.__setattr__(error, name, value)
+        object.__setattr__(error, name, restore(value, name, lost_here))
     return error
-
-
-def _name(kind: type) -> str:
-    return f"{kind.__module__}:{kind.__qualname__}"
 
 
 def _loaded(name: str) -> type[BaseException] | None:
     """Return the exception class of this name, if one is loaded. Of several, as a function defines
     them each time it runs, the last one counts."""
-    module, _, qualified = name.partition(":")
-    found: Any = sys.modules.get(module)
-    for part in qualified.split("."):
-        found = getattr(found, "__dict__", {}).get(part)
+    found = loaded(name)
     if isinstance(found, type) and issubclass(found, BaseException):
         return found
-    kinds = (one for one in _subclasses(BaseException) if _name(one) == name)
+    kinds = (one for one in _subclasses(BaseException) if name_of(one) == name)
     return [None, *(one for one in kinds if StepFailedError not in one.__bases__)][-1]
 
 

@@ -10,6 +10,8 @@ from collections.abc import Callable
 from functools import cached_property
 from typing import Any, Final, NamedTuple, NoReturn
 
+import structlog
+
 from agentnode.errors import (
     ReplayError,
     StepFailedError,
@@ -21,9 +23,9 @@ from agentnode.held import CancelReason, HeldTask
 from agentnode.limit_use import note_step
 from agentnode.outcome import Done, Failed, Outcome, Suspended, from_exception, give_up_locks
 from agentnode.ports import JournalState, JournalWrite
-from agentnode.replay import failures
+from agentnode.replay import failures, timeouts
 from agentnode.replay.branches import Branches, Origin
-from agentnode.replay.calls import Call, Kind
+from agentnode.replay.calls import Call, Kind, has_changed_arguments
 from agentnode.replay.effects import Effects
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
@@ -32,12 +34,9 @@ from agentnode.replay.matching import Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
-from agentnode.replay.waits import Waits
+from agentnode.replay.waits import Waits, grace_for
 from agentnode.services import ContextServices, Observation
 from coord import clock
-
-GRACE_S: Final = 0.05
-"""How long a handler with several branches must be without durable calls before it suspends."""
 
 _NO_HINTS: Final = Hints()
 
@@ -75,6 +74,7 @@ class Run:
         self._broken: ReplayError | None = None
         self._escaped: BaseException | None = None
         self._ended = False
+        self._has_warned = False
 
     @cached_property
     def effects(self) -> Effects:
@@ -247,6 +247,16 @@ class Run:
             with contextlib.suppress(RuntimeError):  # the worker has ended
                 self.services.loop.call_soon_threadsafe(self.waits.wake)
 
+    def check_arguments(self, call: Call, origin: Origin) -> None:
+        """Warn about a step that has changed its arguments, which a replay does not do."""
+        if not self._has_warned and has_changed_arguments(call, origin.inside):
+            self._has_warned = True
+            structlog.get_logger("agentnode.task").warning(
+                f"the arguments of {call} changed while it ran. A replayed step changes nothing, so"
+                " later steps would get other arguments and run again: return the new value",
+                **self.held.log_fields,
+            )
+
     def observe(self, call: Call, origin: Origin, outcome: bytes | BaseException) -> None:
         """Report what the handler gets from a call to whoever checks the replay."""
         if isinstance(outcome, TaskCancelledError):
@@ -333,7 +343,10 @@ class Run:
             return 0
         if self.in_threads and not self.branches.has_threads:
             return 0
-        return max(0, self._active_s + GRACE_S - clock.now_s())
+        return max(0, self._active_s + grace_for(pending) - clock.now_s())
+
+    def has_timer_task(self) -> bool:
+        return timeouts.has_sleeping_task(self.branches)
 
     def waiting_begins(self) -> None:
         """Start the grace period again."""

@@ -76,6 +76,7 @@ class BlockingCall:
         except Exception as error:
             self._failed(error)
             raise
+        self._run.check_arguments(self._call, self._origin)
         outcome, value = self._call.round_trip(value)
         counts = self._record(JournalWrite(JournalState.STEP, self._slot.key, outcome))
         return counts, value if counts == outcome else self._call.decode(counts)

@@ -30,6 +30,13 @@ from coord import clock
 _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
 _MAX_NAMES: Final = 16
 _POLL_S: Final = (0.05, 2.0)  # a tenth of the time waited so far, within these bounds
+_FEW_WAITS: Final = 16
+
+
+def grace_for(pending: int) -> float:
+    """Return how many seconds a handler with several branches must be without durable calls before
+    it suspends. With many waits that is longer, because each resumption replays them all."""
+    return 0.05 if pending <= _FEW_WAITS else min(0.05 * pending, 10.0)
 
 
 class Suspension(NamedTuple):
@@ -87,6 +94,9 @@ class Handler(Protocol):
 
     def grace_left_s(self, pending: int) -> float | None:
         """Return the time until it may be suspended, or None while other calls are running."""
+
+    def has_timer_task(self) -> bool:
+        """Return whether one of its tasks is a timer, which a suspension would lose."""
 
     def hold_calls(self, pending: int) -> bool:
         """Keep new calls from starting. Return False if one has started already."""
@@ -170,21 +180,25 @@ class Waits:
             await self._finish(*due)
             return
         grace_s = self._handler.grace_left_s(len(self._pending))
-        is_held_up = grace_s is not None and any(wait.has_timeout() for wait in self._pending)
-        self._lend_slot(is_held_up)
-        if is_held_up:
-            self._warn(
-                "an asyncio timeout around a wait keeps the task from suspending: pass timeout_ms"
-                " to the wait instead"
-            )
-            grace_s = None
-        if grace_s is None:
+        is_held_up = grace_s == 0 and self._has_timeout()
+        lingers = bool(grace_s) and len(self._pending) > _FEW_WAITS
+        self._lend_slot(is_held_up or lingers)
+        if grace_s is None or is_held_up or lingers:
             await self._note_deadlines()
             await self._watch()
         elif grace_s > 0:
             await self._nap(grace_s)
         else:
             await self._suspend()
+
+    def _has_timeout(self) -> bool:
+        found = self._handler.has_timer_task() or any(one.has_timeout() for one in self._pending)
+        if found:
+            self._warn(
+                "an asyncio timeout around a wait keeps the task from suspending: pass timeout_ms"
+                " to the wait instead"
+            )
+        return found
 
     # ---- waits that can end
 

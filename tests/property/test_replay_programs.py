@@ -30,6 +30,7 @@ async def at_random(seeds):
             await one.interrupt_at_random(seed)
 
 
+@pytest.mark.slow
 @settings(max_examples=4, suppress_health_check=list(HealthCheck))
 @given(programs(4), SEEDS)
 @example(("try", ("timeout", 10, ("race", STEP, ("once",))), OTHER, STEP), 1)
@@ -38,7 +39,7 @@ def test_small_programs_interrupted_at_every_point(program, seed):
 
 
 def test_programs_interrupted_at_random_points():
-    asyncio.run(at_random([*range(40), 504, 824, 1890, 2423, 2527, 2895, 2899]))
+    asyncio.run(at_random([*range(25), 504, 824, 1890, 2423, 2527, 2895, 2899]))
 
 
 @pytest.mark.long

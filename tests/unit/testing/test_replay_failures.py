@@ -4,6 +4,9 @@ import asyncio
 import errno
 import json
 import re
+import subprocess
+from datetime import date
+from http import HTTPStatus
 from pathlib import Path
 
 import pydantic
@@ -21,7 +24,17 @@ from coord.client import TaskFailedError
 from coord.testing import crash_everywhere
 
 
+class Response:
+    def __init__(self, status_code):
+        self.status_code = status_code
+
+    def json(self):
+        return {}
+
+
 class ApiError(Exception):
+    response = None
+
     def __init__(self, *, status, response=None):
         super().__init__(f"status {status}")
         self.status, self.response = status, response
@@ -69,7 +82,10 @@ async def replayed(cluster, error):
 @pytest.mark.parametrize(
     "error",
     [
-        KeyError("name"),
+        KeyError((1, "two")),
+        subprocess.CalledProcessError(2, ["ls"], b"out", b"\xff"),
+        UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid start byte"),
+        ApiError(status=HTTPStatus.NOT_FOUND, response={1: {date(2030, 1, 2)}}),
         FileNotFoundError(errno.ENOENT, "No such file", "a.txt"),
         ApiError(status=429),
         json.JSONDecodeError("Expecting value", "x", 0),
@@ -85,23 +101,25 @@ async def test_an_exception_is_rebuilt(cluster, error):
 
 
 async def test_an_exception_with_other_than_plain_data_keeps_its_class(cluster):
-    again = await replayed(cluster, ApiError(status=429, response=object()))
+    again = await replayed(cluster, ApiError(status=429, response=Response(429)))
+    assert again.response.status_code == 429
     assert isinstance(again, ApiError)
     assert isinstance(again, StepFailedError)
     assert (again.status, str(again)) == (429, "status 429")
 
 
-async def test_an_attribute_that_was_lost_is_an_error(cluster):
-    flaky = once_then(ApiError(status=429, response=object()))
+@pytest.mark.parametrize("use", [bool, lambda one: one.json(), lambda one: one == 404])
+async def test_using_more_of_an_object_than_was_recorded_is_an_error(cluster, use):
+    flaky = once_then(ApiError(status=429, response=Response(429)))
 
     async def body(ctx):
         try:
             await ctx.step(flaky)
         except ApiError as error:
-            assert error.response  # noqa: PT017
+            use(error.response)
         await ctx.sleep(10)
 
-    with pytest.raises(TaskFailedError, match="ReplayError: the attribute 'response' of the Api"):
+    with pytest.raises(TaskFailedError, match=r"ReplayError: `response.*` of the ApiError"):
         await result(cluster, body, attempts=3)
 
 

@@ -31,6 +31,7 @@ async def race(*calls):
     return done.pop().result()
 
 
+@pytest.mark.slow
 async def test_the_task_suspends_once_its_steps_have_ended():
     async def test(cluster):
         def body(ctx):
@@ -54,9 +55,28 @@ async def test_the_task_suspends_once_its_steps_have_ended():
 
 async def test_more_waits_than_one_request_can_name(cluster):
     handle = await started(cluster, lambda ctx: race(*(ctx.wait(f"s{n}") for n in range(40))))
-    await cluster.advance(1)
+    await cluster.advance(5)
+    assert await handle.status() is TaskState.SUSPENDED
     await handle.signal("s39", "last")
     assert await handle.result() == "last"
+
+
+async def test_a_parent_does_not_restart_for_each_of_many_children(cluster):
+    agent, runs = Agent(), []
+
+    @agent.task()
+    async def child(number: int) -> int:
+        await asyncio.sleep(0.2)
+        return number
+
+    @agent.task()
+    async def parent(ctx: Context) -> int:
+        runs.append(ctx.attempt)
+        return sum(await asyncio.gather(*(ctx.call(child, number) for number in range(40))))
+
+    cluster.work(agent)
+    assert await (await parent.submit()).result() == sum(range(40))
+    assert len(runs) <= 9
 
 
 async def test_a_signal_ends_a_race_with_a_running_step(cluster):
