@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import grpc.aio
@@ -48,7 +49,9 @@ def say(**message: Any) -> None:
 
 async def run(plan: Plan) -> None:
     began = time.monotonic()
-    async with Client(plan.endpoint) as holder, Client(plan.endpoint) as waiting:
+    # On a busy machine, a request can queue behind thousands of others for a long time.
+    connect = partial(Client, plan.endpoint, timeout_ms=120_000)
+    async with connect() as holder, connect() as waiting:
         if await holder.locks.acquire(plan.lock) is None:
             raise RuntimeError("the lock is not free")
         session_id = await waiting.open_session()

@@ -242,10 +242,10 @@ class Service:
     def _submit(self, item: EnvelopeItem, owner: str, hold_ms: int) -> SimOutcome:
         command = self._build.decode(item.kind, item.raw)
         level = self.host.inner.state.level
-        # As a real node does, in the first moments of a cluster. The tasks of a gang are equal, so
-        # they would look like one that was submitted twice.
+        # As a real node does, in the first moments of a cluster.
         if (needed := KIND_LEVEL.get(item.kind, 0)) > level:
             raise level_too_low(type(command).__name__, level, needed)
+        # The tasks of a gang are equal, so they would look like one that was submitted twice.
         if isinstance(command, SubmitTasks) and command.gang and level < PLACEMENT_LEVEL:
             raise level_too_low("gang", level, PLACEMENT_LEVEL)
         gone_at = self.scheduler.time() + CALL_S

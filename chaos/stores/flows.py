@@ -6,7 +6,6 @@ import asyncio
 import builtins
 import json
 from collections.abc import Mapping
-from hashlib import sha256
 from typing import Final, Protocol
 
 from chaos.checkers.workflows import expected
@@ -23,6 +22,7 @@ from coord.client import (
     WorkflowState,
 )
 from coord.pb import workflow_pb2 as pb
+from coord.workflow.digest import digest_of
 
 _LATENCY_S: Final = 0.001
 _EDGES: Final = ("success", "failure", "done", "skipped")
@@ -196,7 +196,7 @@ class MemoryWorkflows:
 
     async def put(self, definition: pb.WorkflowDefinition) -> StoredDefinition:
         await asyncio.sleep(_LATENCY_S)
-        digest = sha256(definition.SerializeToString(deterministic=True)).hexdigest()
+        digest = digest_of(definition)
         _definitions[digest] = definition
         return StoredDefinition(digest, 1)
 

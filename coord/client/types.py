@@ -261,7 +261,7 @@ class ClaimedTask(NamedTuple):
     workflow: WorkflowPart | None = None  # its place in a workflow, and what others give to it
     payload_form: int = 0  # a PayloadForm
     feature_level: int = 0  # of the cluster, if it is 8 or higher
-    cluster_time_ms: int = 0  # when the task was handed out (from level 8 on)
+    cluster_time_ms: int = 0  # when the node answered the claim (from level 8 on)
     claimed_unix_ms: int = 0  # the same moment on the cluster's wall clock
 
 

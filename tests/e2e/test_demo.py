@@ -31,7 +31,6 @@ def left_behind(tmp_path: Path) -> list[str]:
     return found
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "least_tasks"),
     [(SMALL, 40), pytest.param([], 400, marks=pytest.mark.long)],

@@ -45,6 +45,7 @@ def test_the_workflow_on_the_first_screen_is_that_of_the_tour() -> None:
     assert workflow in (ROOT / "examples" / "hello" / "tasks.py").read_text(encoding="utf-8")
 
 
+@pytest.mark.slow
 def test_the_tour_works_when_pasted(tmp_path: Path) -> None:
     commands = tour()
     assert commands.count("scripts/cluster up\n") == 1

@@ -51,6 +51,11 @@ async def fresh_read(address: str, key: str) -> bytes:
         await asyncio.sleep(0.05)
 
 
+def leader_seen_by(cluster: LocalCluster, node_id: str) -> str:
+    (node,) = [one for one in cluster.status() if one.node_id == node_id]
+    return node.leader if node.role else "not known yet"
+
+
 async def put(cluster: LocalCluster, key: str, value: str) -> None:
     async with Client(endpoints(cluster), name="writer", timeout_ms=10_000) as client:
         await client.kv.put(key, value)
@@ -82,6 +87,10 @@ async def test_a_node_that_is_cut_off_answers_and_its_answers_age(
         with pytest.raises(TooStaleError):
             await read(address, "a", max_ms=int(PAUSE_S * 1000) - 1)
         async with grpc.aio.insecure_channel(address) as channel:
+            # Until the node gives its leader up, it forwards the read, which then times out.
+            async with asyncio.timeout(60):
+                while await asyncio.to_thread(leader_seen_by, cluster, alone):  # noqa: ASYNC110
+                    await asyncio.sleep(0.05)
             call = Stubs(channel).kv.Range(etcd.RangeRequest(key=b"a"), timeout=20)
             code, reason, metadata, _ = await refused(call)
         assert (code, reason) == (grpc.StatusCode.UNAVAILABLE, "NO_LEADER")

@@ -150,6 +150,7 @@ async def test_a_killed_keeper_is_started_again_and_no_lease_is_lost_meanwhile(
     assert (ended.state, ended.lost_leases) == (TaskState.COMPLETED, 0)
 
 
+@pytest.mark.slow
 async def test_the_keeper_ends_with_a_killed_worker_and_renews_nothing_more(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:

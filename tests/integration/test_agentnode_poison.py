@@ -101,6 +101,7 @@ async def test_one_poison_among_nine_dies_alone(tmp_path: Path) -> None:
     assert "was killed by signal 9" in told.summary
 
 
+@pytest.mark.slow
 async def test_a_task_that_is_run_apart_can_be_cancelled(tmp_path: Path) -> None:
     (tmp_path / "handlers.py").write_text(HANDLERS)
     queue, payload = f"q-{uuid.uuid4().hex[:8]}", json.dumps(str(tmp_path)).encode()

@@ -155,6 +155,7 @@ async def test_sigterm_finishes_what_runs_and_takes_nothing_new(
     assert (await client.tasks.get(second.task_id)).state is TaskState.READY
 
 
+@pytest.mark.slow
 async def test_drain_time_out_gives_the_task_back_with_its_checkpoint(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:

@@ -127,7 +127,7 @@ async def test_what_is_emitted_at_once_comes_before_the_end(client: Client, work
     ("chunk", "error"),
     [
         (float("nan"), ValueError),
-        ({1, 2}, TypeError),
+        (object(), TypeError),
         ("\ud800", ValueError),
         ("x" * 65_537, ValueError),
         (b"x" * 65_537, ValueError),

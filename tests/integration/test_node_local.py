@@ -13,7 +13,7 @@ from coord.pb import cluster_pb2, common_pb2, lock_pb2, session_pb2, task_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.replication.background import AWAITED
 from coord.rpc.services import cluster as cluster_service
-from tests.support.rpc import LocalNode, local_node, refused
+from tests.support.rpc import LocalNode, local_node, refused, without_times
 from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 
@@ -307,7 +307,7 @@ async def test_a_repeated_claim_gets_the_first_answer(node: LocalNode) -> None:
     first = await node.stubs.tasks.Claim(request)
     again = await node.stubs.tasks.Claim(request)
     assert [one.task_id for one in first.tasks] == [task_id]
-    assert again.tasks == first.tasks
+    assert without_times(again.tasks) == without_times(first.tasks)
 
 
 async def test_a_digest_of_much_rests_between_its_slices(

@@ -14,7 +14,7 @@ from coord.pb import work_pb2 as pb
 from coord.replication.port import Member
 from coord.rpc.status import reason_in
 from coord.rpc.streams import work as work_stream
-from tests.support.rpc import FollowerReplicator, LocalNode, local_node, work_streams
+from tests.support.rpc import FollowerReplicator, LocalNode, local_node, without_times, work_streams
 from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 from tests.support.worker import Worker, complete, submit
@@ -152,7 +152,7 @@ async def test_a_repeated_sequence_brings_the_same_tasks(node: LocalNode) -> Non
     first.rpc.cancel()
     second = await Worker(node, session_id).greet(free_slots=1, claim_sequences=[1])
     await eventually(lambda: second.tasks)
-    assert second.tasks == first.tasks
+    assert without_times(second.tasks) == without_times(first.tasks)
     assert node.server.state_machine.state.tasks[int(first.tasks[0].task_id[1:])].attempt == 1
 
 

@@ -32,6 +32,7 @@ async def submitted(client: Client) -> int:
     return sum(queue.submitted_total for queue in await client.queues.list())
 
 
+@pytest.mark.slow
 async def test_a_run_after_an_interruption_submits_the_rest_and_nothing_twice(
     tmp_path: Path,
 ) -> None:

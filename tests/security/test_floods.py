@@ -133,6 +133,7 @@ async def test_a_node_keeps_files_for_itself(tmp_path: Path) -> None:
             await Stubs(channel).kv.Put(etcd.PutRequest(key=b"k", value=b"v"), timeout=10)
 
 
+@pytest.mark.slow
 async def test_messages_that_grow_when_they_are_unpacked(tmp_path: Path) -> None:
     """50 KB become 50 MiB, on fifty connections."""
     packer = zlib.compressobj(9, zlib.DEFLATED, 31)

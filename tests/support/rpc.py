@@ -182,3 +182,11 @@ async def refused(call: Any) -> tuple[grpc.StatusCode, str, dict[str, str], str]
                 return error.code(), info.reason, dict(info.metadata), error.details() or ""
         return error.code(), "", {}, error.details() or ""
     raise AssertionError(f"was not refused: {answer}")
+
+
+def without_times(tasks):
+    """Claimed tasks without the time of the response, which differs when a claim is repeated."""
+    copies = [type(task).FromString(task.SerializeToString()) for task in tasks]
+    for task in copies:
+        task.cluster_time_ms = task.claimed_unix_ms = 0
+    return copies

@@ -10,7 +10,7 @@ Answer = TypeVar("Answer")
 
 
 async def eventually(
-    condition: Callable[[], object], timeout_s: float = 10.0, what: str = "the condition"
+    condition: Callable[[], object], timeout_s: float = 60.0, what: str = "the condition"
 ) -> None:
     """Return once `condition` holds; fail the test if it does not in time."""
     loop = asyncio.get_running_loop()

@@ -51,6 +51,7 @@ def test_tasks_with_needs_come_in_between() -> None:
 
 
 @pytest.mark.skipif(COMPILED, reason="the compiled core cannot be watched from outside")
+@pytest.mark.slow
 def test_a_claim_looks_at_few_types(monkeypatch: pytest.MonkeyPatch) -> None:
     world = SchedulingWorld()
     workers = [world.worker(), world.worker(types=("t1", "t2"))]

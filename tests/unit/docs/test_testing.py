@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 PAGE = (Path(__file__).parents[3] / "docs" / "testing.md").read_text(encoding="utf-8")
 PROGRAM = "\n\n".join(re.findall(r"^```python\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE))
 
@@ -21,6 +23,7 @@ def outcome(folder: Path, program: str, *more: str) -> str:
     ).stdout
 
 
+@pytest.mark.slow
 def test_the_tests_of_the_page_pass(tmp_path: Path) -> None:
     tests = len(re.findall(r"^async def test_", PROGRAM, re.MULTILINE))
     said = outcome(tmp_path, PROGRAM)

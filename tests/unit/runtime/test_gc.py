@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+from functools import partial
 
 import pytest
 
@@ -60,8 +61,11 @@ async def test_nothing_is_done_when_nothing_grew_old() -> None:
     scheduled.stop()
 
 
-async def test_stopping_puts_the_thresholds_back() -> None:
-    before = gc.get_threshold()
+async def test_stopping_puts_the_thresholds_back(request: pytest.FixtureRequest) -> None:
+    # Nodes of earlier tests may have stopped in another order than they started in.
+    request.addfinalizer(partial(gc.set_threshold, *gc.get_threshold()))
+    before = (701, 11, 12)
+    gc.set_threshold(*before)
     scheduled = ScheduledGc()
     scheduled.start()
     assert gc.get_threshold() != before

@@ -28,6 +28,7 @@ LARGEST: dict[str, Any] = {
     "limits": {f"{n}": 2**53 - 1 for n in range(8)},
     "concurrency_limit": 10**9,
     "on_exhausted": "ask",
+    "payload_form": "named",
     "concurrency_strategy": "replace",
 }
 
