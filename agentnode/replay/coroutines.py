@@ -40,10 +40,12 @@ _F = TypeVar("_F", bound=Callable[..., Any])
 
 
 def returns_coroutine(function: _F) -> _F:
-    """Mark a plain function as a coroutine function, so that mocks of it can be awaited."""
+    """Mark a plain function as a coroutine function, for `inspect` and for mocks of it."""
     if sys.version_info >= (3, 12):
         return inspect.markcoroutinefunction(function)
-    vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    # Python 3.11 only reports this flag. Whether a call runs the body depends on the bytecode.
+    code = function.__code__
+    function.__code__ = code.replace(co_flags=code.co_flags | inspect.CO_COROUTINE)
     return function
 
 

@@ -62,15 +62,15 @@ def _values(kind: type) -> Iterator[str]:
 
 
 def _attributes(kind: type) -> Iterator[str]:
-    """Return the attributes that `__init__` sets, for a class that is no data class."""
+    """Return the attributes that the constructor sets, for a class that is no data class."""
     if is_dataclass(kind):
         return
     found: set[str] = set()
     for base in kind.__mro__:
-        made = vars(base).get("__init__")
-        if base.__module__.startswith(OURS) and inspect.isfunction(made):
-            source = inspect.getsource(made)
-            found |= set(re.findall(r"^ +self\.([a-z]\w*)(?:: .+)? = ", source, re.MULTILINE))
+        for made in map(vars(base).get, ("__init__", "_add_parts")):
+            if base.__module__.startswith(OURS) and inspect.isfunction(made):
+                source = inspect.getsource(made)
+                found |= set(re.findall(r"^ +self\.([a-z]\w*)(?:: .+)? = ", source, re.MULTILINE))
     yield from sorted(found)
 
 

@@ -1,6 +1,7 @@
 """After a restart, every step gets its own outcome, also if the code has changed meanwhile."""
 
 import asyncio
+import inspect
 import itertools
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -232,6 +233,7 @@ async def test_identical_concurrent_steps_in_threads_raise(cluster):
 
 
 def test_mocks_of_the_context_can_be_awaited():
+    assert inspect.iscoroutinefunction(Context.step)
     context = mock.create_autospec(Context, instance=True)
     assert isinstance(context.step, mock.AsyncMock)
     assert isinstance(context.sleep, mock.AsyncMock)
