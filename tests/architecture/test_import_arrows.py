@@ -118,7 +118,13 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
     ),
     "coord.pytest_plugin": ("coord.testing",),
-    "chaos": ("coord.client", "coord.localcluster", "coord.node.grpc_io", "coord.terminal"),
+    "chaos": (
+        "coord.client",
+        "coord.localcluster",
+        "coord.node.grpc_io",
+        "coord.terminal",
+        "coord.workflow",
+    ),
     "chaos.handlers": ("agentnode", "coord.client"),
     # Runs in the node's process: `coord serve`'s node, on a disk and clocks that can be hurt.
     "chaos.nodes": ("coord.journal", "coord.node", "coord.node.config", "coord.node.serve"),
