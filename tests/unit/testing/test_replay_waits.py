@@ -84,6 +84,7 @@ async def test_a_signal_ends_a_race_with_a_running_step(cluster):
         cluster, lambda ctx: race(ctx.step(asyncio.sleep, 1_000), ctx.wait("stop"))
     )
     await cluster.advance(30)
+    assert await handle.status() is TaskState.CLAIMED
     await handle.signal("stop", "stopped")
     assert await handle.result(timeout_ms=3_000) == "stopped"
 

@@ -37,7 +37,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "agentnode/replay/effects.py",
         "if known and not self._is_unused(entry):",
         "if False:",
-        _PROGRAMS,
+        f"{_PROGRAMS}::test_programs_interrupted_at_random_points",
     ),
     mutant(
         "escaped-failure-is-replayed",

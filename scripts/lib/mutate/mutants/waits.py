@@ -8,7 +8,6 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 
 _MODEL: Final = "tests/property/test_wait_model.py"
 _SCENARIOS: Final = "tests/scenario/test_core_scenarios.py"
-_NODE: Final = "tests/integration/test_waits.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
@@ -51,6 +50,6 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "agentnode/replay/run.py",
         "            self._open += 1\n",
         "            self._open = 1\n",
-        _NODE,
+        "tests/unit/testing/test_replay_waits.py::test_a_signal_ends_a_race_with_a_running_step",
     ),
 )
