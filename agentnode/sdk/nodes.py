@@ -26,7 +26,7 @@ from coord.client.durations import option_value
 from coord.client.tasks.convert import spec_message
 from coord.workflow.builder import HasOptions, NodeBuilder
 from coord.workflow.describing import task_data
-from coord.workflow.expressions import Condition, Fact, Input, Items, Placeholder
+from coord.workflow.expressions import Condition, Fact, Input, Items, Placeholder, path_of
 
 R = TypeVar("R")
 
@@ -211,7 +211,7 @@ def give_input(
     names = signature.names_of(args, kwargs)
     values = [one if _is_open(one) else signature.as_json(name, one) for name, one in names.items()]
     has_list = any(isinstance(one, list | tuple) and _is_open(one) for one in values)
-    is_whole = any(isinstance(one, Input) and one.field == "*" for one in values)
+    is_whole = any(isinstance(one, Input) and path_of(one) == "*" for one in values)
     if kwargs or (has_list and len(values) > 1) or (is_whole and len(signature.names) > 1):
         node.input(**dict(zip(names, values, strict=True)))
     else:

@@ -49,6 +49,14 @@ class TaskSignature:
         """The names of the arguments, without the context."""
         return [parameter.name for parameter in self._parameters]
 
+    def annotation(self, name: str) -> Any:
+        """Return the annotation of an argument; `Any` if it has none, or if it cannot be
+        resolved."""
+        try:
+            return self._hints.get(name, Any)
+        except NameError:  # reported when the argument is first sent
+            return Any
+
     def given(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Mapping[str, Any]:
         """Return the arguments of a call by their names, with defaults. Raises TypeError if the
         function does not take them."""

@@ -14,12 +14,13 @@ from agentnode.prerequisites import limits_defined
 from agentnode.results import Results
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.connections import Connections
+from agentnode.sdk.fields import TypedInput
 from agentnode.sdk.nodes import Node, give_input
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
 from agentnode.values import ValueType
 from coord.workflow.bundle import Bundle
-from coord.workflow.expressions import Input, Items
+from coord.workflow.expressions import Items
 from coord.workflow.problems import did_you_mean
 
 P = ParamSpec("P")
@@ -186,8 +187,8 @@ class WorkflowFunction(Generic[P, R]):
         """The nodes that the function has added, and the one that it returns."""
         budget = 0 if self._budget is None else self._budget.amount
         draft = Draft(self.name, budget=budget, **self._options)
-        names = self._signature.names
-        inputs = {name: Input(name if len(names) > 1 else "*") for name in names}
+        names, kind = self._signature.names, self._signature.annotation
+        inputs = {one: TypedInput(one if len(names) > 1 else "*", kind(one), one) for one in names}
         with drawing(draft):
             output = self.function(**inputs)
         if output is not None and not isinstance(output, Node):

@@ -45,8 +45,15 @@ def json_list(values: Iterable[bytes | None]) -> bytes:
 
 
 def field_of(data: bytes, name: str) -> bytes | None:
-    """Return a field of a JSON object; None if there is none."""
+    """Return a field of a JSON object; None if there is none. Unless a field has exactly this name,
+    its dots lead into nested objects, and its numbers into lists."""
     try:
-        return json.dumps(json.loads(data)[name]).encode()
-    except (ValueError, KeyError, TypeError, RecursionError):
+        value = json.loads(data)
+        while not (isinstance(value, dict) and name in value):
+            step, dot, name = name.partition(".")
+            value = value[int(step) if isinstance(value, list) and step.isdigit() else step]
+            if not dot:
+                return json.dumps(value).encode()
+        return json.dumps(value[name]).encode()
+    except (ValueError, LookupError, TypeError, RecursionError):
         return None

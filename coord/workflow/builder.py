@@ -30,6 +30,7 @@ from coord.workflow.expressions import (
     Input,
     Items,
     Placeholder,
+    path_of,
 )
 from coord.workflow.schemas import json_bytes
 
@@ -213,7 +214,7 @@ class NodeBuilder(Placeholder):
         if isinstance(value, NodeBuilder | Field | Fact):
             return self._part_of_node(value)
         if isinstance(value, Input):
-            return {"input": value.field}
+            return {"input": path_of(value)}
         if isinstance(value, Items):
             return {"item": True}
         if isinstance(value, Placeholder):

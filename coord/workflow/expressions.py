@@ -154,8 +154,15 @@ class Field(Placeholder):
 
 
 class Input(Placeholder):
-    """The input of the workflow, or a field of it."""
+    """The input of the workflow, or a field of it. A nested field has a dotted path."""
 
     def __init__(self, field: str = "*") -> None:
         self.field = field
         self.what = "the input of the workflow" if field == "*" else f"the input {field!r}"
+
+
+def path_of(value: Input) -> str:
+    """Return the dotted path of an input; "*" for all of it. Prefer this to `value.field`, which a
+    typed input resolves to the user's own field of that name."""
+    path: str = vars(value)["field"]
+    return path
