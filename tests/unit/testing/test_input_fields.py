@@ -9,7 +9,8 @@ from typing import Any, NamedTuple
 import pytest
 from pydantic import BaseModel, Field
 
-from agentnode import Agent, Node, WorkflowFailedError
+from agentnode import Agent, Node
+from coord.client import WorkflowFailedError
 from coord.testing import LocalCluster
 from coord.workflow.expressions import PlaceholderError
 from coord.workflow.problems import DefinitionError
