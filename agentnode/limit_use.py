@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
-from agentnode.errors import ServiceFault, TaskCancelledError
+from agentnode.errors import Overloaded, ServiceFault, TaskCancelledError
 from agentnode.held import HeldTask
 from agentnode.ports import CoordError, LimitsApi, is_worth_repeating
 from coord import clock
@@ -55,8 +55,9 @@ class Use:
         try:
             yield
             self._succeeded = True
-        except ServiceFault:
+        except ServiceFault as fault:
             self._succeeded = False
+            self.charged |= isinstance(fault, Overloaded)  # a rejected call costs nothing
             raise
         finally:
             _enclosing.set(outer)

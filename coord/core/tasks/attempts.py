@@ -31,7 +31,7 @@ from coord.core.tasks.commands import (
     ReturnLimit,
     TakeLimit,
 )
-from coord.core.tasks.estimates import end_attempt
+from coord.core.tasks.estimates import end_attempt, waive_estimates
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.refusals import (
     not_in_workflow,
@@ -125,12 +125,14 @@ def _fail_item(ctx: Context, tables: TaskTables, item: FailItem) -> ItemOutcome:
     task, lease = held
     note_error(task, item.error)
     retryable, fault = item.retryable, item.fault
+    lease.charges = item.charges
     if item.error_class:
         retryable = item.error_class != _PERMANENT
         fault = retryable
         if item.error_class == _OVERLOAD and task.overloads < MAX_OVERLOADS:
             task.overloads += 1
-    lease.result, lease.charges = Result.FAILURE if fault else Result.NONE, item.charges
+            waive_estimates(ctx, task, lease)
+    lease.result = Result.FAILURE if fault else Result.NONE
     _end_failed_attempt(ctx, tables, task, retryable, item.retry_after_ms)
     return _done(task)
 

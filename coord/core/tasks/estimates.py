@@ -36,6 +36,14 @@ def final_charges(task: Task, lease: Lease) -> Mapping[str, int] | None:
     return {**dict.fromkeys(task.spending.names, 0), **(lease.charges or {})}
 
 
+def waive_estimates(ctx: Context, task: Task, lease: Lease) -> None:
+    """Charge a free attempt only what it has reported. Otherwise an outage of the provider would
+    use up the budget that the next attempt needs."""
+    if ctx.level >= CHARGES_LEVEL:
+        names = [TOKENS, *[name for name, _ in reserved_limits(task)]]
+        lease.charges = {**dict.fromkeys(names, 0), **(lease.charges or {})}
+
+
 def settle_tenant(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lease) -> None:
     """Charge the tenant of a task what the lease has used, in place of the estimate."""
     if queue.fairness_charge == BY_COUNT:  # since the task was handed out

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from contextlib import nullcontext
 from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -10,6 +11,7 @@ import pytest
 
 from agentnode import (
     Agent,
+    Context,
     ExecRunner,
     Overloaded,
     PermanentError,
@@ -20,7 +22,7 @@ from agentnode import (
     wire,
 )
 from agentnode.outcome import Stopped, from_exception
-from coord.client import ErrorClass, TaskFailedError
+from coord.client import Budget, ErrorClass, TaskFailedError
 from tests.support.agentnode import FakeClient, running_worker
 from tests.support.waiting import eventually
 
@@ -91,6 +93,22 @@ async def test_overloads_have_a_bound_of_their_own(cluster):
         await (await ask.submit()).result()
     assert len(times) == 100 + 2
     assert times[1] - times[0] >= timedelta(seconds=30)
+
+
+@pytest.mark.parametrize("in_block", [False, True])
+async def test_an_outage_does_not_use_up_a_budget(cluster, in_block):
+    await cluster.client.limits.set("tokens", budget=Budget(1_000))
+    agent = Agent()
+
+    @agent.task(limits={} if in_block else {"tokens": 600})
+    async def ask(ctx: Context) -> None:
+        async with ctx.limit("tokens", 600) if in_block else nullcontext():
+            if ctx.attempt < 4:
+                raise Overloaded("429")
+
+    cluster.work(agent)
+    await (await ask.submit()).result(timeout_ms=600_000)
+    assert (await cluster.client.limits.get("tokens")).spent == 600
 
 
 async def test_the_policy_in_the_guide_survives_an_outage(cluster):
