@@ -202,8 +202,25 @@ class DurableCall:
         self._run.check_arguments(self._call, self._origin)
         outcome, value = self._call.round_trip(value)
         item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
-        await self._submit_outcome([item], self._succeeded).wait()
+        if self._run.branches.alone and self._run.journal.is_idle and not self._was_cancelled:
+            await self._write_directly(item)
+        else:
+            await self._submit_outcome([item], self._succeeded).wait()
         return value if self._outcome == outcome else self._call.decode(self._outcome)
+
+    async def _write_directly(self, item: JournalWrite) -> None:
+        """Record an outcome from the handler's own task, which saves a task and three iterations
+        of the event loop. A write that is cut short is repeated, which changes nothing if it has
+        arrived."""
+        try:
+            written = await self._run.journal.write_exclusively(item)
+        except asyncio.CancelledError:
+            self._submit([item], self._succeeded)
+            raise
+        self._succeeded(written)
+        self._turn = Turn()
+        self._run.order.add(self._turn, written.recorded.position)
+        await self._turn.wait()
 
     def _succeeded(self, written: Written) -> None:
         self._outcome = written.recorded.entry.outcome

@@ -97,6 +97,16 @@ class Journal:
             raise result
         return result
 
+    @property
+    def is_idle(self) -> bool:
+        """True if no ordered write is waiting or under way."""
+        return self._sender is None and not self._lock.locked()
+
+    async def write_exclusively(self, item: JournalWrite) -> Written:
+        """Write an item while the journal `is_idle`, and hold back later writes until then."""
+        async with self._lock:
+            return await self.write(item)
+
     async def write_in_order(self, *items: JournalWrite) -> Written:
         """Do the same as `submit`, and wait for the result."""
         answer: asyncio.Future[Written | Exception] = asyncio.get_running_loop().create_future()
