@@ -64,6 +64,8 @@ class HeldTask:
         self.lost = False
         # The handler has ended and its outcome is on the way, so the end of the task is no news.
         self.settling = False
+        # The handler has failed by itself, so a drain must not turn the attempt into a release.
+        self.has_failed = False
         self._cancel_callbacks: list[Callable[[], object]] = []
         self._end_callbacks: list[Callable[[], object]] = []
         self._lock = threading.Lock()
@@ -121,7 +123,7 @@ class HeldTask:
             if self.lost:
                 return
             self.lost = True
-        elif self.cancel_reason is not None:
+        elif self.cancel_reason is not None or (self.has_failed and reason is CancelReason.DRAIN):
             return
         self.cancel_reason = reason
         self.cancel_detail = detail

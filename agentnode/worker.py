@@ -318,7 +318,7 @@ class Worker:
             started_at = loop.time()
             handler = self._start(held, services)
             outcome = await self._outcome(held, handler)
-            held.settling = True
+            held.settling, held.has_failed = True, isinstance(outcome, Failed)
             if not handler.done():
                 self._work.keep_slot(claim)
             ending = await self._settle(held, outcome)

@@ -125,7 +125,10 @@ class Run:
     def close(self) -> None:
         """Note that the handler has ended. Calls that it left behind record only their values."""
         self._ended = True
-        self._stop(TaskCancelledError if self.in_threads else asyncio.CancelledError)
+        self._stop(self._left_behind)
+
+    def _left_behind(self) -> BaseException:
+        return TaskCancelledError() if self.in_threads else asyncio.CancelledError()
 
     async def finish(self, outcome: Outcome) -> Outcome:
         """End the run, and return its outcome. A ReplayError counts even if the handler has caught
@@ -141,7 +144,7 @@ class Run:
                 give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
                 return from_exception(broken, ())
             reason = self.held.cancel_reason
-            has_failed = isinstance(outcome, Failed) and reason is None
+            self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
             if self.history.failures and (has_failed or reason is CancelReason.TIMEOUT):
                 await self._drop_failures()
             return outcome
@@ -349,7 +352,10 @@ class Run:
         return timeouts.has_sleeping_task(self.branches)
 
     def waiting_begins(self) -> None:
-        """Start the grace period again."""
+        """Start the grace period again. A branch that has outlived the handler cannot wait, because
+        a suspension would discard the handler's outcome."""
+        if self._ended:
+            raise self._left_behind()
         self._active_s = clock.now_s()
 
     def hold_calls(self, pending: int) -> bool:

@@ -39,7 +39,7 @@ def test_small_programs_interrupted_at_every_point(program, seed):
 
 
 def test_programs_interrupted_at_random_points():
-    asyncio.run(at_random([*range(25), 504, 824, 1890, 2423, 2527, 2895, 2899]))
+    asyncio.run(at_random([*range(25), 504, 824, 1890, 2423, 2527, 2895, 2899, 5741]))
 
 
 @pytest.mark.long

@@ -5,6 +5,7 @@ python -m tests.support.replay_trials FIRST:LAST    one interrupted trial for ea
 
 import asyncio
 import contextlib
+import gc
 import logging
 import operator
 import random
@@ -183,10 +184,9 @@ class Bench:
         before = (await self.cluster.client.limits.get(LIMIT)).spent
         handle = await self._program.submit()
         trial.task_id = handle.task_id
-        helpers = [
-            asyncio.create_task(self._send_signals(handle, random.Random(seed))),
-            asyncio.create_task(self._replace_workers()),
-        ]
+        helpers = [asyncio.create_task(self._replace_workers())]
+        if "'wait'" in repr(program):
+            helpers.append(asyncio.create_task(self._send_signals(handle, random.Random(seed))))
         try:
             ending = await handle.result(timeout_ms=600_000)
         except TaskFailedError as error:
@@ -243,4 +243,6 @@ async def _main(seeds):
 if __name__ == "__main__":
     structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(logging.CRITICAL))
     logging.getLogger("asyncio").setLevel(logging.CRITICAL)
+    gc.freeze()
+    gc.set_threshold(50_000)
     sys.exit(bool(asyncio.run(_main(range(*map(int, sys.argv[1].split(":")))))))

@@ -233,3 +233,42 @@ async def test_below_level_8_the_waits_of_a_gather_end_one_after_the_other(monke
         await handle.signal("b", "b")
         await handle.signal("a", "a")
         assert await handle.result() == ["a", "1", None, "b", 0]
+
+
+async def test_a_branch_that_outlives_the_handler_cannot_suspend_the_task(cluster):
+    agent, runs = Agent(), []
+
+    async def loser(ctx):
+        try:
+            await ctx.step(asyncio.sleep, 60)
+        finally:
+            await ctx.wait("never sent")
+
+    @agent.task(retry=Retry(1))
+    async def race(ctx: Context) -> None:
+        runs.append(asyncio.create_task(loser(ctx)))
+        try:
+            await ctx.step(int, "not a number")
+        finally:
+            runs[-1].cancel()
+
+    cluster.work(agent)
+    with pytest.raises(TaskFailedError, match="not a number"):
+        await (await race.submit()).result(timeout_ms=600_000)
+    assert len(runs) == 1
+
+
+async def test_a_failure_counts_although_a_drain_follows_it(cluster):
+    agent, stopping = Agent(), []
+
+    @agent.task(retry=Retry(1))
+    async def parse(ctx: Context) -> None:
+        try:
+            await ctx.step(int, "not a number")
+        finally:
+            stopping.extend(asyncio.ensure_future(workers.stop()) for _ in range(2))
+
+    workers = cluster.work(agent)
+    with pytest.raises(TaskFailedError, match="not a number"):
+        await (await parse.submit()).result(timeout_ms=600_000)
+    await asyncio.gather(*stopping)
