@@ -34,6 +34,7 @@ from agentnode.sdk.keys import key
 from agentnode.sdk.nodes import Node, approve, delay, wait_for
 from agentnode.sdk.options import Concurrency, FunctionOptions, Retry
 from agentnode.sdk.workflow import WorkflowFunction
+from agentnode.sdk.workflow_end import WorkflowEnd
 from agentnode.sdk.workflow_handle import WorkflowHandle
 from agentnode.subprocess_runner import ExecRunner
 from agentnode.worker import Worker
@@ -76,6 +77,7 @@ __all__ = [
     "WaitTimeoutError",
     "Worker",
     "WorkerConfig",
+    "WorkflowEnd",
     "WorkflowFunction",
     "WorkflowHandle",
     "approve",

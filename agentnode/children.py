@@ -22,7 +22,8 @@ class Children:
 
     @property
     def _may_spawn(self) -> bool:
-        return self._place is not None and not self._place.compensates
+        place = self._place
+        return place is not None and not place.compensates and not place.is_handler
 
     @property
     def _speaks_for_node(self) -> bool:
@@ -40,8 +41,8 @@ class Children:
         """Add the node of a task function, or those that another function adds."""
         if not self._may_spawn:
             raise RuntimeError(
-                "only a task of a workflow can add to it, and not one that compensates: submit the"
-                " other task, or start a workflow"
+                "only a task of a workflow can add to it, and not one that compensates or is an"
+                " exit handler: submit the other task, or start a workflow"
             )
         with drawing(self._draft):
             return getattr(function, "node", function)(*args, **kwargs)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final
@@ -18,11 +18,13 @@ class Draft(WorkflowBuilder):
     they run. `budget` is the name of the limit that all tasks share, if there is one. `rates` and
     `budgets` are as in `Prerequisites`, with those of the workflows in it."""
 
-    def __init__(self, name: str, *, budget: int = 0, **options: Any) -> None:
+    def __init__(
+        self, name: str, *, budget: int = 0, rates: Mapping[str, Rate] | None = None, **options: Any
+    ) -> None:
         super().__init__(name, **options)
         self.budget = f"{name}{BUDGET}" if budget else ""
         self.budgets = {name: budget} if budget else {}
-        self.rates: dict[str, Rate] = {}
+        self.rates: dict[str, Rate] = dict(rates or {})
 
     @property
     def prerequisites(self) -> Prerequisites:

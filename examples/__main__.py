@@ -9,7 +9,7 @@ import sys
 from coord.client import CoordError, WorkflowFailedError
 from coord.localcluster import LocalClusterError
 
-NAMES = ("evaluation", "placement", "planner", "support")
+NAMES = ("evaluation", "placement", "planner", "saga", "support", "try_confirm_cancel")
 
 
 def main(arguments: list[str]) -> int:

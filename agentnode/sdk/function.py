@@ -18,7 +18,7 @@ from agentnode.sdk.handles import Handle, task_result
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
 from agentnode.sdk.signature import TaskSignature
-from coord.client import Client, SubmittedTask, TaskSpec
+from coord.client import Client, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import groups, spec_message
 from coord.workflow.expressions import Items, Placeholder
 
@@ -83,6 +83,7 @@ class TaskFunction(Generic[P, R]):
         window: int = 100,
         tolerate: Share = 0,
         batch: int = 1,
+        finish_all: bool = False,
         **kwargs: Any,
     ) -> Node[Results[R]]: ...
     @overload
@@ -102,7 +103,8 @@ class TaskFunction(Generic[P, R]):
 
         In the function of a workflow, `f.map(plan.items)` adds such tasks to the workflow. Up to
         `window` run at a time, the share `tolerate` may fail (0.05, or 50 in 1,000), and each gets
-        `batch` items."""
+        `batch` items. With `finish_all=True`, too many failures do not cancel the other items: the
+        node fails after the last one."""
         if isinstance(items, Placeholder):
             return map_node(self.name, self._signature, self._options, (items, *args), kwargs)
         return self._submit_for_each(items, args, kwargs)
@@ -155,6 +157,17 @@ class TaskFunction(Generic[P, R]):
     def node_options(self) -> Mapping[str, Any]:
         """Return the options of the tasks, as a node of a workflow has them."""
         return node_options(self.name, self._options, {})
+
+    def as_handler(self, option: str) -> tuple[Mapping[str, Any], Mapping[str, Rate]]:
+        """Return the options of the tasks as the `on_failure` or `on_exit` handler of a workflow,
+        and the rate limits that they need. Raises TypeError if the function cannot be one."""
+        try:
+            self._signature.given([None] * bool(self._signature.names), {})
+        except TypeError:
+            raise TypeError(
+                f"{option}: task {self.name!r} must take one argument, a WorkflowEnd, or none"
+            ) from None
+        return self.node_options(), rates_of(self._options)
 
     def handle(self, task_id: str) -> Handle[R]:
         """Return the handle of a task that was submitted before, perhaps by another process."""

@@ -31,7 +31,7 @@ from coord.workflow.expressions import Condition, Fact, Input, Items, Placeholde
 R = TypeVar("R")
 
 # Of tasks outside of workflows only.
-_RULES: Final = ("window", "tolerate", "batch")
+_RULES: Final = ("window", "tolerate", "batch", "finish_all")
 _NOT_OF_NODES: Final = ("idempotency_key", "retention_ms", "not_before_unix_ms")
 
 
@@ -50,9 +50,19 @@ class Node(NodeBuilder, Generic[R]):
         current().rename(self, name)
         return self
 
-    def map(self, items: Items, *, window: int = 100, tolerate: Share = 0, batch: int = 1) -> Self:
+    def map(
+        self,
+        items: Items,
+        *,
+        window: int = 100,
+        tolerate: Share = 0,
+        batch: int = 1,
+        finish_all: bool = False,
+    ) -> Self:
         """Do it once for each item of another node. `tolerate` can also be a fraction below 1."""
-        return super().map(items, window=window, tolerate=to_permille(tolerate), batch=batch)
+        return super().map(
+            items, window=window, tolerate=to_permille(tolerate), batch=batch, finish_all=finish_all
+        )
 
     def compensate(self, task: HasOptions | None = None, /, **options: Any) -> Self:
         """Undo it with a task, if the workflow fails or is cancelled later. The task gets its
@@ -188,7 +198,9 @@ def map_node(
 ) -> Node[Any]:
     """Add a task for each item, which is the first argument."""
     rules = {rule: kwargs[rule] for rule in _RULES if rule in kwargs}
-    others = {name: value for name, value in kwargs.items() if name not in _RULES}
+    if "finish_all" in signature.names:  # the function's own parameter keeps its name
+        rules.pop("finish_all", None)
+    others = {name: value for name, value in kwargs.items() if name not in rules}
     node = task_node(name, signature, options, args, others)
     node.result_type = signature.type_of_results
     return node.map(args[0], **rules)

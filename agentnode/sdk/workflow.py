@@ -15,6 +15,7 @@ from agentnode.results import Results
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.fields import TypedInput
+from agentnode.sdk.function import TaskFunction
 from agentnode.sdk.nodes import Node, give_input
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
@@ -27,6 +28,7 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 _GUARDS: Final = ("max_tasks", "max_depth", "max_repeats")
+_HANDLERS: Final = ("on_failure", "on_exit")
 
 
 class WorkflowOptions(TypedDict, total=False):
@@ -37,6 +39,9 @@ class WorkflowOptions(TypedDict, total=False):
     max_tasks: int
     max_depth: int  # of workflows in workflows
     max_repeats: int  # of tasks with the same type and input that tasks add
+    on_failure: TaskFunction[..., Any]  # runs after a failure, a cancellation or a timeout
+    on_exit: TaskFunction[..., Any]  # runs after every ending; both get a `WorkflowEnd`
+    compensate_children: bool  # False: completed child workflows are not undone with this one
 
 
 def workflow_options(options: WorkflowOptions) -> dict[str, Any]:
@@ -47,7 +52,21 @@ def workflow_options(options: WorkflowOptions) -> dict[str, Any]:
         raise TypeError(f"there is no option {name!r}{did_you_mean(name, known)}")
     guards = {name: options[name] for name in _GUARDS if name in options}
     found: dict[str, Any] = {"deadline_ms": to_ms(options.get("deadline", 0))}
+    found |= _cleanup_options(options)
     return {**found, "guards": guards} if guards else found
+
+
+def _cleanup_options(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the handlers by the fields of a file, and as `rates` the limits that they need."""
+    found = {"compensate_children": options.get("compensate_children", True), "rates": {}}
+    for name in _HANDLERS:
+        handler = options.get(name)
+        if isinstance(handler, TaskFunction):
+            found[name], rates = handler.as_handler(name)
+            found["rates"] |= rates
+        elif handler is not None:
+            raise TypeError(f"{name} must be a function with @agent.task(), not {handler!r}")
+    return found
 
 
 class WorkflowFunction(Generic[P, R]):
@@ -147,13 +166,16 @@ class WorkflowFunction(Generic[P, R]):
     ) -> Node[Results[R]]:
         """Add this workflow to another one, once for each item of a node: `polish.map(plan.items)`.
         The item is the first argument. Up to `window` run at a time, and the share `tolerate`
-        may fail (0.05, or 50 in 1,000)."""
+        may fail (0.05, or 50 in 1,000). With `finish_all=True`, too many failures do not cancel
+        the other items: the node fails after the last one."""
         if not isinstance(items, Items):
             raise TypeError(f"map takes the items of a node, as plan.items, not {items!r}")
+        is_option = "finish_all" not in self._signature.names  # a parameter keeps its name
+        finish_all = is_option and kwargs.pop("finish_all", False)
         kind: Any = Results
         results = ValueType(kind[self.result_type.annotation])
         node = self._added(results, abandon, (items, *args), kwargs)
-        return node.map(items, window=window, tolerate=tolerate)
+        return node.map(items, window=window, tolerate=tolerate, finish_all=finish_all)
 
     def _added(
         self, kind: ValueType, abandon: bool, args: Sequence[Any], kwargs: Mapping[str, Any]

@@ -22,6 +22,7 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.client.workflows.ending import check_handlers_finished
 from coord.client.workflows.workflows import Workflows
 from coord.workflow.problems import did_you_mean
 
@@ -61,6 +62,18 @@ class WorkflowHandle(Generic[R]):
         data = await result_data(workflows, end)
         result: R = workflow_result(self._result_type, self.workflow_id, data)
         return result
+
+    async def wait_for_handlers(
+        self, *, timeout_ms: Duration | None = None
+    ) -> tuple[WorkflowNode, ...]:
+        """Wait until the workflow has ended and its handlers `on_failure` and `on_exit` have
+        finished, and return how each has ended. Raises DeadlineError after `timeout_ms` (default:
+        any time)."""
+        workflows = await self._workflows()
+        with slot_lent():
+            end = await workflows.wait_for_handlers(self.workflow_id, wait_ms=to_ms(timeout_ms))
+        check_handlers_finished(end)
+        return end.handlers
 
     async def status(self) -> WorkflowState:
         """Return the state of the workflow."""

@@ -5,7 +5,8 @@ It knows the graph and the events, and nothing of how the cluster evaluates grap
 - A node opens once and ends once.
 - It opens only when its join holds: so no child of a failed node opens, and no join is early.
 - No join is late: a node whose join holds has opened, unless it has a condition.
-- Nothing opens once the workflow is being stopped, and nothing at all happens after its end.
+- Nothing opens once the workflow is being stopped, and only cleanup happens after its end: its
+  handlers run and, if it has completed, its parent may compensate it.
 - A workflow that has ended has nothing live, and a completed one has ended all of its nodes.
 - Nodes are undone at most once, and in the reverse order of their commits.
 - No signal is taken by two nodes.
@@ -59,11 +60,11 @@ class _Replay:
         self._ends: dict[str, str] = {}
         self._commits: dict[str, None] = {}  # in their order
         self._undone: list[str] = []
-        self._stops = self._is_over = False
+        self._stops = self._is_over = self._is_undone_late = False
 
     def take(self, event: SeenEvent) -> Iterator[str]:
         kind, name = event
-        if self._is_over:
+        if self._is_over and not self._is_cleanup(kind):
             yield f"{kind} {name} after the end of the workflow"
         if kind == "OPENED":
             yield from self._open(name)
@@ -77,6 +78,12 @@ class _Replay:
             self._stops = True
         elif kind == "ENDED":
             self._is_over = True
+        elif kind == "COMPENSATING":
+            self._is_undone_late = self._is_over
+
+    def _is_cleanup(self, kind: str) -> bool:
+        is_undo = kind == "COMPENSATING" or kind in _UNDONE
+        return kind.startswith("HANDLER_") or (is_undo and not self._stops)
 
     def _edges(self, name: str) -> tuple[int, int, int]:
         """Return how many edges of a node hold, how many may still do, and how many must."""
@@ -122,6 +129,7 @@ class _Replay:
         if state in TERMINAL:
             open_nodes = self._opened - self._ends.keys()
             live = [node.name for node in self._nodes.values() if node.live]
+            live = [] if self._is_undone_late else live  # a compensation may still run
             if open_nodes or live:
                 yield f"the workflow is {state}, and {sorted(open_nodes | set(live))} live on"
         missing = self._nodes.keys() - self._ends.keys()

@@ -16,6 +16,7 @@ from random import Random
 from typing import Any, Final
 
 from chaos.checkers.flow_history import SeenEvent, SeenNode, judge
+from chaos.sim.cleanup import CLEANUP_DEFINITIONS, cleanup_mistakes
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
 from chaos.sim.scheduling import KEYS, QUEUE
@@ -25,6 +26,7 @@ from coord.codec.workflow_nodes import canonical
 from coord.codec.workflows import WorkflowKind
 from coord.core.base.refusal import Rejected
 from coord.core.state import State
+from coord.core.workflows.cleanup import CLEANUP_LEVEL
 from coord.core.workflows.definitions import Node, Wait
 from coord.core.workflows.queries import (
     flow_tables,
@@ -182,7 +184,8 @@ def mistakes(state: State, workflow_id: str) -> Iterator[str]:
         for spec, node in zip(graph.nodes, nodes[0], strict=True)
     ]
     events = [SeenEvent(event.kind, event.node) for event in found[0]]
-    return judge(flow.state.name, seen, events)
+    yield from cleanup_mistakes(flow, nodes[0], found[0])
+    yield from judge(flow.state.name, seen, events)
 
 
 def _taken(state: State, workflow_id: str, spec: Node) -> list[str]:
@@ -202,6 +205,9 @@ class Flowing:
         self._knows = plan.level >= KIND_LEVEL[WorkflowKind.START_WORKFLOW]
         self._kept = plan.workflows if self._knows else 0.0
         self._flows = flows
+        self._definitions = DEFINITIONS | (
+            CLEANUP_DEFINITIONS if plan.level >= CLEANUP_LEVEL else {}
+        )
         self._plain: set[str] = set()  # tasks that are in no workflow, or commit nothing
 
     def acts(self) -> bool:
@@ -215,12 +221,12 @@ class Flowing:
     def next_request(self, value: int) -> tuple[Kind, Any]:
         """Return the next request about a workflow. `value`: a number of its own."""
         rng, flows = self._rng, self._flows
-        missing = sorted(DEFINITIONS.keys() - flows.defined)
+        missing = sorted(self._definitions.keys() - flows.defined)
         if missing:
-            request = pb.PutDefinitionRequest(definition=DEFINITIONS[rng.choice(missing)])
+            request = pb.PutDefinitionRequest(definition=self._definitions[rng.choice(missing)])
             return WorkflowKind.PUT_DEFINITION, request
         if not flows.started or rng.random() < 0.35:
-            name = rng.choice(sorted(DEFINITIONS))
+            name = rng.choice(sorted(self._definitions))
             return WorkflowKind.START_WORKFLOW, pb.StartWorkflowRequest(
                 id=f"f{value}", definition=name
             )

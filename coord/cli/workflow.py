@@ -122,7 +122,7 @@ async def get(
     else:
         cli.out.facts(workflow_facts(workflow))
         cli.out.line("")
-        cli.out.table(NODE_ROW, [node_row(node) for node in workflow.nodes])
+        cli.out.table(NODE_ROW, [node_row(node) for node in (*workflow.nodes, *workflow.handlers)])
     show_age(allowed)
 
 

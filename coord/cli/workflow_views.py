@@ -43,6 +43,7 @@ def workflow_json(workflow: Workflow) -> dict[str, Any]:
         "deadline_unix_ms": workflow.deadline_unix_ms,
         "create_revision": workflow.create_revision,
         "mod_revision": workflow.mod_revision,
+        "handlers": {one.name: node_json(one) for one in workflow.handlers},
     }
 
 
@@ -215,8 +216,14 @@ def workflow_row(workflow: Workflow) -> tuple[object, ...]:
         f"{workflow.nodes_ended}/{workflow.node_count}",
         moment(workflow.started_unix_ms),
         duration(max(0, took_ms)) if workflow.ended_unix_ms else "",
-        workflow.error,
+        _errors(workflow),
     )
+
+
+def _errors(workflow: Workflow) -> str:
+    """Return the error of a workflow, and which of its handlers have failed."""
+    failed = [f"{one.name} failed" for one in workflow.handlers if one.state is NodeState.FAILED]
+    return "; ".join([text for text in (*failed, workflow.error) if text])
 
 
 EVENT_ROW: Final = (

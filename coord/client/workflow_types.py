@@ -106,7 +106,7 @@ class WorkflowNode:
     iteration: int = 0  # of a loop
     after: tuple[WorkflowEdge, ...] = ()
     join: int = 0  # how many of these must hold; 0: all
-    kind: str = "task"  # or map, loop, approve, wait, workflow
+    kind: str = "task"  # or map, loop, approve, wait, workflow, handler
     added_by: str = ""  # the node whose task has added it
     asks: int = 0  # dead tasks about which somebody has to decide
     # Of an approval: who has decided, whether they approve, how many must do so, and what they are
@@ -139,6 +139,7 @@ class Workflow:
     mod_revision: int
     node_count: int
     nodes_ended: int
+    handlers: tuple[WorkflowNode, ...] = ()  # on_failure and on_exit, once it has ended
 
     @property
     def finished(self) -> bool:

@@ -13,6 +13,7 @@ from coord.core.workflows.definitions import (
     Argument,
     ArgumentKind,
     Child,
+    Cleanup,
     Combine,
     Condition,
     Definition,
@@ -56,6 +57,11 @@ def definition_in(m: pb.WorkflowDefinition) -> Definition:
         Guards(guards.max_tasks, guards.max_depth, guards.max_repeats),
         m.output,
         m.input_schema,
+        cleanup=Cleanup(
+            spec_in(m.on_failure.task) if m.HasField("on_failure") else None,
+            spec_in(m.on_exit.task) if m.HasField("on_exit") else None,
+            m.keep_children,
+        ),
     )
 
 
@@ -69,7 +75,7 @@ def node_in(m: pb.NodeSpec) -> Node:
         m.join,
         _condition_in(m.when, 0) if m.HasField("when") else None,
         m.args if m.HasField("args") else None,
-        MapOver(over.over, over.window, over.tolerate_permille, over.batch)
+        MapOver(over.over, over.window, over.tolerate_permille, over.batch, over.finish_all)
         if m.HasField("map")
         else None,
         Loop(_condition_in(loop.until, 0), loop.max_iterations) if m.HasField("loop") else None,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.codec.workflow_ends import end_payload
 from coord.codec.workflow_inputs import composed
 from coord.codec.workflow_nodes import put_argument
 from coord.core.state import State
@@ -14,12 +15,15 @@ from coord.core.workflows.tables import FlowTables
 from coord.pb import workflow_pb2 as pb
 
 _RESULTS_A_NODE: Final = 8  # to look at a node takes as long as to read so many results
+_JSON_BYTES_A_RESULT: Final = 100  # to parse so many bytes takes as long as to read a result
 
 
 def show_place(place: TaskPlace, message: pb.WorkflowPart) -> None:
     """Say where a task stands in its workflow."""
     message.workflow_id, message.node = place.workflow_id, place.node
     message.iteration, message.compensates = place.iteration, place.compensates
+    if place.is_handler:
+        message.is_handler = True
     if place.first is not None:
         message.index = place.first
 
@@ -31,6 +35,10 @@ def part_of(state: State, task: Task, message: pb.WorkflowPart) -> tuple[bytes, 
     assert task.flow is not None
     tables: FlowTables = state.parts["workflows"]
     workflow = tables.workflows[task.flow.workflow]
+    if message.is_handler:
+        message.is_value = True
+        payload = end_payload(state, workflow)
+        return payload, len(payload) // _JSON_BYTES_A_RESULT
     if task.flow.unit >= 0:
         message.limits_around.extend([name for name, _ in workflow.limits])
     found = input_of_task(tables, task, state.level)

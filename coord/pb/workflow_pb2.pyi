@@ -213,16 +213,18 @@ class ChildNode(_message.Message):
     def __init__(self, digest: _Optional[str] = ..., abandon: _Optional[bool] = ..., limits: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class MapSpec(_message.Message):
-    __slots__ = ("over", "window", "tolerate_permille", "batch")
+    __slots__ = ("over", "window", "tolerate_permille", "batch", "finish_all")
     OVER_FIELD_NUMBER: _ClassVar[int]
     WINDOW_FIELD_NUMBER: _ClassVar[int]
     TOLERATE_PERMILLE_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
+    FINISH_ALL_FIELD_NUMBER: _ClassVar[int]
     over: str
     window: int
     tolerate_permille: int
     batch: int
-    def __init__(self, over: _Optional[str] = ..., window: _Optional[int] = ..., tolerate_permille: _Optional[int] = ..., batch: _Optional[int] = ...) -> None: ...
+    finish_all: bool
+    def __init__(self, over: _Optional[str] = ..., window: _Optional[int] = ..., tolerate_permille: _Optional[int] = ..., batch: _Optional[int] = ..., finish_all: _Optional[bool] = ...) -> None: ...
 
 class LoopSpec(_message.Message):
     __slots__ = ("until", "max_iterations")
@@ -293,20 +295,26 @@ class Guards(_message.Message):
     def __init__(self, max_tasks: _Optional[int] = ..., max_depth: _Optional[int] = ..., max_repeats: _Optional[int] = ...) -> None: ...
 
 class WorkflowDefinition(_message.Message):
-    __slots__ = ("name", "deadline_ms", "guards", "nodes", "output", "input_schema")
+    __slots__ = ("name", "deadline_ms", "guards", "nodes", "output", "input_schema", "on_failure", "on_exit", "keep_children")
     NAME_FIELD_NUMBER: _ClassVar[int]
     DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
     GUARDS_FIELD_NUMBER: _ClassVar[int]
     NODES_FIELD_NUMBER: _ClassVar[int]
     OUTPUT_FIELD_NUMBER: _ClassVar[int]
     INPUT_SCHEMA_FIELD_NUMBER: _ClassVar[int]
+    ON_FAILURE_FIELD_NUMBER: _ClassVar[int]
+    ON_EXIT_FIELD_NUMBER: _ClassVar[int]
+    KEEP_CHILDREN_FIELD_NUMBER: _ClassVar[int]
     name: str
     deadline_ms: int
     guards: Guards
     nodes: _containers.RepeatedCompositeFieldContainer[NodeSpec]
     output: str
     input_schema: bytes
-    def __init__(self, name: _Optional[str] = ..., deadline_ms: _Optional[int] = ..., guards: _Optional[_Union[Guards, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., output: _Optional[str] = ..., input_schema: _Optional[bytes] = ...) -> None: ...
+    on_failure: TaskNode
+    on_exit: TaskNode
+    keep_children: bool
+    def __init__(self, name: _Optional[str] = ..., deadline_ms: _Optional[int] = ..., guards: _Optional[_Union[Guards, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., output: _Optional[str] = ..., input_schema: _Optional[bytes] = ..., on_failure: _Optional[_Union[TaskNode, _Mapping]] = ..., on_exit: _Optional[_Union[TaskNode, _Mapping]] = ..., keep_children: _Optional[bool] = ...) -> None: ...
 
 class MapItem(_message.Message):
     __slots__ = ("payload", "fairness_key", "limits")
@@ -379,7 +387,7 @@ class NodeInput(_message.Message):
     def __init__(self, node: _Optional[str] = ..., count: _Optional[int] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., left_out: _Optional[bool] = ..., is_list: _Optional[bool] = ...) -> None: ...
 
 class WorkflowPart(_message.Message):
-    __slots__ = ("workflow_id", "node", "index", "iteration", "items", "inputs", "compensates", "arguments", "workflow_input", "is_value", "limits_around")
+    __slots__ = ("workflow_id", "node", "index", "iteration", "items", "inputs", "compensates", "arguments", "workflow_input", "is_value", "limits_around", "is_handler")
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -391,6 +399,7 @@ class WorkflowPart(_message.Message):
     WORKFLOW_INPUT_FIELD_NUMBER: _ClassVar[int]
     IS_VALUE_FIELD_NUMBER: _ClassVar[int]
     LIMITS_AROUND_FIELD_NUMBER: _ClassVar[int]
+    IS_HANDLER_FIELD_NUMBER: _ClassVar[int]
     workflow_id: str
     node: str
     index: int
@@ -402,7 +411,8 @@ class WorkflowPart(_message.Message):
     workflow_input: bytes
     is_value: bool
     limits_around: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: _Optional[bool] = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: _Optional[bool] = ..., limits_around: _Optional[_Iterable[str]] = ...) -> None: ...
+    is_handler: bool
+    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: _Optional[bool] = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: _Optional[bool] = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: _Optional[bool] = ...) -> None: ...
 
 class WorkflowNode(_message.Message):
     __slots__ = ("name", "state", "task_ids", "attempts", "facts", "error", "total", "done", "failed", "live", "workflow_id", "iteration", "after", "join", "kind", "added_by", "asks", "decisions", "quorum", "question")
@@ -463,7 +473,7 @@ class WorkflowNode(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., attempts: _Optional[int] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., error: _Optional[str] = ..., total: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., live: _Optional[int] = ..., workflow_id: _Optional[str] = ..., iteration: _Optional[int] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., kind: _Optional[str] = ..., added_by: _Optional[str] = ..., asks: _Optional[int] = ..., decisions: _Optional[_Mapping[str, bool]] = ..., quorum: _Optional[int] = ..., question: _Optional[str] = ...) -> None: ...
 
 class WorkflowInfo(_message.Message):
-    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "node_count", "nodes_ended")
+    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "node_count", "nodes_ended", "handlers")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -490,6 +500,7 @@ class WorkflowInfo(_message.Message):
     HAS_RESULTS_FIELD_NUMBER: _ClassVar[int]
     NODE_COUNT_FIELD_NUMBER: _ClassVar[int]
     NODES_ENDED_FIELD_NUMBER: _ClassVar[int]
+    HANDLERS_FIELD_NUMBER: _ClassVar[int]
     id: str
     name: str
     digest: str
@@ -509,7 +520,8 @@ class WorkflowInfo(_message.Message):
     has_results: bool
     node_count: int
     nodes_ended: int
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ...) -> None: ...
+    handlers: _containers.RepeatedCompositeFieldContainer[WorkflowNode]
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ...) -> None: ...
 
 class PutDefinitionRequest(_message.Message):
     __slots__ = ("header", "definition")
@@ -649,16 +661,18 @@ class GetWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflow: _Optional[_Union[WorkflowInfo, _Mapping]] = ..., more_nodes: _Optional[bool] = ...) -> None: ...
 
 class WaitWorkflowRequest(_message.Message):
-    __slots__ = ("id", "after_revision", "wait_ms", "without_nodes")
+    __slots__ = ("id", "after_revision", "wait_ms", "without_nodes", "for_handlers")
     ID_FIELD_NUMBER: _ClassVar[int]
     AFTER_REVISION_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_NODES_FIELD_NUMBER: _ClassVar[int]
+    FOR_HANDLERS_FIELD_NUMBER: _ClassVar[int]
     id: str
     after_revision: int
     wait_ms: int
     without_nodes: bool
-    def __init__(self, id: _Optional[str] = ..., after_revision: _Optional[int] = ..., wait_ms: _Optional[int] = ..., without_nodes: _Optional[bool] = ...) -> None: ...
+    for_handlers: bool
+    def __init__(self, id: _Optional[str] = ..., after_revision: _Optional[int] = ..., wait_ms: _Optional[int] = ..., without_nodes: _Optional[bool] = ..., for_handlers: _Optional[bool] = ...) -> None: ...
 
 class FactRange(_message.Message):
     __slots__ = ("low", "high")

@@ -145,9 +145,18 @@ class NodeBuilder(Placeholder):
         self._data["input"] = found or [self._part(one) for one in parts]
         return self
 
-    def map(self, items: Items, *, window: int = 100, tolerate: int = 0, batch: int = 1) -> Self:
+    def map(
+        self,
+        items: Items,
+        *,
+        window: int = 100,
+        tolerate: int = 0,
+        batch: int = 1,
+        finish_all: bool = False,
+    ) -> Self:
         """Do it once for each item of another node: up to `window` at a time, of which `tolerate`
-        in 1,000 may fail. `batch` is the number of items of one task."""
+        in 1,000 may fail. `batch` is the number of items of one task. With `finish_all`, too many
+        failures do not cancel the other items: the node fails after the last one."""
         if not isinstance(items, Items):
             raise TypeError(f"map takes the items of a node, as plan.items, not {items!r}")
         self._data["map"] = {
@@ -155,6 +164,7 @@ class NodeBuilder(Placeholder):
             "window": window,
             "tolerate_permille": tolerate,
             "batch": batch,
+            "finish_all": finish_all,
         }
         self._needed.append(items.node)
         return self
@@ -260,6 +270,15 @@ class WorkflowBuilder:
         in it take the `limits`, too."""
         self.need(other)
         return self.add(NodeBuilder(name, {"workflow": {"digest": other.digest, **options}}))
+
+    def on_failure(self, task: HasOptions | None = None, /, **options: Any) -> None:
+        """Run a task after the workflow has failed, was cancelled or has timed out. It is a
+        function with `@agent.task()`, or has these options."""
+        self._data["on_failure"] = {**(task.node_options() if task else {}), **options}
+
+    def on_exit(self, task: HasOptions | None = None, /, **options: Any) -> None:
+        """Run a task after the workflow has ended in any way, and after `on_failure`."""
+        self._data["on_exit"] = {**(task.node_options() if task else {}), **options}
 
     def need(self, other: Bundle) -> None:
         """Let a definition be stored before this one, which has a node for it."""

@@ -187,8 +187,9 @@ class _Checker:
             yield Problem(text, (*path, "over"))
 
     def _loop(self, node: pb.NodeSpec) -> Iterator[Problem]:
-        if node.HasField("loop") and node.WhichOneof("does") not in {"task", None}:
-            yield Problem("only tasks are repeated: remove loop", ("nodes", node.name, "loop"))
+        if node.HasField("loop") and node.WhichOneof("does") not in {"task", "workflow", None}:
+            text = "only tasks and workflows are repeated: remove loop"
+            yield Problem(text, ("nodes", node.name, "loop"))
 
     def _arguments(self, node: pb.NodeSpec) -> Iterator[Problem]:
         seen: dict[str, int] = {}
@@ -210,7 +211,8 @@ class _Checker:
         for place, fact in comparisons(node.when, (*path, "when")):
             yield from self._comes_before(fact.node, node, (*place, "fact"), "compare a fact")
             yield from self._known_fact(fact, place)
-        until = node.loop.until if node.HasField("task") else pb.Condition()
+        can_loop = node.WhichOneof("does") in {"task", "workflow"}
+        until = node.loop.until if can_loop else pb.Condition()
         for place, fact in comparisons(until, (*path, "loop", "until")):
             if fact.node != node.name:
                 yield from self._comes_before(fact.node, node, (*place, "fact"), "compare a fact")

@@ -78,6 +78,7 @@ class _Reader:
             if form.guards is not None:
                 found.guards.MergeFrom(pb.Guards(**form.guards.model_dump()))
             found.input_schema = self._schema(form.input_schema, ("input_schema",))
+            self._cleanup(found, form)
         if isinstance(nodes, dict):
             specs = [self.node(name, nodes[name]) for name in nodes]
             for node in self._after_map:
@@ -85,6 +86,13 @@ class _Reader:
                     node.after.add(node=node.map.over)
             found.nodes.extend(specs)
         return found
+
+    def _cleanup(self, found: pb.WorkflowDefinition, form: DefinitionForm) -> None:
+        found.keep_children = not form.compensate_children
+        for name in ("on_failure", "on_exit"):
+            if (task := getattr(form, name)) is not None:
+                self._keys(task, (name,))
+                getattr(found, name).task.MergeFrom(task_of(task))
 
     def node(self, name: str, data: Any) -> pb.NodeSpec:
         path: Path = ("nodes", name)

@@ -22,12 +22,18 @@ _ENUMS: Final = {
     "concurrency_strategy": scheduling_pb2.ConcurrencyStrategy,
 }
 _JSON: Final = frozenset({"input_schema", "answer_schema"})
+_HANDLERS: Final = ("on_failure", "on_exit")
 
 
 def definition_data(definition: pb.WorkflowDefinition) -> dict[str, Any]:
     """Return the data of a definition. `coord.workflow.compiling` makes the same definition of
     it."""
-    found = _fields(definition, without=("nodes",))
+    found = _fields(definition, without=("nodes", "keep_children", *_HANDLERS))
+    for name in _HANDLERS:
+        if definition.HasField(name):
+            found[name] = task_data(getattr(definition, name).task)
+    if definition.keep_children:
+        found["compensate_children"] = False
     return {**found, "nodes": {node.name: node_data(node) for node in definition.nodes}}
 
 

@@ -225,6 +225,7 @@ class MapForm(Form):
     window: Items = DEFAULT_WINDOW
     tolerate_permille: Permille = 0
     batch: Annotated[int, AfterValidator(_within(1, 1_000))] = 1
+    finish_all: bool = False
 
 
 class LoopForm(Form):
@@ -285,4 +286,7 @@ class DefinitionForm(Form):
     guards: GuardsForm | None = None
     output: str = ""
     input_schema: Any = None
+    on_failure: TaskForm | None = None
+    on_exit: TaskForm | None = None
+    compensate_children: bool = True
     nodes: dict[str, Any]

@@ -25,6 +25,8 @@ _EXAMPLES: Final = {
     "map": "{over: plan}",
     "loop": "{until: {fact: draft.good, equals: true}, max_iterations: 5}",
     "compensate": "{queue: web, type: undo}",
+    "on_failure": "{queue: ops, type: alert}",
+    "on_exit": "{queue: ops, type: clean_up}",
     "approve": "{roles: [editor]}",
     "wait": "{signals: [paid]}",
 }

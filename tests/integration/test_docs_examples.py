@@ -17,7 +17,7 @@ from coord.cli.workflow_graph import mermaid
 from coord.client import Budget, WorkflowNode
 from coord.client.workflows.convert import nodes_of
 from coord.testing import LocalCluster
-from examples import evaluation, placement, planner
+from examples import evaluation, placement, planner, saga, try_confirm_cancel
 from examples.stdlib_report import workflow as report
 from examples.support import agents as support
 
@@ -45,7 +45,9 @@ def check_picture(page: str, nodes: Sequence[WorkflowNode]) -> None:
         ("evaluation", evaluation.evaluation),
         ("placement", placement.search_engine),
         ("report", report.stdlib_report),
+        ("saga", saga.book_trip),
         ("support", support.support),
+        ("try_confirm_cancel", try_confirm_cancel.reserve_trip),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )

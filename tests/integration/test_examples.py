@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ import pytest
 from agentnode import micro
 from coord.client import Budget, NodeState, OutputChunk, WorkflowFailedError
 from coord.testing import LocalCluster
-from examples import evaluation, placement, planner
+from examples import evaluation, placement, planner, saga, try_confirm_cancel
 from examples.stdlib_report import workflow as report
 from examples.stdlib_report.corpus import library_folder, list_modules
 from examples.stdlib_report.single_process import compute_report
@@ -69,6 +70,32 @@ async def test_a_planner_that_goes_round_in_circles_is_stopped() -> None:
         handle = await planner.investigate.start("Which came first, the chicken or the egg?")
         with pytest.raises(WorkflowFailedError, match="max_repeats of the definition allows 3"):
             await handle.result()
+
+
+async def test_the_saga_undoes_the_trip_whose_payment_fails(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    async with LocalCluster() as cluster:
+        cluster.work(saga.agent)
+        await saga.main()
+        stay = await cluster.client.workflows.get("trip-bob/stay")
+    ann, bob = capsys.readouterr().out.split("trip-bob is failed")
+    assert "compensated" not in ann
+    assert "case trip-ann is closed as completed" in ann
+    assert bob.count("compensated") == 2
+    assert re.search(r"Sorry, Bob: .*the card has expired", bob)
+    assert {node.state for node in stay.nodes} == {NodeState.COMPENSATED}
+
+
+async def test_holds_are_confirmed_only_if_all_succeed(capsys: pytest.CaptureFixture[str]) -> None:
+    async with LocalCluster() as cluster:
+        cluster.work(try_confirm_cancel.agent)
+        await try_confirm_cancel.main()
+        venice = await cluster.client.workflows.get("venice")
+    assert "confirmed flight in Lisbon, confirmed room in Lisbon" in capsys.readouterr().out
+    assert "no room left in Venice" in venice.error
+    assert venice.node("hold_flight").state is NodeState.COMPENSATED
+    assert not venice.node("confirm_flight").task_ids
 
 
 @pytest.mark.parametrize(("order", "paid"), [("20", NodeState.DONE), ("21", NodeState.SKIPPED)])

@@ -48,7 +48,7 @@ from coord.core.workflows.commands import (
     WorkflowControl,
 )
 from coord.core.workflows.definitions import Approval
-from coord.core.workflows.queries import flow_tables, get_workflow, workflow_nodes
+from coord.core.workflows.queries import get_workflow, workflow_nodes
 from tests.support.core_rows import read_rows
 from tests.support.flow_definitions import SIGNALS, commits, definitions, digest_of
 from tests.support.flow_model import TERMINAL, FlowModel
@@ -115,10 +115,8 @@ class Workflows(RuleBasedStateMachine):
 
     def key_of(self, task: Task) -> Key:
         assert task.flow is not None
-        serial, place, unit = task.flow
-        tables = flow_tables(self.machine.state)
-        workflow = tables.workflows[serial]
-        return workflow.name[1], tables.graph(workflow).nodes[place].name, unit
+        found, unit = self.machine.state.task_tables.flows.place_of(task), task.flow.unit
+        return found.workflow_id, found.node, unit
 
     def task(self, key: Key) -> Task:
         found = [task for task in self.machine.state.tasks.values() if not task.finished]
@@ -170,7 +168,7 @@ class Workflows(RuleBasedStateMachine):
                 self.complete_one(key, data)
 
     def complete_one(self, key: Key, data: st.DataObject) -> None:
-        node = self.model.flows[key[0]].nodes[key[1]]
+        node = self.model.flows[key[0]].working()[key[1]]
         can_grow = key[2] >= 0 and len(node.spec.name) < 8
         is_part = node.spec.map is not None
         commit = data.draw(commits(grows=can_grow, is_part=is_part)) if key[2] >= 0 else None
@@ -298,6 +296,8 @@ class Workflows(RuleBasedStateMachine):
             }
             assert {node.name: node.state.name for node in shown[0]} == expected, flow.id
             assert found.state.name == flow.state, flow.id
+            handlers = {one.name: one.state.name for one in found.handlers}
+            assert handlers == {name: one.state for name, one in flow.handlers.items()}, flow.id
             facts = {node.name: dict(node.facts) for node in shown[0]}
             assert facts == {name: node.facts for name, node in flow.nodes.items()}, flow.id
 

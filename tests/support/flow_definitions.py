@@ -11,6 +11,7 @@ from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
 from coord.core.workflows.definitions import (
     Approval,
     Child,
+    Cleanup,
     Combine,
     Comparison,
     Condition,
@@ -41,7 +42,9 @@ def definitions(draw: st.DrawFn, name: str, others: list[str]) -> Definition:
     for place in range(draw(st.integers(1, 3) if name == "inner" else st.integers(3, 7))):
         nodes.append(draw(_nodes(nodes, _LETTERS[place], place + 10 * len(others), others)))
     deadline_ms = draw(st.sampled_from([0, 0, 20_000 + 503 * (1 + len(others))]))
-    return Definition(name, tuple(nodes), deadline_ms)
+    handlers = st.sampled_from([None, _task()])
+    cleanup = Cleanup(draw(handlers), draw(handlers), draw(st.sampled_from([False, False, True])))
+    return Definition(name, tuple(nodes), deadline_ms, cleanup=cleanup)
 
 
 @st.composite
@@ -74,9 +77,12 @@ def _nodes(draw: st.DrawFn, before: list[Node], name: str, number: int, others: 
         kind = draw(st.sampled_from(["map", "map", "loop", "", ""]))
         if singles and kind == "map":
             over = MapOver(draw(st.sampled_from(sorted(singles))), *draw(_MAPS))
+            over = over._replace(finish_all=draw(st.booleans()))
         elif kind == "loop":
             fact = draw(st.sampled_from(["n", "iteration"]))
             loop = Loop(_fact(name, fact, 2), draw(st.integers(1, 3)))
+    elif isinstance(does, Child) and draw(st.integers(0, 2)) == 0:
+        loop = Loop(_fact(name, draw(st.sampled_from(["n", "iteration"])), 2), 2)
     undo = draw(st.sampled_from([None, None, _task()])) if isinstance(does, TaskSpec) else None
     return Node(name, does, after, join, when, None, over, loop, undo)
 

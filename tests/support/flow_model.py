@@ -32,6 +32,7 @@ HOLDS = {
 GOES_ON = {"RUNNING", "PAUSED"}
 TERMINAL = {"COMPLETED", "FAILED", "CANCELLED", "TIMED_OUT"}
 GRACE_MS = 10_000
+HANDLER_UNITS = {"on_failure": -1, "on_exit": -2}
 
 
 class FlowModel:
@@ -68,7 +69,7 @@ class FlowModel:
         return {
             (flow.id, name, unit)
             for flow in self.flows.values()
-            for name, node in flow.nodes.items()
+            for name, node in flow.working().items()
             for unit, task in node.tasks.items()
             if not task.held and not task.asks and (unit < 0 or not self._is_halted(flow))
         }
@@ -78,7 +79,7 @@ class FlowModel:
         return {
             (flow.id, name, unit): task.held
             for flow in self.flows.values()
-            for name, node in flow.nodes.items()
+            for name, node in flow.working().items()
             for unit, task in node.tasks.items()
             if not task.asks
         }
@@ -99,13 +100,17 @@ class FlowModel:
 
     def hold(self, key: tuple[str, str, int], held: bool) -> None:
         flow = self.flows[key[0]]
-        flow.nodes[key[1]].tasks[key[2]].held = held
+        flow.working()[key[1]].tasks[key[2]].held = held
         if not held and key[2] >= 0 and flow.state not in GOES_ON:
             self.task_ended(key, "CANCELLED", None)
 
     def task_ended(self, key: tuple[str, str, int], how: str, commit: Commit | None) -> None:
-        flow, node, unit = self.flows[key[0]], self.flows[key[0]].nodes[key[1]], key[2]
-        if unit < 0:
+        flow, node, unit = self.flows[key[0]], self.flows[key[0]].working()[key[1]], key[2]
+        if key[1] in flow.handlers:
+            del node.tasks[unit]
+            node.state = {"COMPLETED": "DONE", "DEAD": "FAILED"}.get(how, how)
+            self._next_handler(flow)
+        elif unit < 0:
             del node.tasks[unit]
             node.undo_failed |= how != "COMPLETED"
             self.news.append((self._undo, flow))
@@ -286,12 +291,18 @@ class FlowModel:
             node.iteration = 1 if node.spec.loop else 0
             node.tasks[0] = ModelTask()
         elif isinstance(does, Child):
-            node.child = f"{flow.id}/{node.spec.name}"
-            self.start(node.child, self.definitions[does.digest], (flow.id, node.spec.name))
+            node.iteration = 1 if node.spec.loop else 0
+            self._start_child(flow, node)
         else:
             node.due_ms = does.timeout_ms and self.now_ms + does.timeout_ms
             if isinstance(does, Wait):
                 self._take(flow, node, does)
+
+    def _start_child(self, flow: Flow, node: ModelNode) -> None:
+        node.child = f"{flow.id}/{node.spec.name}" + (
+            f"/{node.iteration}" if node.iteration else ""
+        )
+        self.start(node.child, self.definitions[node.spec.does.digest], (flow.id, node.spec.name))
 
     def _holds(self, flow: Flow, one: Condition) -> bool:
         if one.kind == Combine.ALL:
@@ -375,14 +386,17 @@ class FlowModel:
         elif node.iteration >= loop.max_iterations:
             self._end(flow, node, "FAILED")
         else:
-            node.again = True
+            node.again, node.child = True, ""
             self.news.append((self._repeat, flow, node))
 
     def _repeat(self, flow: Flow, node: ModelNode) -> None:
         if flow.state == "RUNNING" and node.state == "OPEN" and node.again:
             node.again = False
             node.iteration += 1
-            node.tasks[0] = ModelTask()
+            if isinstance(node.spec.does, Child):
+                self._start_child(flow, node)
+            else:
+                node.tasks[0] = ModelTask()
 
     def _map_changed(self, flow: Flow, node: ModelNode) -> None:
         """End a map, or give it further tasks."""
@@ -395,13 +409,15 @@ class FlowModel:
             for size, how in zip(sizes, node.units, strict=False)
             if how not in {"", "COMPLETED", "GROWS"}
         )
-        if not node.goal and failed * 1_000 > over.tolerate_permille * node.total:
+        is_too_many = failed * 1_000 > over.tolerate_permille * node.total
+        if not node.goal and is_too_many and not over.finish_all:
             self._drop(flow, node, "FAILED", spare=False)
             return
         self._fill(flow, node)
         is_whole = len(node.units) == len(sizes) and "GROWS" not in node.units
         if node.tasks or not (is_whole or node.goal):
             return
+        node.goal = node.goal or ("FAILED" if is_too_many else "")
         done = sum(size for size, how in zip(sizes, node.units, strict=False) if how == "COMPLETED")
         if not node.given:
             node.facts = {"total": node.total, "done": done, "failed": failed}
@@ -513,20 +529,20 @@ class FlowModel:
         for name in flow.open() if flow.state == "CANCELLING" else ():
             node = flow.nodes[name]
             does = node.spec.does
-            if isinstance(does, Child) and not does.abandon:
+            if node.child and not does.abandon:
                 self._stop(self.flows[node.child], "CANCELLED", left_ms)
                 continue
-            if isinstance(does, Child):
+            if node.child:
                 self.flows[node.child].parent = None
             self._drop(flow, node, "CANCELLED", spare=flow.revoked_ms > 0)
         self.news.append((self._undo, flow))
 
     def _undo(self, flow: Flow) -> None:
         """Undo the next thing, if everything has ended."""
-        if flow.state not in {"CANCELLING", "COMPENSATING"} or flow.open():
+        if not (flow.undone_for or flow.state in {"CANCELLING", "COMPENSATING"}) or flow.open():
             return
         if flow.undoing is None:
-            done = [one for one in flow.nodes.values() if one.committed and one.spec.compensate]
+            done = self._to_undo(flow)
             done.sort(key=lambda one: one.committed)
             flow.undoing = [one.spec.name for one in done]
             for one in done:
@@ -534,30 +550,80 @@ class FlowModel:
                 is_done = {at for at, how in ends if how in {"COMPLETED", "GROWS"}}
                 one.undo = sorted(is_done - one.missing)
                 if one.spec.map is None or (one.given and not one.opened):
-                    one.undo = [0]
+                    one.undo = [0] if one.spec.compensate else []
         while flow.undoing:
-            flow.state, flow.revoked_ms = "COMPENSATING", 0
+            if not flow.undone_for:
+                flow.state, flow.revoked_ms = "COMPENSATING", 0
             node = flow.nodes[flow.undoing[-1]]
             node.state = "COMPENSATING"
             if any(unit < 0 for unit in node.tasks):
+                return
+            if node.completed:
+                child = self.flows[node.completed[-1]]
+                if not child.undone_for:
+                    child.undone_for = (flow.id, node.spec.name)
+                    self.news.append((self._undo, child))
                 return
             if node.undo:
                 node.tasks[~node.undo.pop()] = ModelTask()
                 return
             node.state = "COMPENSATION_FAILED" if node.undo_failed else "COMPENSATED"
             flow.undoing.pop()
-        self._finish(flow, flow.goal)
+        if flow.undone_for is None:
+            self._finish(flow, flow.goal)
+            return
+        (name, waiting), flow.undone_for = flow.undone_for, None
+        node = self.flows[name].nodes[waiting]
+        node.completed.pop()
+        node.undo_failed |= any(one.undo_failed for one in flow.nodes.values())
+        self.news.append((self._undo, self.flows[name]))
+
+    def _to_undo(self, flow: Flow) -> list[ModelNode]:
+        nodes = flow.nodes.values()
+        return [one for one in nodes if one.committed and (one.spec.compensate or one.completed)]
+
+    def _next_handler(self, flow: Flow) -> None:
+        """Handlers run one after the other."""
+        left = [one for one in flow.handlers.values() if one.state in {"BLOCKED", "OPEN"}]
+        if left and left[0].state == "BLOCKED":
+            left[0].state = "OPEN"
+            left[0].tasks[HANDLER_UNITS[left[0].spec.name]] = ModelTask()
+
+    def _clean_up(self, flow: Flow) -> None:
+        """Start the handlers of a workflow that has ended, and offer it for compensation."""
+        on_failure, on_exit, _ = flow.definition.cleanup
+        specs = {"on_failure": flow.state != "COMPLETED" and on_failure, "on_exit": on_exit}
+        flow.handlers = {name: ModelNode(Node(name, one)) for name, one in specs.items() if one}
+        self._next_handler(flow)
+        parent = self._above(flow)
+        if parent is None or flow.parent is None or flow.state != "COMPLETED":
+            return
+        node = parent.nodes[flow.parent[1]]
+        is_kept = parent.definition.cleanup.keep_children or node.spec.compensate
+        if self._to_undo(flow) and not is_kept and parent.undoing is None:
+            node.completed.append(flow.id)
+            self._note_commit(node)
 
     def _finish(self, flow: Flow, state: str) -> None:
         flow.state, flow.revoked_ms = state, 0
+        self._clean_up(flow)
         if flow.parent is not None:
             self.news.append((self._child_ended, flow, *flow.parent))
 
     def _child_ended(self, child: Flow, name: str, node_name: str) -> None:
         flow, node = self.flows[name], self.flows[name].nodes[node_name]
-        if node.state == "OPEN" and child.parent is not None:
-            state = {"COMPLETED": "DONE", "CANCELLED": "CANCELLED"}.get(child.state, "FAILED")
-            self._end(flow, node, state)
+        if node.state != "OPEN" or child.parent is None:
+            return
+        if child.state != "COMPLETED":
+            self._end(flow, node, "CANCELLED" if child.state == "CANCELLED" else "FAILED")
+            return
+        specs = child.definition.nodes
+        named = {name for one in specs for name in (*_named(one), *dict(one.after))}
+        last = [one.name for one in specs if one.name not in named]
+        node.facts = dict(child.nodes[last[0]].facts) if len(last) == 1 else {}
+        if node.spec.loop is not None:
+            self._note_commit(node)
+        self._go_on(flow, node)
 
 
 def _named(spec: Node) -> set[str]:

@@ -40,6 +40,7 @@ class ModelNode:
     child: str = ""
     undo: list[int] = field(default_factory=list)
     undo_failed: bool = False
+    completed: list[str] = field(default_factory=list)  # children that may have to be undone
     given: bool = False  # an operator has given its result and its facts
 
 
@@ -57,6 +58,12 @@ class Flow:
     signal_ids: set[str] = field(default_factory=set)
     undoing: list[str] | None = None
     torn: bool = False  # a failure has stopped it while others were still to be told of ends
+    handlers: dict[str, ModelNode] = field(default_factory=dict)  # of its latest ending
+    undone_for: tuple[str, str] | None = None  # the node that waits for its compensation
+
+    def working(self) -> dict[str, ModelNode]:
+        """All that can have tasks."""
+        return self.nodes | self.handlers
 
     def open(self) -> list[str]:
         return [name for name, node in self.nodes.items() if node.state == "OPEN"]

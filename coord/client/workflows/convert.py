@@ -87,6 +87,7 @@ def workflow_from(info: pb.WorkflowInfo, nodes: Iterable[pb.WorkflowNode] = ()) 
         mod_revision=info.mod_revision,
         node_count=info.node_count,
         nodes_ended=info.nodes_ended,
+        handlers=tuple([_node(one) for one in info.handlers]),
     )
 
 
@@ -146,7 +147,7 @@ def nodes_of(definition: pb.WorkflowDefinition) -> tuple[WorkflowNode, ...]:
 
 def _planned(node: pb.NodeSpec) -> WorkflowNode:
     kind = node.WhichOneof("does") or "task"
-    if kind == "task":
+    if kind == "task" or node.HasField("loop"):
         kind = "map" if node.HasField("map") else "loop" if node.HasField("loop") else "task"
     return WorkflowNode(node.name, NodeState.UNKNOWN, after=_edges(node), join=node.join, kind=kind)
 

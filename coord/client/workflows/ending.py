@@ -18,3 +18,13 @@ def check_completed(workflow: Workflow) -> None:
         )
     message = f"workflow {name} is not at an end in time ({state})"
     raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+
+
+def check_handlers_finished(workflow: Workflow) -> None:
+    """Raise DeadlineError unless a workflow has ended and its handlers have finished."""
+    pending = [one.name for one in workflow.handlers if one.state.may_run]
+    if not workflow.finished:
+        check_completed(workflow)
+    elif pending:
+        message = f"handler {pending[0]} of workflow {workflow.workflow_id} did not finish in time"
+        raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)

@@ -248,6 +248,19 @@ class Workflows:
             if found.finished or (end is not None and end.remaining_ms <= 0):
                 return found
 
+    async def wait_for_handlers(
+        self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+    ) -> Workflow:
+        """Wait until a workflow has ended and its handlers `on_failure` and `on_exit` have
+        finished, and return it without its nodes. After `wait_ms` (default: any time) it is
+        returned as it is: look at `finished` and `handlers`."""
+        end = end_of_wait(wait_ms)
+        while True:
+            found = await self._wait(workflow_id, 0, end, timeout_ms, for_handlers=True)
+            is_done = found.finished and not any(one.state.may_run for one in found.handlers)
+            if is_done or (end is not None and end.remaining_ms <= 0):
+                return found
+
     async def watch(
         self, workflow_id: str, *, interval_ms: int = 200, timeout_ms: int | None = None
     ) -> AsyncGenerator[Workflow]:
@@ -546,7 +559,13 @@ class Workflows:
         return (await self._core.write(methods.UPGRADE_WORKFLOW, build, timeout_ms)).digest
 
     async def _wait(
-        self, workflow_id: str, after: int, end: Deadline | None, timeout_ms: int | None
+        self,
+        workflow_id: str,
+        after: int,
+        end: Deadline | None,
+        timeout_ms: int | None,
+        *,
+        for_handlers: bool = False,
     ) -> Workflow:
         """Wait at a node for a change after a revision, or for the end, but not for long."""
         wait_ms = clock.poll_ms()
@@ -555,6 +574,7 @@ class Workflows:
         request = pb.WaitWorkflowRequest(
             id=workflow_id, after_revision=after, wait_ms=wait_ms, without_nodes=True
         )
+        request.for_handlers = for_handlers
         reply = await self._core.read(methods.WAIT_WORKFLOW, request, timeout_ms, wait_ms=wait_ms)
         return workflow_from(reply.workflow)
 

@@ -28,6 +28,8 @@ new level. The level never goes down.
               charges count as they are reported, also after a lease has ended;
               tasks and workflows record the task that submitted them, and are kept for it;
               a task records how its payload holds its arguments;
+              workflows have exit handlers, compensate their completed children, see the facts of
+              these and can repeat them, and a map can finish all items before it fails;
               a waiting claim is refused for its caller before its session
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays

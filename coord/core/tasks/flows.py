@@ -31,6 +31,7 @@ class TaskPlace(NamedTuple):
     first: int | None
     iteration: int
     compensates: bool
+    is_handler: bool = False
 
 
 class Flows(Protocol):

@@ -126,7 +126,8 @@ class Wait(NamedTuple):
 class FlowPlace(NamedTuple):
     """The place of a task in a workflow: the serial of the workflow, the place of the node, and
     which of the tasks of the node it is: 0, or the number within a map. One that compensates has
-    the complement of that number, which is negative."""
+    the complement of that number, which is negative. The handlers of a workflow that has ended
+    have the node -1 and a negative number."""
 
     workflow: int
     node: int

@@ -12,6 +12,7 @@ from typing import Any, Final
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
+from coord.core.workflows.cleanup import is_handler
 from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,
@@ -49,6 +50,8 @@ def works_on(
     task = state.tasks.get(serial_of(task_id))
     if task is None or task.flow is None or task.lease is None or task.token != fencing_token:
         return False
+    if is_handler(task):
+        return False
     tables = _tables(state)
     workflow = tables.workflows[task.flow.workflow]
     graph, tail = tables.graph(workflow), tables.nodes[task.flow[:2]].tail_before
@@ -72,7 +75,8 @@ def _started(state: State, namespace: str, command: PutDefinition) -> Iterable[S
 
 
 def _queues(state: State, namespace: str, command: PutDefinition) -> Iterable[Span]:
-    return [only(queue) for queue in sorted(queues_of(command.definition.nodes))]
+    of_handlers = {spec.queue for spec in command.definition.cleanup.handlers()}
+    return [only(queue) for queue in sorted(queues_of(command.definition.nodes) | of_handlers)]
 
 
 def _digest(state: State, namespace: str, command: DeleteDefinition) -> Iterable[Span]:

@@ -73,10 +73,12 @@ def _tasks_behind(state: State, tables: FlowTables, command: CompleteTasks) -> I
 
 def _next_tasks(tables: FlowTables, flow: FlowPlace) -> Iterator[TaskSpec]:
     """Yield what comes after a task: the next item of its map, its next time, or the next nodes."""
+    if flow.unit < 0:
+        return
     workflow, node = tables.workflows[flow.workflow], tables.nodes[flow.workflow, flow.node]
     graph = tables.graph(workflow)
     spec = graph.nodes[flow.node]
-    if workflow.state is not WorkflowState.RUNNING or flow.unit < 0:
+    if workflow.state is not WorkflowState.RUNNING:
         return
     if isinstance(spec.does, TaskSpec) and (spec.loop is not None or node.next < node.total):
         yield spec.does

@@ -78,6 +78,9 @@ def check_definition(one: Definition) -> Rejected | None:
         or check_range("guards.max_depth", one.guards.max_depth, 0, 8)
         or check_range("guards.max_repeats", one.guards.max_repeats, 0, LIMITS.max_workflow_nodes)
         or check_nodes("nodes", one.nodes)
+        or (one.cleanup.on_failure and _check_task("on_failure", one.cleanup.on_failure))
+        or (one.cleanup.on_exit and _check_task("on_exit", one.cleanup.on_exit))
+        or None
     )
     if refused is None and one.output and one.output not in {node.name for node in one.nodes}:
         return invalid("output", f"output is {one.output!a}, and there is no such node")
@@ -260,8 +263,8 @@ def _check_map(at: str, over: MapOver, node: Node, known: _Known) -> Rejected | 
 
 
 def _check_loop(at: str, loop: Loop, node: Node, known: _Known) -> Rejected | None:
-    if not isinstance(node.does, TaskSpec):
-        return invalid(at, f"{at}: only tasks are repeated")
+    if not isinstance(node.does, TaskSpec | Child):
+        return invalid(at, f"{at}: only tasks and workflows are repeated")
     return check_range(f"{at}.max_iterations", loop.max_iterations, 1, _MAX_ITERATIONS) or (
         _check_condition(f"{at}.until", loop.until, node, known, itself=True)
     )

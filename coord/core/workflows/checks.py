@@ -8,6 +8,7 @@ from coord.core.base.invariants import invariant
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.workflows.attributes import AttributeIndex
+from coord.core.workflows.cleanup import HANDLER_NODE, has_pending_handlers
 from coord.core.workflows.definitions import Child, Wait, digests_of
 from coord.core.workflows.evaluation import HOLD
 from coord.core.workflows.graph import NEEDED, needed_of
@@ -15,7 +16,7 @@ from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.kinds import NODE_TIMER, WORKFLOW_TIMER
 from coord.core.workflows.opening import DEFAULT_WINDOW
 from coord.core.workflows.rebuilding import counted_size
-from coord.core.workflows.records import FlowNode, Workflow
+from coord.core.workflows.records import FlowNode, Undo, Workflow
 from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import due_of, unended_needs
@@ -59,6 +60,7 @@ def _check_workflow(
     if workflow.state in TERMINAL:
         live = [task for place in nodes for task in tasks.get((serial, place), ())]
         is_idle = all(task.finished for task in live) and not opened
+        is_idle = is_idle or workflow.undo_state == Undo.RUNNING
         invariant(is_idle, "nothing of a workflow that has ended is live", where)
         timed = [place for place, node in nodes.items() if node.due_ms]
         invariant(not timed, "no node of a workflow that has ended waits", (where, timed))
@@ -67,6 +69,22 @@ def _check_workflow(
     for place, node in nodes.items():
         _check_node(state, tables, workflow, place, node, tasks.get((serial, place), []))
     _check_edges(tables, workflow, nodes)
+    _check_cleanup(tables, workflow, tasks.get((serial, HANDLER_NODE), []))
+
+
+def _check_cleanup(tables: FlowTables, workflow: Workflow, tasks: list[Task]) -> None:
+    where = (workflow.name, workflow.handlers)
+    live = {task.serial for task in tasks if not task.finished}
+    running = {run.task for run in workflow.handlers if run.state == NodeState.OPEN}
+    invariant(live == running, "tasks of handlers", (where, live))
+    if has_pending_handlers(workflow):
+        invariant(workflow.state in TERMINAL, "handlers run after the end", where)
+        invariant(bool(live) or has_more(tables, workflow), "no handler starts late", where)
+    if workflow.undo_state in {Undo.POSSIBLE, Undo.RUNNING}:
+        parent = tables.workflows.get(workflow.parent[0])
+        known = (parent and parent.undoable and parent.undoable.get(workflow.parent[1])) or ()
+        invariant(workflow.serial in known, "the parent knows a child to undo", where)
+        invariant(workflow.state is WorkflowState.COMPLETED, "such a child is completed", where)
 
 
 def _rows(tables: FlowTables, serial: int) -> list[tuple[tuple[int, int], FlowNode]]:

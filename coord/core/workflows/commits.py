@@ -18,6 +18,7 @@ from coord.core.scheduling.needs import Demands, Needs
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.commits import Commit, CommittedItem
 from coord.core.tasks.records import FlowPlace, Task
+from coord.core.workflows.cleanup import CLEANUP_LEVEL, without_cleanup
 from coord.core.workflows.definitions import (
     Argument,
     ArgumentKind,
@@ -101,6 +102,8 @@ def _check_children(
     allowed = {task.queue[1]} if ctx.level >= _RIGHTS_LEVEL else queues_of(own)
     budgets = _budgets_of(ctx, tables, tables.graph(workflow).nodes[flow.node])
     for node in commit.children:
+        if ctx.level < CLEANUP_LEVEL and without_cleanup(node) != node:
+            return bad_commit("children", "cleanup")
         if len(f"{prefix}/{node.name}".encode()) > ctx.limits.max_name_bytes:
             return bad_commit("children", "name")
         if len(_limits_of(_sharing(ctx.level, budgets, node))) > ctx.limits.max_limits_per_task:

@@ -11,9 +11,11 @@ from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import decode_needs, encode_needs
 from coord.core.tasks.commands import TaskSpec
 from coord.core.workflows.definitions import (
+    NO_CLEANUP,
     Approval,
     Argument,
     Child,
+    Cleanup,
     Condition,
     Definition,
     Edge,
@@ -28,6 +30,7 @@ from coord.core.workflows.definitions import (
 _TASK, _APPROVAL, _WAIT, _CHILD = range(4)
 _SPEC_FIELDS: Final = tuple([one.name for one in fields(TaskSpec) if one.init])
 _LEVEL_6_FIELDS: Final = _SPEC_FIELDS.index("size") + 1  # later ones are stored only if one is set
+_LEVEL_6_MAP_FIELDS: Final = 4
 
 
 def spec_row(spec: TaskSpec) -> Row:
@@ -81,6 +84,20 @@ def _work_in(row: GivenRow) -> Work:
     return Approval(names, *others) if kind == _APPROVAL else Wait(names, *others)
 
 
+def _map_row(over: MapOver) -> Row:
+    return tuple(over if any(over[_LEVEL_6_MAP_FIELDS:]) else over[:_LEVEL_6_MAP_FIELDS])
+
+
+def _cleanup_row(one: Cleanup) -> Row:
+    on_failure, on_exit, keep_children = one
+    return (on_failure and spec_row(on_failure), on_exit and spec_row(on_exit), keep_children)
+
+
+def _cleanup_in(row: GivenRow) -> Cleanup:
+    on_failure, on_exit, keep = row
+    return Cleanup(on_failure and spec_in_row(on_failure), on_exit and spec_in_row(on_exit), keep)
+
+
 def node_row(node: Node) -> Row:
     """Return a node as a row."""
     loop = node.loop
@@ -91,7 +108,7 @@ def node_row(node: Node) -> Row:
         node.join,
         node.when and _condition_row(node.when),
         node.args,
-        node.map and tuple(node.map),
+        node.map and _map_row(node.map),
         loop and (_condition_row(loop.until), loop.max_iterations),
         node.compensate and spec_row(node.compensate),
         tuple([(int(one.kind), *one[1:]) for one in node.input]),
@@ -118,12 +135,15 @@ def node_in_row(row: GivenRow) -> Node:
 def definition_row(one: Definition) -> Row:
     """Return a definition as a row."""
     nodes = tuple([node_row(node) for node in one.nodes])
-    return (one.name, nodes, one.deadline_ms, tuple(one.guards), one.output, one.input_schema)
+    row = (one.name, nodes, one.deadline_ms, tuple(one.guards), one.output, one.input_schema)
+    return row if one.cleanup == NO_CLEANUP else (*row, _cleanup_row(one.cleanup))
 
 
 def definition_in_row(row: GivenRow) -> Definition:
     """Return the definition in a row."""
     name, nodes, deadline_ms, guards, *others = row
+    if others[2:]:
+        others[2] = _cleanup_in(others[2])
     return Definition(
         name, tuple([node_in_row(node) for node in nodes]), deadline_ms, Guards(*guards), *others
     )

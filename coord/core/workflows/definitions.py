@@ -5,7 +5,7 @@ A definition is immutable. Nodes stand after those that they name, so there is n
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from coord.core.tasks.commands import TaskSpec
 
@@ -124,12 +124,13 @@ class Argument(NamedTuple):
 
 class MapOver(NamedTuple):
     """Does a node once for each item that the node `over` has committed or, if that has a list of
-    results, for each of these. Zero is the default."""
+    results, for each of these. Zero is the default. `finish_all`: see coord.v1.MapSpec."""
 
     over: str
     window: int = 0
     tolerate_permille: int = 0
     batch: int = 0
+    finish_all: bool = False
 
 
 class Loop(NamedTuple):
@@ -164,6 +165,21 @@ class Guards(NamedTuple):
     max_repeats: int = 0
 
 
+class Cleanup(NamedTuple):
+    """What happens when a workflow ends: see coord.v1.WorkflowDefinition."""
+
+    on_failure: TaskSpec | None = None
+    on_exit: TaskSpec | None = None
+    keep_children: bool = False
+
+    def handlers(self) -> list[TaskSpec]:
+        """Return the handlers that are set."""
+        return [spec for spec in (self.on_failure, self.on_exit) if spec is not None]
+
+
+NO_CLEANUP: Final = Cleanup()
+
+
 class Definition(NamedTuple):
     """`output`: the node whose result is that of the workflow; empty: the only one that nothing
     comes after."""
@@ -174,6 +190,7 @@ class Definition(NamedTuple):
     guards: Guards = Guards()
     output: str = ""
     input_schema: bytes = b""
+    cleanup: Cleanup = NO_CLEANUP
 
 
 def digests_of(nodes: tuple[Node, ...]) -> set[str]:

@@ -8,6 +8,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.tasks.halting import halt, is_halted
 from coord.core.workflows.compensation import undo_next
+from coord.core.workflows.exit_handlers import start_next_handler
 from coord.core.workflows.forgetting import forget_workflow
 from coord.core.workflows.graph import DONE, FAILURE, NEEDED, SKIPPED, SUCCESS
 from coord.core.workflows.jobs import JobKind
@@ -194,6 +195,11 @@ def _complete(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) ->
     return 1
 
 
+def _handlers(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> int:
+    start_next_handler(ctx, tables, workflow)
+    return 1
+
+
 def _forget(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> int:
     return forget_workflow(ctx, tables, workflow)
 
@@ -220,4 +226,5 @@ _JOBS: Final[Mapping[JobKind, _Do]] = {
     JobKind.FORGET: _forget,
     JobKind.DROP: _drop,
     JobKind.COMPLETE: _complete,
+    JobKind.HANDLERS: _handlers,
 }

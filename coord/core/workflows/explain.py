@@ -13,13 +13,14 @@ from coord.core.tasks.commands import TaskSpec, TaskState
 from coord.core.tasks.explain import explain_task
 from coord.core.tasks.records import task_id_of
 from coord.core.workflows.definitions import Approval, Child, Wait
+from coord.core.workflows.exit_handlers import handler_spec
 from coord.core.workflows.graph import GONE, Graph, needed_of
 from coord.core.workflows.lookup import find_workflow
 from coord.core.workflows.queries import flow_tables, state_of
 from coord.core.workflows.reasons import whole_reason
-from coord.core.workflows.records import FlowNode, Why, Workflow
+from coord.core.workflows.records import FlowNode, Undo, Why, Workflow
 from coord.core.workflows.refusals import workflow_not_found
-from coord.core.workflows.states import GOES_ON, TERMINAL, NodeState, WorkflowState
+from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
 from coord.core.workflows.transitions import unended_needs
 
 MAX_EXPLAINED: Final = 100
@@ -27,6 +28,10 @@ MAX_EXPLAINED: Final = 100
 
 _MAX_QUESTION: Final = 200  # characters that are shown
 _PAUSED: Final = "its workflow is paused"
+_UNDONE_BY_PARENT: Final[dict[int, str]] = {
+    Undo.RUNNING: "its parent is compensating it",
+    Undo.DONE: "its parent has compensated it",
+}
 
 
 class NodeReason(NamedTuple):
@@ -70,6 +75,7 @@ def explain_workflow(
                 said = _why(state, workflow, place, node or FlowNode(), now_ms, caller)
                 if said is not None:
                     found.append(NodeReason(spec.name, wanted, *said))
+    found += _why_handlers(state, workflow, now_ms, caller)
     in_all = tables.graph(workflow).count
     return Explanation(_summary(state, workflow, in_all, waiting), tuple(found))
 
@@ -80,6 +86,8 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
     why = whole_reason(state, flow_tables(state), workflow, workflow.why)
     if why:
         text += f"; {why}"
+    if workflow.undo_state in _UNDONE_BY_PARENT:
+        text += f"; {_UNDONE_BY_PARENT[workflow.undo_state]}"
     if waiting > MAX_EXPLAINED:
         text += f"; {MAX_EXPLAINED} of {waiting} others are explained"
     return text + "."
@@ -97,15 +105,16 @@ def _why(
     caller: Grants | None,
 ) -> _Said | None:
     """Return why a node does not get on, and the nodes that it waits for; None if it runs."""
-    if workflow.state in TERMINAL:
+    if workflow.state in TERMINAL and node.state is not NodeState.COMPENSATING:
         return None
     if node.state is NodeState.BLOCKED:
         return _why_blocked(state, workflow, place, node)
     graph = flow_tables(state).graph(workflow)
     if node.state is NodeState.COMPENSATING:
         undo = graph.nodes[place].compensate
-        assert undo is not None
-        return _why_task(state, workflow, workflow.made[-1:], undo, now_ms, caller)
+        if undo is None:
+            return _why_child_undone(state, workflow, place), ()
+        return _why_task(state, workflow, _latest_of(state, workflow, place), undo, now_ms, caller)
     if node.asks:
         return _why_asking(state, workflow, node), ()
     does = graph.nodes[place].does
@@ -126,6 +135,42 @@ def _why(
         return _why_child(state, workflow, node), ()
     serials = [node.task] if node.tasks is None else node.tasks[-MAX_EXPLAINED:]
     return _why_task(state, workflow, serials, does, now_ms, caller)
+
+
+def _latest_of(state: State, workflow: Workflow, place: int) -> list[int]:
+    """Return the task that compensates a node. Only the two handlers can be newer."""
+    tasks = [state.tasks.get(serial) for serial in workflow.made[-3:]]
+    return [task.serial for task in tasks if task and task.flow and task.flow.node == place]
+
+
+def _why_child_undone(state: State, workflow: Workflow, place: int) -> str:
+    serials = (workflow.undoable or {}).get(place)
+    if not serials:
+        return "its compensation is about to finish"
+    child = flow_tables(state).workflows[serials[-1]]
+    return f"it waits for the compensation of the workflow {child.name[1]!a}"
+
+
+def _why_handlers(
+    state: State, workflow: Workflow, now_ms: int, caller: Grants | None
+) -> list[NodeReason]:
+    """Explain the handlers that wait or have failed."""
+    tables, found = flow_tables(state), []
+    for at, run in enumerate(workflow.handlers):
+        said: _Said | None = None
+        if run.state == NodeState.BLOCKED:
+            earlier = tuple([one.name for one in workflow.handlers[:at] if one.state in NOT_ENDED])
+            said = ("it comes after others" if earlier else "it is about to start", earlier)
+        elif run.state == NodeState.OPEN:
+            spec = handler_spec(tables, workflow, run)
+            said = _why_task(state, workflow, [run.task], spec, now_ms, caller)
+        elif run.state != NodeState.DONE:
+            why = whole_reason(state, tables, workflow, run.why)
+            how = f"; run it again with coord task retry {task_id_of(run.task)}"
+            said = (why + how if run.task in state.tasks else why, ())
+        if said is not None:
+            found.append(NodeReason(run.name, NodeState(run.state), *said))
+    return found
 
 
 def _why_asking(state: State, workflow: Workflow, node: FlowNode) -> str:

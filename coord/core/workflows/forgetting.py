@@ -9,6 +9,7 @@ from typing import Any, Final
 from coord.core.base.context import Context
 from coord.core.base.table import Table
 from coord.core.tasks.transitions import forget
+from coord.core.workflows.compensation import release_children
 from coord.core.workflows.definitions import digests_of
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.records import Job, Stored, Workflow
@@ -43,6 +44,7 @@ def begin_to_forget(ctx: Context, tables: FlowTables, workflow: Workflow) -> Non
 def forget_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> int:
     """Remove the next rows of a workflow, and itself in the end. Return the steps that it took."""
     left = most = ctx.steps_left * _ROWS_A_STEP
+    left -= release_children(ctx, tables, workflow, left)
     while workflow.made and left > 0:
         serial = workflow.made.pop()
         if serial in tables.tasks.tasks:  # unless its queue was deleted

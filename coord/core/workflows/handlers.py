@@ -151,7 +151,7 @@ def _known(
 def _check_tasks(ctx: Context, tables: FlowTables, stored: Stored) -> Rejected | None:
     """Return why the tasks of a definition cannot be made, as far as that is known now."""
     specs = [node.does for node in graph_of(stored).nodes if isinstance(node.does, TaskSpec)]
-    for spec in specs:
+    for spec in (*specs, *stored.definition.cleanup.handlers()):
         if spec.needs is not None:
             refused = unknown_limit(tables.tasks.scheduling, ctx.namespace, spec.needs)
             if refused is not None:

@@ -8,6 +8,8 @@ from coord.core.tasks.commands import TaskState
 from coord.core.tasks.commits import Commit
 from coord.core.tasks.flows import Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
+from coord.core.workflows import exit_handlers
+from coord.core.workflows.cleanup import is_handler
 from coord.core.workflows.commits import carry_out, check_commit
 from coord.core.workflows.definitions import Child
 from coord.core.workflows.history import note, user_of
@@ -64,22 +66,31 @@ class Hooks:
 
     def check_commit(self, ctx: Context, task: Task, commit: Commit) -> Rejected | None:
         """Return why nothing of a commit can be accepted, or None."""
+        if is_handler(task):
+            return exit_handlers.check_commit(ctx, self._tables, commit)
         return check_commit(ctx, self._tables, task, commit)
 
     def commit(self, ctx: Context, task: Task, lease: Lease, commit: Commit | None) -> None:
         """Carry out a commit that was checked."""
         self._by = By(lease.worker, task.token)
-        if commit is not None:
+        if commit is not None and is_handler(task):
+            exit_handlers.carry_out(ctx, self._tables, commit)
+        elif commit is not None:
             carry_out(ctx, self._tables, task, commit, self._by)
 
     def ended(self, ctx: Context, task: Task) -> None:
         """Tell the node of a task that this has ended."""
         by, self._by = self._by, ITSELF
-        task_ended(ctx, self._tables, task, by)
+        if is_handler(task):
+            exit_handlers.handler_ended(ctx, self._tables, task, by)
+        else:
+            task_ended(ctx, self._tables, task, by)
 
     def check_retry(self, task: Task) -> Rejected | None:
         """Return why a dead or cancelled task cannot be put back: only a node that asks for a
         decision waits for it."""
+        if is_handler(task):
+            return exit_handlers.check_retry(self._tables, task)
         assert task.flow is not None
         serial, place, _ = task.flow
         workflow, node = self._tables.workflows[serial], self._tables.nodes[serial, place]
@@ -92,6 +103,9 @@ class Hooks:
 
     def retried(self, ctx: Context, task: Task) -> None:
         """A dead task goes back to its queue, and its node waits for it again."""
+        if is_handler(task):
+            exit_handlers.retried(ctx, self._tables, task)
+            return
         assert task.flow is not None
         serial, place, _ = task.flow
         workflow, node = (
@@ -106,6 +120,8 @@ class Hooks:
 
     def place_of(self, task: Task) -> TaskPlace:
         """Return the place of a task, for readers."""
+        if is_handler(task):
+            return exit_handlers.place_of(self._tables, task)
         assert task.flow is not None
         serial, place, unit = task.flow
         workflow, node = self._tables.workflows[serial], self._tables.nodes.get((serial, place))
@@ -126,4 +142,6 @@ class Hooks:
 
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is handed out with."""
+        if is_handler(task):
+            return exit_handlers.input_size(self._tables, task)
         return input_size(self._tables, task, level)

@@ -83,7 +83,7 @@ def input_of(
     graph = tables.graph(workflow)
     spec, parent = graph.nodes[place], graph.parents[place]
     if node.iteration > 1:
-        return _of_next_time(tables, workflow, spec, node, level)
+        return _of_next_time(tables, workflow, place, node, level)
     if spec.args is not None:
         return Input(spec.args)
     made = node.task if is_partial(spec) else 0
@@ -99,20 +99,23 @@ def input_of(
     return _value(result_of_task(tables, serial))
 
 
-def _of_last_time(tables: FlowTables, workflow: Workflow, node: FlowNode) -> Input:
-    """Return what came of a loop the time before: the result of its task, or of the last node that
-    this has added."""
+def _of_last_time(tables: FlowTables, workflow: Workflow, place: int, node: FlowNode) -> Input:
+    """Return what came of a loop the time before: the result of its task or workflow, or of the
+    last node that its task has added."""
+    if (workflow.serial, place, 0) in tables.outcomes:
+        return _value(tables.outcomes[workflow.serial, place, 0])
     if node.tail_before == NO_NODE:
         return _value(result_of_task(tables, node.before))
     return _results_of_places(tables, workflow, [node.tail_before], 0)
 
 
 def _of_next_time(
-    tables: FlowTables, workflow: Workflow, spec: Node, node: FlowNode, level: int
+    tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, level: int
 ) -> Input:
     """Return what a loop works on from the second time on: what came of it the time before, in the
     place of its first argument. The others stay."""
-    last, first, others = _of_last_time(tables, workflow, node), *_arguments(spec)
+    spec = tables.graph(workflow).nodes[place]
+    last, first, others = _of_last_time(tables, workflow, place, node), *_arguments(spec)
     if not others or level < _OTHERS_LEVEL:
         return last
     if last.before:
@@ -229,7 +232,7 @@ def input_size(tables: FlowTables, task: Task, level: int) -> int:
         size = _most_in_parts(tables, workflow, place, unit)
         node = tables.nodes[serial, place]
         if level >= _OTHERS_LEVEL and node.iteration > 1:
-            size += len(_of_last_time(tables, workflow, node).payload)
+            size += len(_of_last_time(tables, workflow, place, node).payload)
         return size
     found = input_of_task(tables, task, level)
     size = len(found.payload) + sum([len(item) for item in found.items]) + len(found.of_workflow)
@@ -268,6 +271,8 @@ def _result_to_undo(
         return result_of_unit(tables, workflow, place, node, unit) or b""
     if node.results is not None:
         return node.results[0] or b"" if node.results else b""
+    if (workflow.serial, place, 0) in tables.outcomes:  # a loop over a workflow
+        return tables.outcomes[workflow.serial, place, 0] or b""
     found = result_of_task(tables, node.task)
     return (result_of_task(tables, node.before) if found is None else found) or b""
 

@@ -32,3 +32,4 @@ class JobKind(IntEnum):
     FORGET = 17  # remove a workflow whose retention is over
     DROP = 18  # skip the nodes that the task of an ended node has added, from number `at` on
     COMPLETE = 19  # all nodes of a workflow have ended
+    HANDLERS = 70  # start the next handler of a workflow that has ended

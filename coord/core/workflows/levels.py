@@ -7,7 +7,9 @@ from typing import Final
 from coord.core.domain import Trim
 from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.levels import PAYLOAD_FORM_LEVEL, drop_payload_forms
+from coord.core.workflows.cleanup import CLEANUP_LEVEL, without_cleanup
 from coord.core.workflows.commands import ControlNode, PutDefinition, StartWorkflow
+from coord.core.workflows.definitions import NO_CLEANUP
 
 _OPERATOR_LEVEL: Final = 7
 
@@ -20,12 +22,20 @@ def _without_forms(command: PutDefinition) -> None:
     drop_payload_forms(command.definition.nodes)
 
 
+def _without_cleanup(command: PutDefinition) -> None:
+    nodes = tuple([without_cleanup(node) for node in command.definition.nodes])
+    command.definition = command.definition._replace(nodes=nodes, cleanup=NO_CLEANUP)
+
+
 def _without_parent(command: StartWorkflow) -> None:
     command.parent = None
 
 
 TRIMS: Final[dict[type, tuple[Trim, ...]]] = {
     ControlNode: (Trim(_OPERATOR_LEVEL, _without_items),),
-    PutDefinition: (Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),),
+    PutDefinition: (
+        Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
+        Trim(CLEANUP_LEVEL, _without_cleanup),
+    ),
     StartWorkflow: (Trim(CHILDREN_LEVEL, _without_parent),),
 }

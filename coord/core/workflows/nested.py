@@ -5,12 +5,14 @@ from __future__ import annotations
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.workflows.definitions import Argument, ArgumentKind, Child
+from coord.core.workflows.definitions import Argument, ArgumentKind, Child, Loop
 from coord.core.workflows.guarding import refuse_depth
+from coord.core.workflows.history import note
 from coord.core.workflows.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
-from coord.core.workflows.outcomes import count_unit
-from coord.core.workflows.records import FlowNode, Part, Parts, Why, Workflow
-from coord.core.workflows.refusals import definition_not_found
+from coord.core.workflows.jobs import JobKind
+from coord.core.workflows.outcomes import count_unit, is_over
+from coord.core.workflows.records import EventKind, FlowNode, Job, Part, Parts, Why, Workflow
+from coord.core.workflows.refusals import definition_not_found, reason_of
 from coord.core.workflows.results import (
     as_list,
     has_list,
@@ -46,7 +48,8 @@ def start_child(
     unit: int = _NO_UNIT,
 ) -> Rejected | Workflow:
     """Start the workflow that a node waits for, or that of one item of a map; or say why that
-    cannot be. Its id is that of this one, a slash, and the name of the node."""
+    cannot be. Its id is that of this one, a slash, and the name of the node; in a map or a loop,
+    the number of the item or of the round follows."""
     does = tables.graph(workflow).nodes[place].does
     assert isinstance(does, Child)
     stored = tables.definitions.get((workflow.name[0], does.digest))
@@ -77,6 +80,8 @@ def _name_of(ctx: Context, tables: FlowTables, workflow: Workflow, place: int, u
     name = f"{parent}/{tables.graph(workflow).nodes[place].name}"
     if unit != _NO_UNIT:
         name = f"{name}/{unit}"
+    elif iteration := tables.nodes[workflow.serial, place].iteration:
+        name = f"{name}/{iteration}"
     if len(name.encode()) > ctx.limits.max_name_bytes or (namespace, name) in tables.by_name:
         return free_name(tables, namespace, f"w{workflow.serial}/{place}/{ctx.revision}")
     return (namespace, name)
@@ -127,17 +132,68 @@ def child_ended(
             result = _outcome_of(ctx, tables, child) if is_done else None
             _keep_outcome(tables, workflow, place, unit, result)
             node.live -= 1
+            if workflow.undoes_children:
+                ctx.next_revision()  # its own place in the order of compensation
             failed = "" if result is not None else child.name[1]
             count_unit(ctx, tables, workflow, place, node, unit, failed)
     elif node.workflow == child.serial and is_done:
-        node.results = workflow_results(tables, child)
-        node.is_list = workflow_result(tables, child) is None
-        tables.size += results_size(node.results)
-        end_node(ctx, tables, workflow, place, NodeState.DONE)
+        _child_completed(ctx, tables, workflow, place, node, child)
     elif node.workflow == child.serial:
         is_cancelled = child.state is WorkflowState.CANCELLED
         state = NodeState.CANCELLED if is_cancelled else NodeState.FAILED
         end_node(ctx, tables, workflow, place, state, (int(Why.CHILD), child.name[1]))
+
+
+def _child_completed(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    node: FlowNode,
+    child: Workflow,
+) -> None:
+    """Give a node the result and the facts of its workflow, or continue its loop."""
+    loop = tables.graph(workflow).nodes[place].loop
+    if workflow.undoes_children or loop is not None:
+        output = tables.nodes.get((child.serial, tables.graph(child).output))
+        node.facts = () if output is None else output.facts
+    if loop is not None:
+        node.committed = ctx.next_revision()
+        if workflow.state in GOES_ON and not is_over(tables, workflow, loop):
+            _round_ended(ctx, tables, workflow, place, node, child, loop)
+            return
+    node.results = workflow_results(tables, child)
+    node.is_list = workflow_result(tables, child) is None
+    tables.size += results_size(node.results)
+    end_node(ctx, tables, workflow, place, NodeState.DONE)
+
+
+def _round_ended(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    node: FlowNode,
+    child: Workflow,
+    loop: Loop,
+) -> None:
+    """Keep the result of a round after which the condition of its loop does not hold. The next
+    round gets it, and so does a compensation."""
+    result, key = _outcome_of(ctx, tables, child), (workflow.serial, place, 0)
+    if result is None:
+        refused = limit_exceeded("bytes_of_the_input_of_a_workflow", ctx.limits.max_payload_bytes)
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(refused))
+        return
+    if key in tables.outcomes:
+        tables.size -= outcome_size(tables.outcomes.remove(key))
+    _keep_outcome(tables, workflow, place, 0, result)
+    if node.iteration >= loop.max_iterations:
+        why = (int(Why.LOOP), str(loop.max_iterations))
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, why)
+        return
+    node.workflow = 0
+    note(ctx, tables, workflow, EventKind.REPEATED, place)
+    tables.jobs.append(Job(JobKind.REPEAT, workflow.serial, place))
 
 
 def _outcome_of(ctx: Context, tables: FlowTables, child: Workflow) -> bytes | None:

@@ -96,6 +96,7 @@ def open_node(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) 
         if does.timeout_ms:
             wait_until(ctx, workflow, place, node, ctx.now_ms + does.timeout_ms)
     else:
+        node.iteration = 1 if spec.loop is not None else 0
         _start_child(ctx, tables, workflow, place, node)
 
 
@@ -121,6 +122,8 @@ def _start_child(
     graph = tables.graph(workflow)
     # The tasks of nodes that were added were promised with them.
     tasks = tasks_of_node(tables, workflow, graph.nodes[place]) * (graph.parents[place] == NO_NODE)
+    if node.iteration > 1:
+        tasks = max(1, tasks_of_node(tables, workflow, graph.nodes[place]))
     started = refuse_tasks(tables, workflow, tasks) or start_child(
         ctx, tables, workflow, place, node
     )
@@ -134,13 +137,17 @@ def _start_child(
 def repeat(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> None:
     """Do a loop once more, if nothing has come in between."""
     node, spec = tables.nodes.edit((workflow.serial, place)), tables.graph(workflow).nodes[place]
-    is_idle = not (node.live or node.asks or node.children)
+    is_idle = not (node.live or node.asks or node.children or node.workflow)
     if workflow.state is not WorkflowState.RUNNING or node.state is not NodeState.OPEN:
         return
-    if spec.loop is None or not is_idle or not isinstance(spec.does, TaskSpec):
+    if spec.loop is None or not is_idle:
         return
     if node.iteration >= spec.loop.max_iterations or is_over(tables, workflow, spec.loop):
         return  # its end is already under way
+    if not isinstance(spec.does, TaskSpec):
+        node.iteration += 1
+        _start_child(ctx, tables, workflow, place, node)
+        return
     refused = refuse_tasks(tables, workflow, 1)
     if refused is not None:
         end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(refused))

@@ -144,7 +144,8 @@ def count_unit(
     by: By = ITSELF,
 ) -> None:
     """Count the items of one task of a map, or of one workflow. `failed`: its id, if it did not
-    complete. With too many failures, the rest is cancelled, and the node fails after that."""
+    complete. With too many failures, the rest is cancelled unless the map finishes all items, and
+    the node fails after that."""
     over = tables.graph(workflow).nodes[place].map
     assert over is not None
     batch = over.batch or 1
@@ -155,10 +156,17 @@ def count_unit(
         node.failed += size
         if not node.goal:
             note(ctx, tables, workflow, EventKind.ITEM_FAILED, place, by.actor, by.token, failed)
-            if node.failed * 1_000 > over.tolerate_permille * node.total:
-                why = (int(Why.ITEMS), str(node.failed))
-                decide(tables, workflow, place, node, NodeState.FAILED, why)
+            if not over.finish_all:
+                _fail_if_too_many(tables, workflow, place, node)
     settle_map(ctx, tables, workflow, place, node)
+
+
+def _fail_if_too_many(tables: FlowTables, workflow: Workflow, place: int, node: FlowNode) -> None:
+    """Let a map fail if more of its items have failed than it tolerates."""
+    over = tables.graph(workflow).nodes[place].map
+    assert over is not None
+    if node.failed * 1_000 > over.tolerate_permille * node.total:
+        decide(tables, workflow, place, node, NodeState.FAILED, (int(Why.ITEMS), str(node.failed)))
 
 
 def decide(
@@ -192,6 +200,8 @@ def settle_map(
         return
     if node.live or node.asks or (node.grown and not node.goal):
         return
+    if not node.goal:  # a map that finishes all items has not asked yet
+        _fail_if_too_many(tables, workflow, place, node)
     sum_up_map(ctx, node)
     if node.done == node.total or not node.goal:
         end_node(ctx, tables, workflow, place, NodeState.DONE)

@@ -18,7 +18,7 @@ from coord.core.workflows.graph import GONE, NO_NODE
 from coord.core.workflows.history import events_behind
 from coord.core.workflows.lookup import find_definition, find_workflow, place_here
 from coord.core.workflows.reasons import node_reason, reason_text, whole_reason
-from coord.core.workflows.records import EventKind, Facts, FlowNode, Stored, Workflow
+from coord.core.workflows.records import EventKind, Facts, FlowNode, HandlerRun, Stored, Workflow
 from coord.core.workflows.refusals import definition_not_found, workflow_not_found
 from coord.core.workflows.results import Result, result_count, results_of, workflow_result
 from coord.core.workflows.states import TERMINAL, NodeState, WorkflowState
@@ -67,6 +67,7 @@ class WorkflowInfo(NamedTuple):
     nodes_ended: int
     output: str
     has_results: bool
+    handlers: tuple[NodeInfo, ...] = ()
 
 
 class DefinitionInfo(NamedTuple):
@@ -136,7 +137,15 @@ def workflow_info(state: State, workflow: Workflow, *, bare: bool = False) -> Wo
         workflow.ended,
         "" if graph.output < 0 else graph.nodes[graph.output].name,
         result is None,
+        handlers=tuple([_handler_info(state, workflow, run) for run in workflow.handlers]),
     )
+
+
+def _handler_info(state: State, workflow: Workflow, run: HandlerRun) -> NodeInfo:
+    task = state.tasks.get(run.task)
+    task_ids, attempts = ((), 0) if task is None else ((task.task_id,), task.attempt)
+    error = whole_reason(state, flow_tables(state), workflow, run.why)
+    return NodeInfo(run.name, NodeState(run.state), task_ids, attempts, error=error)
 
 
 def workflow_nodes(
@@ -234,8 +243,10 @@ def kind_of(node: Node) -> str:
     """Return what a node does, in one word."""
     if node.map is not None:
         return "map"
+    if node.loop is not None:
+        return "loop"
     if isinstance(node.does, TaskSpec):
-        return "task" if node.loop is None else "loop"
+        return "task"
     if isinstance(node.does, Approval):
         return "approve"
     return "wait" if isinstance(node.does, Wait) else "workflow"

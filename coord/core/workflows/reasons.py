@@ -30,6 +30,7 @@ _TEXTS: Final = {
     Why.OPERATOR: "decided by an operator: {}",
     Why.UNKNOWN_EFFECT: "nobody knows whether an effect of task {} has happened: look at it",
     Why.ADDER: "node {}, whose task has added it, has ended without it",
+    Why.CHILD_UNDO: "child workflow {} could not be compensated completely",
 }
 
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 from itertools import groupby
 
 from coord.core.base.context import Context
+from coord.core.workflows.cleanup import index_undoable
 from coord.core.workflows.definitions import Wait
 from coord.core.workflows.forgetting import need_children
 from coord.core.workflows.graph import NO_NODE
 from coord.core.workflows.kinds import NODE_TIMER
-from coord.core.workflows.records import Workflow
+from coord.core.workflows.records import Undo, Workflow
 from coord.core.workflows.signals import index_signal, mailbox_of
 from coord.core.workflows.sizes import (
     NODE_BYTES,
@@ -43,6 +44,8 @@ def rebuild(ctx: Context, tables: FlowTables) -> None:
         if workflow.state not in TERMINAL and workflow.state is not WorkflowState.RUNNING:
             tables.halted.add(serial)
         link = tables.tasks.family.links.get(serial)
+        if workflow.undo_state in {Undo.POSSIBLE, Undo.RUNNING}:
+            index_undoable(tables.workflows[workflow.parent[0]], workflow)
         workflow.kept = link is not None and link.kept
         arm(ctx, workflow)
     for serial in dict.fromkeys([serial for serial, _ in tables.added.keys_between()]):

@@ -47,6 +47,7 @@ class Why(IntEnum):
     OPERATOR = 14  # somebody has decided so, and said this
     UNKNOWN_EFFECT = 15  # of the task with this id: see `coord.core.journal`
     ADDER = 16  # the node with this name, whose task has added it, has ended without it
+    CHILD_UNDO = 70  # the workflow with this id could not be compensated completely
 
 
 Reason = tuple[int, str]
@@ -88,6 +89,25 @@ class Part(NamedTuple):
 Parts = tuple[Part, ...]
 
 
+class Undo(IntEnum):
+    """How far a completed child workflow is compensated with its parent. The numbers are stored."""
+
+    NONE = 0
+    POSSIBLE = 1  # it is not purged as long as its parent may ask for that
+    RUNNING = 2
+    DONE = 3
+
+
+class HandlerRun(NamedTuple):
+    """One handler of a workflow that has ended. `name`: on_failure or on_exit. `state`: a
+    `NodeState`; BLOCKED until it has a task."""
+
+    name: str
+    state: int = int(NodeState.BLOCKED)
+    task: int = 0
+    why: Reason = NO_REASON
+
+
 @dataclass(slots=True)
 class Workflow:
     """An instance of a definition. Its serial is the revision that created it."""
@@ -121,6 +141,9 @@ class Workflow:
     parts: Parts = ()  # the input, if it has parts
     limits: tuple[tuple[str, int], ...] = ()  # that its tasks take because of those around it
     order: tuple[int, ...] = ()  # see `Graph`
+    undoes_children: bool = False  # it, or its outermost parent, was started at level 8 or later
+    undo_state: int = 0  # an `Undo`
+    handlers: tuple[HandlerRun, ...] = ()  # of its latest ending, in the order in which they run
     # ---- derived
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes
@@ -128,6 +151,7 @@ class Workflow:
     made: list[int] = field(default_factory=list)  # serials of all its tasks, in order
     log: list[int] = field(default_factory=list)  # revisions of the events that are kept, in order
     undo: list[tuple[int, int]] | None = None  # what is left to compensate; None: not looked for
+    undoable: dict[int, list[int]] | None = None  # by node: children still to undo, oldest first
     groups: dict[tuple[int, int], int] = field(default_factory=dict)
     """How many of the nodes have not ended that one task of a map has added."""
 
@@ -222,6 +246,9 @@ class EventKind(IntEnum):
     ASKS = 20
     REPEATED = 21
     CONTROLLED = 22
+    HANDLER_STARTED = 70
+    HANDLER_DONE = 71
+    HANDLER_FAILED = 72
 
 
 class Event(NamedTuple):
@@ -290,6 +317,9 @@ def _workflow_row(w: Workflow) -> Row:
         w.parts,
         w.limits,
         w.order,
+        w.undoes_children,
+        w.undo_state,
+        tuple([tuple(run) for run in w.handlers]),
     )
 
 
@@ -307,7 +337,13 @@ def decode_workflow(row: GivenRow) -> tuple[int, Workflow]:
     values[26] = _parts_in(values[26])
     values[27] = tuple([(name, cost) for name, cost in values[27]])
     values[28] = tuple(values[28])
-    return row[0], Workflow(*values)
+    workflow = Workflow(*values)
+    workflow.handlers = _handlers_in(workflow.handlers)
+    return row[0], workflow
+
+
+def _handlers_in(rows: GivenRow) -> tuple[HandlerRun, ...]:
+    return tuple([HandlerRun(name, state, task, tuple(why)) for name, state, task, why in rows])
 
 
 def _parts_in(rows: GivenRow) -> Parts:

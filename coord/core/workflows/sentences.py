@@ -16,11 +16,14 @@ _WANTED: Final = {
     "tasks": "its dead tasks went with their queue; skip or complete it",
     "approval": "only an open approval takes decisions",
     "upgrade": "an upgrade changes only nodes that have not opened",
+    "ending": "a handler runs again only for the latest ending of its workflow",
 }
 _COMMITS: Final = {
     "part": "this task is a part of its node (of a map, or a compensation), so it commits no {}",
     "name": "the names of these nodes are too long together with that of the node that adds them",
     "limits": "with the budgets of the task that adds them, these nodes have too many limits",
+    "handler": "this task is a handler of a workflow that has ended, so it commits no {}",
+    "cleanup": "maps that finish all items and loops over workflows need feature level 8",
 }
 
 

@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.workflows.cleanup import undoes_children
 from coord.core.workflows.history import note
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.records import EventKind, Facts, Job, Parts, Stored, Workflow
@@ -81,6 +82,7 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
         parts=start.parts,
         limits=start.limits,
     )
+    workflow.undoes_children = undoes_children(ctx, tables, start.parent[0])
     tables.workflows.insert(serial, workflow)
     tables.size += workflow_size(workflow)
     tables.by_name.put(start.name, serial)

@@ -9,6 +9,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.tasks.family import WORKFLOW_SIGNAL
+from coord.core.workflows.cleanup import is_retained, plan_cleanup
 from coord.core.workflows.events import WorkflowEvent
 from coord.core.workflows.graph import NO_NODE, Graph
 from coord.core.workflows.history import note
@@ -158,6 +159,7 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
     workflow.undo = None
     tables.halted.discard(workflow.serial)
     note(ctx, tables, workflow, EventKind.ENDED, detail=state.name)
+    plan_cleanup(ctx, tables, workflow)
     arm(ctx, workflow)
     ctx.emit(WorkflowEvent.ENDED, workflow.name)
     tables.tasks.family.child_ended(workflow.serial, WORKFLOW_SIGNAL + workflow.name[1])
@@ -181,7 +183,7 @@ def due_of(workflow: Workflow) -> int:
     if workflow.state in TERMINAL:
         if workflow.kept or not workflow.retention_ms:  # without a retention, it is being purged
             return 0
-        return workflow.ended_ms + workflow.retention_ms
+        return 0 if is_retained(workflow) else workflow.ended_ms + workflow.retention_ms
     return workflow.deadline_ms if workflow.state in GOES_ON else workflow.revoked_ms
 
 

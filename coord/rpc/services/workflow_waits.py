@@ -10,7 +10,7 @@ import asyncio
 from coord.core.state import State
 from coord.core.workflows.events import WorkflowEvent
 from coord.core.workflows.queries import WorkflowInfo, get_workflow
-from coord.core.workflows.states import TERMINAL
+from coord.core.workflows.states import NOT_ENDED, TERMINAL
 from coord.pb import workflow_pb2 as pb
 from coord.rpc.call import Call, Handler
 from coord.rpc.services.context import Backend, checked
@@ -69,12 +69,14 @@ class WorkflowWaits:
 
 def _subject(call: Call, request: pb.WaitWorkflowRequest) -> Subject:
     """Return what happens when the call may be answered."""
-    kind = WorkflowEvent.CHANGED if request.after_revision else WorkflowEvent.ENDED
+    every_change = request.after_revision or request.for_handlers
+    kind = WorkflowEvent.CHANGED if every_change else WorkflowEvent.ENDED
     return subject(kind, (call.namespace, request.id))
 
 
 def _is_enough(request: pb.WaitWorkflowRequest, info: WorkflowInfo | pb.WorkflowInfo) -> bool:
     """Return whether a workflow is as far as the caller waits for."""
-    if int(info.state) in _ENDED:
+    cleans_up = request.for_handlers and any(one.state in NOT_ENDED for one in info.handlers)
+    if int(info.state) in _ENDED and not cleans_up:
         return True
     return 0 < request.after_revision < info.mod_revision

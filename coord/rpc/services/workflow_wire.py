@@ -63,7 +63,9 @@ def workflow_response(
 
 def workflow_message(info: WorkflowInfo) -> pb.WorkflowInfo:
     """Return a workflow as a message, without its nodes."""
-    message = pb.WorkflowInfo(**_plain(info._asdict(), "attributes"))
+    message = pb.WorkflowInfo(**_plain(info._asdict(), "attributes", "handlers"))
+    for one in info.handlers:
+        message.handlers.add(**_plain(one._asdict(), "facts"), kind="handler")
     put_facts(info.attributes, message.attributes)
     return message
 

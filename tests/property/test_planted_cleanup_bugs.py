@@ -1,0 +1,58 @@
+"""The reference model and the simulator catch planted bugs in the cleanup of workflows."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from hypothesis import HealthCheck, Phase, settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from chaos.sim.plan import make_plan
+from chaos.sim.runner import run_one
+from coord.core.base.build import COMPILED
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.workflows import cleanup, transitions
+from coord.core.workflows.states import WorkflowState
+from tests.property.test_workflow_model import Workflows
+
+pytestmark = [
+    pytest.mark.skipif(COMPILED, reason="the compiled core cannot be patched"),
+    pytest.mark.slow,
+]
+
+
+@pytest.fixture
+def no_exit_after_failure(monkeypatch):
+    """`on_exit` runs only after a success."""
+
+    def plan(ctx, tables, workflow):
+        cleanup.plan_cleanup(ctx, tables, workflow)
+        if workflow.state is not WorkflowState.COMPLETED:
+            workflow.handlers = tuple(one for one in workflow.handlers if one.name != "on_exit")
+
+    monkeypatch.setattr(transitions, "plan_cleanup", plan)
+
+
+@pytest.mark.usefixtures("no_exit_after_failure")
+def test_the_model_catches_a_missing_exit_handler():
+    until_found = settings(
+        max_examples=300,
+        stateful_step_count=20,
+        deadline=None,
+        derandomize=True,
+        database=None,
+        phases=[Phase.generate],
+        report_multiple_bugs=False,
+        suppress_health_check=list(HealthCheck),
+    )
+    with pytest.raises(AssertionError, match="on_exit"):
+        run_state_machine_as_test(Workflows, settings=until_found)
+
+
+@pytest.mark.usefixtures("no_exit_after_failure")
+def test_the_simulator_catches_a_missing_exit_handler():
+    plans = (
+        replace(make_plan(seed, profile="workflows"), level=HIGHEST_LEVEL) for seed in range(9)
+    )
+    assert any("on_exit never starts" in (run_one(plan).failure or "") for plan in plans)
