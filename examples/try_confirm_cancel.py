@@ -10,7 +10,7 @@ import asyncio
 from contextlib import suppress
 
 from agentnode import Agent, Node, PermanentError, Retry
-from coord.client import OnExhausted, WorkflowFailedError
+from coord.client import WorkflowFailedError
 from examples.playground import playground
 
 SOLD_OUT = {("room", "Venice")}
@@ -26,7 +26,7 @@ async def try_hold(city: str, what: str) -> str:
     return f"{what} in {city}"
 
 
-@agent.task(retry=Retry(20, on_exhausted=OnExhausted.ASK))
+@agent.task(retry=Retry(20))
 async def confirm(hold: str) -> str:
     """Once one hold is confirmed, all must be. So a failure waits for an operator."""
     return f"confirmed {hold}"
