@@ -71,7 +71,9 @@ class WorkflowHandle(Generic[R]):
         any time)."""
         workflows = await self._workflows()
         with slot_lent():
-            end = await workflows.wait_for_handlers(self.workflow_id, wait_ms=to_ms(timeout_ms))
+            end = await workflows.wait(
+                self.workflow_id, wait_ms=to_ms(timeout_ms), for_handlers=True
+            )
         check_handlers_finished(end)
         return end.handlers
 

@@ -145,6 +145,11 @@ class Workflow:
     def finished(self) -> bool:
         return self.state.finished
 
+    @property
+    def cleaned_up(self) -> bool:
+        """True if the workflow has ended and its handlers have finished, successfully or not."""
+        return self.finished and not any(one.state.may_run for one in self.handlers)
+
     def node(self, name: str) -> WorkflowNode:
         """Return a node by its name. Raises KeyError if there is none."""
         for node in self.nodes:

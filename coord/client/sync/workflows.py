@@ -158,6 +158,16 @@ class Workflows:
         which a node must answer. Raises NotFoundError when the workflow is not known."""
         return self._loop.run(self._inner.wait(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms))
 
+    def wait_for_handlers(
+        self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+    ) -> Workflow:
+        """Wait until a workflow has ended and its handlers `on_failure` and `on_exit` have
+        finished, and return it without its nodes. After `wait_ms` (default: any time) it is
+        returned as it is: look at `finished` and `handlers`."""
+        return self._loop.run(
+            self._inner.wait_for_handlers(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms)
+        )
+
     def watch(
         self, workflow_id: str, *, interval_ms: int = 200, timeout_ms: int | None = None
     ) -> Iterator[Workflow]:

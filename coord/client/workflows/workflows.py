@@ -237,27 +237,21 @@ class Workflows:
                 return found
 
     async def wait(
-        self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+        self,
+        workflow_id: str,
+        *,
+        wait_ms: int | None = None,
+        timeout_ms: int | None = None,
+        for_handlers: bool = False,
     ) -> Workflow:
         """Wait until a workflow has ended, and return it without its nodes. After `wait_ms`
         (default: any time) it is returned as it is: look at `finished`. `timeout_ms` is the time in
-        which a node must answer. Raises NotFoundError when the workflow is not known."""
+        which a node must answer. Raises NotFoundError when the workflow is not known. With
+        `for_handlers`, also wait until its handlers `on_failure` and `on_exit` have finished."""
         end = end_of_wait(wait_ms)
         while True:
-            found = await self._wait(workflow_id, 0, end, timeout_ms)
-            if found.finished or (end is not None and end.remaining_ms <= 0):
-                return found
-
-    async def wait_for_handlers(
-        self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
-    ) -> Workflow:
-        """Wait until a workflow has ended and its handlers `on_failure` and `on_exit` have
-        finished, and return it without its nodes. After `wait_ms` (default: any time) it is
-        returned as it is: look at `finished` and `handlers`."""
-        end = end_of_wait(wait_ms)
-        while True:
-            found = await self._wait(workflow_id, 0, end, timeout_ms, for_handlers=True)
-            is_done = found.finished and not any(one.state.may_run for one in found.handlers)
+            found = await self._wait(workflow_id, 0, end, timeout_ms, for_handlers=for_handlers)
+            is_done = found.cleaned_up if for_handlers else found.finished
             if is_done or (end is not None and end.remaining_ms <= 0):
                 return found
 
@@ -564,17 +558,15 @@ class Workflows:
         after: int,
         end: Deadline | None,
         timeout_ms: int | None,
-        *,
-        for_handlers: bool = False,
+        **more: Any,
     ) -> Workflow:
         """Wait at a node for a change after a revision, or for the end, but not for long."""
         wait_ms = clock.poll_ms()
         if end is not None:
             wait_ms = max(0, min(wait_ms, end.remaining_ms))
         request = pb.WaitWorkflowRequest(
-            id=workflow_id, after_revision=after, wait_ms=wait_ms, without_nodes=True
+            id=workflow_id, after_revision=after, wait_ms=wait_ms, without_nodes=True, **more
         )
-        request.for_handlers = for_handlers
         reply = await self._core.read(methods.WAIT_WORKFLOW, request, timeout_ms, wait_ms=wait_ms)
         return workflow_from(reply.workflow)
 

@@ -132,7 +132,7 @@ def child_ended(
             result = _outcome_of(ctx, tables, child) if is_done else None
             _keep_outcome(tables, workflow, place, unit, result)
             node.live -= 1
-            if workflow.undoes_children:
+            if workflow.undoable:
                 ctx.next_revision()  # its own place in the order of compensation
             failed = "" if result is not None else child.name[1]
             count_unit(ctx, tables, workflow, place, node, unit, failed)
