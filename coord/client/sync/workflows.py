@@ -151,21 +151,21 @@ class Workflows:
         )
 
     def wait(
-        self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
+        self,
+        workflow_id: str,
+        *,
+        wait_ms: int | None = None,
+        timeout_ms: int | None = None,
+        for_handlers: bool = False,
     ) -> Workflow:
         """Wait until a workflow has ended, and return it without its nodes. After `wait_ms`
         (default: any time) it is returned as it is: look at `finished`. `timeout_ms` is the time in
-        which a node must answer. Raises NotFoundError when the workflow is not known."""
-        return self._loop.run(self._inner.wait(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms))
-
-    def wait_for_handlers(
-        self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
-    ) -> Workflow:
-        """Wait until a workflow has ended and its handlers `on_failure` and `on_exit` have
-        finished, and return it without its nodes. After `wait_ms` (default: any time) it is
-        returned as it is: look at `finished` and `handlers`."""
+        which a node must answer. Raises NotFoundError when the workflow is not known. With
+        `for_handlers`, also wait until its handlers `on_failure` and `on_exit` have finished."""
         return self._loop.run(
-            self._inner.wait_for_handlers(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms)
+            self._inner.wait(
+                workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms, for_handlers=for_handlers
+            )
         )
 
     def watch(

@@ -553,19 +553,14 @@ class Workflows:
         return (await self._core.write(methods.UPGRADE_WORKFLOW, build, timeout_ms)).digest
 
     async def _wait(
-        self,
-        workflow_id: str,
-        after: int,
-        end: Deadline | None,
-        timeout_ms: int | None,
-        **more: Any,
+        self, workflow_id: str, after: int, end: Deadline | None, timeout_ms: int | None, **kw: Any
     ) -> Workflow:
         """Wait at a node for a change after a revision, or for the end, but not for long."""
         wait_ms = clock.poll_ms()
         if end is not None:
             wait_ms = max(0, min(wait_ms, end.remaining_ms))
         request = pb.WaitWorkflowRequest(
-            id=workflow_id, after_revision=after, wait_ms=wait_ms, without_nodes=True, **more
+            id=workflow_id, after_revision=after, wait_ms=wait_ms, without_nodes=True, **kw
         )
         reply = await self._core.read(methods.WAIT_WORKFLOW, request, timeout_ms, wait_ms=wait_ms)
         return workflow_from(reply.workflow)

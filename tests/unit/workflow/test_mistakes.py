@@ -162,7 +162,7 @@ NODES = [
         "loop of a time",
         "{sleep_ms: 5, loop: {until: {fact: new.x, equals: 1}, max_iterations: 1}}",
         "{until",
-        "only tasks are repeated: remove loop",
+        "only tasks and workflows are repeated: remove loop",
     ),
     (
         "endless loop",
