@@ -20,7 +20,7 @@ from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, sp
 from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import groups, spec_message
-from coord.workflow.expressions import Items, Placeholder
+from coord.workflow.expressions import Item, Items, Placeholder
 
 P = ParamSpec("P")
 Others = ParamSpec("Others")
@@ -156,7 +156,8 @@ class TaskFunction(Generic[P, R]):
 
     def node_options(self) -> Mapping[str, Any]:
         """Return the options of the tasks, as a node of a workflow has them."""
-        return node_options(self.name, self._options, {})
+        undone = {name: Item() for name in self._signature.names[:1]}
+        return node_options(self.name, self._signature, self._options, undone)
 
     def as_handler(self, option: str) -> tuple[Mapping[str, Any], Mapping[str, Rate]]:
         """Return the options of the tasks as the `on_failure` or `on_exit` handler of a workflow,

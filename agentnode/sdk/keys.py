@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
 
+from coord.workflow.expressions import Placeholder
+
 
 @dataclass(frozen=True, slots=True)
 class ArgumentKey:
@@ -20,9 +22,10 @@ class ArgumentKey:
 Key = ArgumentKey | Callable[..., str | int | UUID | None]
 
 
-def key(path: str) -> ArgumentKey:
+def key(path: str) -> Any:
     """Return the key that is an argument of the task, as `key("user")`, or a part of one, as
-    `key("request.user_id")`. None stands for no key."""
+    `key("request.user_id")`. None stands for no key. It can also be the value of a label, or
+    `delay_ms`."""
     if not all(part.isidentifier() for part in path.split(".")):
         raise ValueError(
             f'a key is an argument or a part of one, as "request.user_id", not {path!r}'
@@ -30,8 +33,10 @@ def key(path: str) -> ArgumentKey:
     return ArgumentKey(path)
 
 
-def checked_key(source: object, names: Sequence[str]) -> Key:
+def checked_key(source: object, names: Sequence[str]) -> Key | Placeholder:
     """Return the key if it can be found in arguments of these names. Raises TypeError otherwise."""
+    if isinstance(source, Placeholder):  # a value in the function of a workflow
+        return source
     if isinstance(source, ArgumentKey):
         needed = [source.path.partition(".")[0]]
     elif callable(source):
@@ -50,16 +55,22 @@ def key_of(source: Key | str, arguments: Mapping[str, Any]) -> str:
     that is no key."""
     if isinstance(source, str):
         return source
-    if isinstance(source, ArgumentKey):
-        value = _part(source, arguments)
-    else:
-        value = source(**{name: arguments[name] for name in inspect.signature(source).parameters})
+    value = value_of(source, arguments)
     if value is None:
         return ""
     if isinstance(value, bool) or not isinstance(value, str | int | UUID):
         kind = type(value).__name__
         raise TypeError(f"{_shown(source)} is a {kind}, but a key is a text or a whole number")
     return str(value)
+
+
+def value_of(source: Key, arguments: Mapping[str, Any]) -> Any:
+    """Return what a key names in these arguments."""
+    if isinstance(source, Placeholder):
+        raise TypeError(f"{source.what} has a value only in a workflow: use .node() or .map()")
+    if isinstance(source, ArgumentKey):
+        return _part(source, arguments)
+    return source(**{name: arguments[name] for name in inspect.signature(source).parameters})
 
 
 def _part(source: ArgumentKey, arguments: Mapping[str, Any]) -> Any:

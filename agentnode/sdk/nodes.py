@@ -19,6 +19,7 @@ import pydantic
 
 from agentnode.draft import current
 from agentnode.durations import Duration, Share, to_ms, to_permille
+from agentnode.sdk.computed import split_computed
 from agentnode.sdk.options import rates_of, spec_of
 from agentnode.sdk.signature import TaskSignature
 from agentnode.values import ValueType
@@ -140,7 +141,8 @@ def wait_for(
 
 
 def delay(duration_ms: Duration) -> Node[None]:
-    """Add a time to wait: `remind.node().after(delay(days(3)))`."""
+    """Add a time to wait: `remind.node().after(delay(days(3)))`. It can come from the data:
+    `delay(order.wait)`."""
     return _added(Node(current().free_name("delay"), {"sleep_ms": to_ms(duration_ms)}))
 
 
@@ -164,7 +166,7 @@ def task_node(
         given = signature.given(args, kwargs)
     except TypeError as error:
         raise TypeError(f"{name}: {error}") from None
-    does = node_options(name, options, given)
+    does = node_options(name, signature, options, given)
     if draft.budget:
         does["limits"] = {draft.budget: 1, **does.get("limits", {})}
     node: Node[Any] = Node(draft.free_name(name), does, signature.result_type)
@@ -173,19 +175,24 @@ def task_node(
     return draft.add(node)
 
 
-def node_options(name: str, options: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+def node_options(
+    name: str, signature: TaskSignature, options: Mapping[str, Any], given: Mapping[str, Any]
+) -> dict[str, Any]:
     """Return the options of a task function as a node has them in a file."""
     try:
-        spec = spec_of(options, b"", given)
+        known, computed = split_computed(options, given, signature.annotation)
+        spec = spec_of(known, b"", given)
     except (TypeError, KeyError) as error:
-        if any(isinstance(one, Placeholder) for one in given.values()) or not given:
+        if any(_is_open(one) for one in given.values()):
             raise TypeError(
-                f"{name}: a key that follows from the arguments is not known before the workflow"
-                f" runs: give one with {name}.options(concurrency_key=...), fairness_key or"
-                " affinity_key"
+                f"{name}: this key is not known before the workflow runs: name a field with"
+                f' key("argument.field"), or give one with {name}.options(concurrency_key=...),'
+                " fairness_key or affinity_key"
             ) from None
         raise TypeError(f"{name}: {error}") from None
     found = task_data(spec_message(spec))
+    for (*above, option), value in computed.items():
+        (found["labels"] if above else found)[option] = value
     return {field: value for field, value in found.items() if field not in _NOT_OF_NODES}
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import difflib
 import functools
+import math
 import typing
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, asdict, dataclass
@@ -13,9 +14,11 @@ from typing import Any, Final, TypeVar
 import pydantic
 
 from agentnode.durations import Duration, Share, to_ms
-from agentnode.sdk.keys import Key, checked_key, key_of
+from agentnode.sdk.keys import ArgumentKey, Key, checked_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
+from coord.client.tasks.needs import strategy_of
+from coord.workflow.expressions import Placeholder
 
 _NOT_HERE: Final = {
     "payload": "the payload is made of the arguments",
@@ -28,6 +31,7 @@ _NOT_HERE: Final = {
 HEDGE: Final = "hedge_after_ms"
 _NO_FIELDS: Final = frozenset({"rate", HEDGE})  # of `TaskSpec`
 _KEYS: Final = frozenset({"concurrency_key", "fairness_key", "affinity_key"})
+_FROM_DATA: Final = (ArgumentKey, Placeholder)
 # What a task without the key cannot have.
 _WITH_KEY: Final = {
     "concurrency_key": ("concurrency_limit", "concurrency_strategy"),
@@ -54,16 +58,18 @@ class Retry:
 
 @dataclass(frozen=True, slots=True)
 class Concurrency:
-    """The number of tasks with the same key that may run at a time. `strategy` is the fate of a new
-    task, or of others, while that many are unfinished."""
+    """The number of tasks, or workflows, with the same key that may run at a time. `strategy` says
+    what happens while that many are unfinished. It is a `ConcurrencyStrategy` or its name: with
+    "ordered", they run in submission order."""
 
     key: Key
     _: KW_ONLY
     limit: int = 1
-    strategy: ConcurrencyStrategy = ConcurrencyStrategy.QUEUE
+    strategy: ConcurrencyStrategy | str = ConcurrencyStrategy.QUEUE
 
     def __post_init__(self) -> None:
         _check_limit(self.limit)
+        strategy_of(self.strategy)
 
 
 class FunctionOptions(TaskOptions, total=False):
@@ -108,6 +114,11 @@ def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, 
     found: dict[str, Any] = {
         name: key_of(options[name], arguments) for name in _KEYS & options.keys()
     }
+    if isinstance(options.get("delay_ms"), _FROM_DATA):
+        found["delay_ms"] = _delay_ms(value_of(options["delay_ms"], arguments))
+    if labels := options.get("labels"):
+        values = {name: (one, key_of(one, arguments)) for name, one in labels.items()}
+        found["labels"] = {name: text for name, (one, text) in values.items() if text or one == ""}
     for name, dependent in _WITH_KEY.items():
         if not found.get(name, "-"):
             found |= dict.fromkeys(dependent, 0)
@@ -115,6 +126,25 @@ def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, 
         found["limits"] = {**(options.get("limits") or {}), _rate_limit(options): 1}
     fields = {name: one for name, one in {**options, **found}.items() if name not in _NO_FIELDS}
     return TaskSpec(payload=payload, **fields)
+
+
+def _delay_ms(value: Any) -> int:
+    delay_ms: object = 0 if value is None else to_ms(value)
+    if isinstance(delay_ms, bool) or not isinstance(delay_ms, int | float) or delay_ms < 0:
+        raise TypeError(f"delay_ms is a timedelta or milliseconds, 0 or more, not {value!r}")
+    return math.ceil(delay_ms)
+
+
+def keys_of_workflow(options: Mapping[str, Any], arguments: Sequence[str]) -> dict[str, Any]:
+    """Return the options `concurrency` and `fairness` of a workflow by the fields of a file."""
+    found = _concurrency(options["concurrency"], "all") if "concurrency" in options else {}
+    if "fairness" in options:
+        found["fairness_key"] = _not_fixed(options["fairness"])
+    if "concurrency_strategy" in found:
+        found["concurrency_strategy"] = ConcurrencyStrategy(
+            found["concurrency_strategy"]
+        ).name.lower()
+    return {name: _checked(name, one, arguments) for name, one in found.items()}
 
 
 def rates_of(options: Mapping[str, Any]) -> dict[str, Rate]:
@@ -135,7 +165,7 @@ def _concurrency(value: object, task_name: str) -> dict[str, Any]:
     return {
         "concurrency_key": _not_fixed(rule.key),
         "concurrency_limit": rule.limit,
-        "concurrency_strategy": rule.strategy,
+        "concurrency_strategy": strategy_of(rule.strategy),
     }
 
 
@@ -169,6 +199,16 @@ def _not_fixed(source: object) -> object:
 def _checked(name: str, value: object, arguments: Sequence[str]) -> object:
     if name in _KEYS and not isinstance(value, str):
         return checked_key(value, arguments)
+    if name == "delay_ms" and isinstance(value, _FROM_DATA):
+        return checked_key(value, arguments)
+    if name == "labels" and isinstance(value, Mapping):
+        computed = {label: one for label, one in value.items() if isinstance(one, _FROM_DATA)}
+        if computed:
+            _checked(name, {**value, **dict.fromkeys(computed, "")}, arguments)
+            return {
+                **value,
+                **{label: checked_key(one, arguments) for label, one in computed.items()},
+            }
     if name in _NOT_HERE:
         raise TypeError(f"there is no option {name!r}: {_NOT_HERE[name]}")
     adapter = _adapters().get(name)

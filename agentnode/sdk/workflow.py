@@ -13,10 +13,13 @@ from agentnode.parenthood import submit_as_child
 from agentnode.prerequisites import limits_defined
 from agentnode.results import Results
 from agentnode.sdk.budgets import Budget
+from agentnode.sdk.computed import workflow_keys
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.fields import TypedInput
 from agentnode.sdk.function import TaskFunction
+from agentnode.sdk.keys import Key
 from agentnode.sdk.nodes import Node, give_input
+from agentnode.sdk.options import Concurrency, keys_of_workflow
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
 from agentnode.values import ValueType
@@ -29,6 +32,7 @@ R = TypeVar("R")
 
 _GUARDS: Final = ("max_tasks", "max_depth", "max_repeats")
 _HANDLERS: Final = ("on_failure", "on_exit")
+_KEYS: Final = ("concurrency", "fairness")
 
 
 class WorkflowOptions(TypedDict, total=False):
@@ -36,6 +40,8 @@ class WorkflowOptions(TypedDict, total=False):
 
     deadline: Duration  # from its start; what is not done then is cancelled
     budget: Budget
+    concurrency: Concurrency | int  # of its runs; a number: so many at a time, whatever their input
+    fairness: Key  # the tenant of all its tasks
     max_tasks: int
     max_depth: int  # of workflows in workflows
     max_repeats: int  # of tasks with the same type and input that tasks add
@@ -53,6 +59,7 @@ def workflow_options(options: WorkflowOptions) -> dict[str, Any]:
     guards = {name: options[name] for name in _GUARDS if name in options}
     found: dict[str, Any] = {"deadline_ms": to_ms(options.get("deadline", 0))}
     found |= _cleanup_options(options)
+    found |= {name: one for name, one in options.items() if name in _KEYS}
     return {**found, "guards": guards} if guards else found
 
 
@@ -86,7 +93,8 @@ class WorkflowFunction(Generic[P, R]):
         self.name = name
         self._signature = TaskSignature(function)
         self._connections = connections
-        self._options = options
+        self._options = {name: one for name, one in options.items() if name not in _KEYS}
+        self._keys = keys_of_workflow(options, self._signature.names)
         self._budget = budget
 
     def __repr__(self) -> str:
@@ -208,9 +216,11 @@ class WorkflowFunction(Generic[P, R]):
     def _drawn(self) -> tuple[Draft, Node[Any] | None]:
         """The nodes that the function has added, and the one that it returns."""
         budget = 0 if self._budget is None else self._budget.amount
-        draft = Draft(self.name, budget=budget, **self._options)
         names, kind = self._signature.names, self._signature.annotation
         inputs = {one: TypedInput(one if len(names) > 1 else "*", kind(one), one) for one in names}
+        draft = Draft(
+            self.name, budget=budget, **self._options, **workflow_keys(self._keys, inputs)
+        )
         with drawing(draft):
             output = self.function(**inputs)
         if output is not None and not isinstance(output, Node):

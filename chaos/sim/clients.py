@@ -16,6 +16,7 @@ from chaos.sim.clock import SimClock
 from chaos.sim.flows import Flowing
 from chaos.sim.invariants import Violation
 from chaos.sim.journals import Journaling, journal_for
+from chaos.sim.order import Ordering
 from chaos.sim.plan import SimPlan
 from chaos.sim.promises import Promises
 from chaos.sim.scheduling import QUEUE, Scheduling
@@ -95,6 +96,7 @@ class SimClient:
         self._waiting = Waiting(plan, number, promises.signals)
         self._flows = Flowing(plan, number, promises.flows)
         self._parenting = Parenting(plan, number, promises.families)
+        self._ordering = Ordering(plan, number)
         self._process = number
         self._made = 0
         self._target = self._rng.choice(plan.all_ids)
@@ -200,7 +202,7 @@ class SimClient:
         if gang:
             payloads = payloads[:1] * gang  # equal, so that they have one type
         else:
-            needs = self._scheduling.sticky(needs)
+            needs = self._ordering.needs(self._scheduling.sticky(needs))
         labels = self._scheduling.labels()
         raw = task_pb2.SubmitRequest(
             tasks=[
@@ -282,6 +284,7 @@ class SimClient:
     def _workflow(self) -> None:
         """Start a workflow, or deal with one that runs."""
         kind, raw = self._flows.next_request(self._new_value())
+        self._ordering.add_key(raw)
         self._parenting.name_parent(raw, self._tasks)
 
         def finish(reply: Any) -> tuple[bool, Any]:

@@ -21,6 +21,7 @@ from chaos.sim.children import Families
 from chaos.sim.flows import Flows
 from chaos.sim.invariants import Violation
 from chaos.sim.journals import Deeds
+from chaos.sim.order import check_order
 from chaos.sim.plan import MAX_RATE
 from chaos.sim.rules import Credentials
 from chaos.sim.waits import Signals
@@ -128,6 +129,7 @@ class Promises:
         self.signals.check_state(state)
         self.flows.check_state(state)
         self.families.check_state(state)
+        check_order(state)
         types = [task.type for task in tasks.values() if _is_first_of_its_type(task)]
         if len(set(types)) != len(types):
             twice = next(one for one in types if types.count(one) > 1)

@@ -190,9 +190,9 @@ OPTIONS: Final[dict[str, Any]] = {
         typer.Option(
             "--concurrency-strategy",
             parser=WORDS["concurrency_strategy"],
-            metavar="queue|cancel-newest|cancel-oldest|replace",
-            help="If its key is in use: it waits, it is cancelled, the oldest task of the key is "
-            "cancelled, or those that wait are.",
+            metavar="STRATEGY",
+            help="What happens if its key is in use: queue, ordered, ordered-blocking, "
+            "cancel-newest, cancel-oldest or replace.",
             show_default="queue",
         ),
     ],

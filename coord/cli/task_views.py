@@ -127,7 +127,7 @@ def relatives_facts(found: Relatives) -> dict[str, object]:
 
 def _strategy(task: Task) -> str:
     """Return the word for the strategy of a task. A newer cluster may have others."""
-    number = task.spec.concurrency_strategy
+    number = int(task.spec.concurrency_strategy)
     known = {int(one): one.name.lower().replace("_", "-") for one in ConcurrencyStrategy}
     return known.get(number, str(number))
 

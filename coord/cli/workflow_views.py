@@ -36,6 +36,10 @@ def workflow_json(workflow: Workflow) -> dict[str, Any]:
         "parent_id": workflow.parent_id,
         "started_by": workflow.started_by,
         "attributes": dict(workflow.attributes),
+        "concurrency_key": workflow.concurrency_key,
+        "fairness_key": workflow.fairness_key,
+        "queued": workflow.queued,
+        "blocks_key": workflow.blocks_key,
         "node_count": workflow.node_count,
         "nodes_ended": workflow.nodes_ended,
         "started_unix_ms": workflow.started_unix_ms,
@@ -106,12 +110,18 @@ def workflow_facts(workflow: Workflow) -> dict[str, object]:
         "error": Lines(workflow.error),
         "result": result,
         "attributes": pairs_text(workflow.attributes),
+        "concurrency key": workflow.concurrency_key and workflow.concurrency_key + _turn(workflow),
+        "fairness key": workflow.fairness_key,
         "part of": workflow.parent_id,
         "started": moment(workflow.started_unix_ms),
         "started by": workflow.started_by,
         "deadline": moment(workflow.deadline_unix_ms),
         "ended": moment(workflow.ended_unix_ms),
     }
+
+
+def _turn(workflow: Workflow) -> str:
+    return " (queued)" if workflow.queued else " (blocks its key)" if workflow.blocks_key else ""
 
 
 NODE_ROW: Final = (
@@ -212,7 +222,7 @@ def workflow_row(workflow: Workflow) -> tuple[object, ...]:
     return (
         workflow.workflow_id,
         workflow.name,
-        str(workflow.state),
+        str(workflow.state) + _turn(workflow),
         f"{workflow.nodes_ended}/{workflow.node_count}",
         moment(workflow.started_unix_ms),
         duration(max(0, took_ms)) if workflow.ended_unix_ms else "",

@@ -84,6 +84,10 @@ class ConcurrencyStrategy(IntEnum):
     """The oldest of the others is cancelled, whether it runs or waits."""
     REPLACE = 3
     """All that wait are cancelled, also if the key has room. Those that run go on."""
+    ORDERED = 4
+    """The new task waits until the older ones have finished, including their retries and waits."""
+    ORDERED_BLOCKING = 5
+    """The same, but a dead task blocks the key until it is retried or cancelled."""
 
 
 class ErrorClass(IntEnum):
@@ -132,7 +136,7 @@ class TaskSpec:
     deadline_ms: int = 0  # when it should be done, for queues with the order DEADLINE
     weight: int = 0  # for queues with the order COST, which hand out
     size: int = 0  # the smallest weight + size / speed first
-    concurrency_strategy: int = 0  # a ConcurrencyStrategy
+    concurrency_strategy: int | str = 0  # a ConcurrencyStrategy, or its name: "ordered"
     affinity_key: str = ""  # tasks with the same key go to the same worker; it is waited for
     affinity_wait_ms: int = 0  # so long at most, then any worker may take the task; 0 = 3000
     payload_form: int = field(default=0, compare=False)  # a PayloadForm
@@ -178,7 +182,7 @@ class TaskOptions(TypedDict, total=False):
     deadline_ms: Duration
     weight: int
     size: int
-    concurrency_strategy: int
+    concurrency_strategy: int | str
     affinity_key: str
     affinity_wait_ms: Duration
     payload_form: int

@@ -140,6 +140,10 @@ class Workflow:
     node_count: int
     nodes_ended: int
     handlers: tuple[WorkflowNode, ...] = ()  # on_failure and on_exit, once it has ended
+    concurrency_key: str = ""
+    fairness_key: str = ""
+    queued: bool = False  # it waits for its turn at the concurrency key
+    blocks_key: bool = False  # it has failed, and keeps the workflows with its key waiting
 
     @property
     def finished(self) -> bool:

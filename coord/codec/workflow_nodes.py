@@ -20,6 +20,7 @@ from coord.core.workflows.definitions import (
     Edge,
     FactValue,
     Guards,
+    Keys,
     Loop,
     MapOver,
     Node,
@@ -62,7 +63,13 @@ def definition_in(m: pb.WorkflowDefinition) -> Definition:
             spec_in(m.on_exit.task) if m.HasField("on_exit") else None,
             m.keep_children,
         ),
+        keys=_keys_in(m.keys) if m.HasField("keys") else None,
     )
+
+
+def _keys_in(m: pb.WorkflowKeys) -> Keys:
+    computed = tuple([_argument_in(one) for one in m.computed])
+    return Keys(computed, m.concurrency_limit, m.concurrency_strategy)
 
 
 def node_in(m: pb.NodeSpec) -> Node:
@@ -81,6 +88,7 @@ def node_in(m: pb.NodeSpec) -> Node:
         Loop(_condition_in(loop.until, 0), loop.max_iterations) if m.HasField("loop") else None,
         spec_in(m.compensate.task) if m.HasField("compensate") else None,
         tuple([_argument_in(one) for one in m.input]),
+        computed=tuple([_argument_in(one) for one in m.computed]),
     )
 
 

@@ -23,6 +23,8 @@ class ConcurrencyStrategy(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     CONCURRENCY_STRATEGY_CANCEL_NEWEST: _ClassVar[ConcurrencyStrategy]
     CONCURRENCY_STRATEGY_CANCEL_OLDEST: _ClassVar[ConcurrencyStrategy]
     CONCURRENCY_STRATEGY_REPLACE: _ClassVar[ConcurrencyStrategy]
+    CONCURRENCY_STRATEGY_ORDERED: _ClassVar[ConcurrencyStrategy]
+    CONCURRENCY_STRATEGY_ORDERED_BLOCKING: _ClassVar[ConcurrencyStrategy]
 
 class UseOutcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -39,6 +41,8 @@ CONCURRENCY_STRATEGY_QUEUE: ConcurrencyStrategy
 CONCURRENCY_STRATEGY_CANCEL_NEWEST: ConcurrencyStrategy
 CONCURRENCY_STRATEGY_CANCEL_OLDEST: ConcurrencyStrategy
 CONCURRENCY_STRATEGY_REPLACE: ConcurrencyStrategy
+CONCURRENCY_STRATEGY_ORDERED: ConcurrencyStrategy
+CONCURRENCY_STRATEGY_ORDERED_BLOCKING: ConcurrencyStrategy
 USE_OUTCOME_NONE: UseOutcome
 USE_OUTCOME_SUCCESS: UseOutcome
 USE_OUTCOME_FAULT: UseOutcome

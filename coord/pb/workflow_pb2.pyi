@@ -1,4 +1,5 @@
 from coord.pb import common_pb2 as _common_pb2
+from coord.pb import scheduling_pb2 as _scheduling_pb2
 from coord.pb import task_spec_pb2 as _task_spec_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
@@ -255,7 +256,7 @@ class Argument(_message.Message):
     def __init__(self, name: _Optional[str] = ..., node: _Optional[str] = ..., input: _Optional[str] = ..., value: _Optional[bytes] = ..., item: _Optional[bool] = ..., fact_of: _Optional[str] = ..., field: _Optional[str] = ..., in_list: _Optional[bool] = ...) -> None: ...
 
 class NodeSpec(_message.Message):
-    __slots__ = ("name", "after", "join", "when", "args", "input", "task", "approve", "wait", "workflow", "map", "loop", "compensate")
+    __slots__ = ("name", "after", "join", "when", "args", "input", "task", "approve", "wait", "workflow", "map", "loop", "compensate", "computed")
     NAME_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     JOIN_FIELD_NUMBER: _ClassVar[int]
@@ -269,6 +270,7 @@ class NodeSpec(_message.Message):
     MAP_FIELD_NUMBER: _ClassVar[int]
     LOOP_FIELD_NUMBER: _ClassVar[int]
     COMPENSATE_FIELD_NUMBER: _ClassVar[int]
+    COMPUTED_FIELD_NUMBER: _ClassVar[int]
     name: str
     after: _containers.RepeatedCompositeFieldContainer[Edge]
     join: int
@@ -282,7 +284,18 @@ class NodeSpec(_message.Message):
     map: MapSpec
     loop: LoopSpec
     compensate: TaskNode
-    def __init__(self, name: _Optional[str] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., when: _Optional[_Union[Condition, _Mapping]] = ..., args: _Optional[bytes] = ..., input: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., task: _Optional[_Union[TaskNode, _Mapping]] = ..., approve: _Optional[_Union[ApprovalNode, _Mapping]] = ..., wait: _Optional[_Union[WaitNode, _Mapping]] = ..., workflow: _Optional[_Union[ChildNode, _Mapping]] = ..., map: _Optional[_Union[MapSpec, _Mapping]] = ..., loop: _Optional[_Union[LoopSpec, _Mapping]] = ..., compensate: _Optional[_Union[TaskNode, _Mapping]] = ...) -> None: ...
+    computed: _containers.RepeatedCompositeFieldContainer[Argument]
+    def __init__(self, name: _Optional[str] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., when: _Optional[_Union[Condition, _Mapping]] = ..., args: _Optional[bytes] = ..., input: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., task: _Optional[_Union[TaskNode, _Mapping]] = ..., approve: _Optional[_Union[ApprovalNode, _Mapping]] = ..., wait: _Optional[_Union[WaitNode, _Mapping]] = ..., workflow: _Optional[_Union[ChildNode, _Mapping]] = ..., map: _Optional[_Union[MapSpec, _Mapping]] = ..., loop: _Optional[_Union[LoopSpec, _Mapping]] = ..., compensate: _Optional[_Union[TaskNode, _Mapping]] = ..., computed: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ...) -> None: ...
+
+class WorkflowKeys(_message.Message):
+    __slots__ = ("computed", "concurrency_limit", "concurrency_strategy")
+    COMPUTED_FIELD_NUMBER: _ClassVar[int]
+    CONCURRENCY_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    CONCURRENCY_STRATEGY_FIELD_NUMBER: _ClassVar[int]
+    computed: _containers.RepeatedCompositeFieldContainer[Argument]
+    concurrency_limit: int
+    concurrency_strategy: _scheduling_pb2.ConcurrencyStrategy
+    def __init__(self, computed: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., concurrency_limit: _Optional[int] = ..., concurrency_strategy: _Optional[_Union[_scheduling_pb2.ConcurrencyStrategy, str]] = ...) -> None: ...
 
 class Guards(_message.Message):
     __slots__ = ("max_tasks", "max_depth", "max_repeats")
@@ -295,7 +308,7 @@ class Guards(_message.Message):
     def __init__(self, max_tasks: _Optional[int] = ..., max_depth: _Optional[int] = ..., max_repeats: _Optional[int] = ...) -> None: ...
 
 class WorkflowDefinition(_message.Message):
-    __slots__ = ("name", "deadline_ms", "guards", "nodes", "output", "input_schema", "on_failure", "on_exit", "keep_children")
+    __slots__ = ("name", "deadline_ms", "guards", "nodes", "output", "input_schema", "on_failure", "on_exit", "keep_children", "keys")
     NAME_FIELD_NUMBER: _ClassVar[int]
     DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
     GUARDS_FIELD_NUMBER: _ClassVar[int]
@@ -305,6 +318,7 @@ class WorkflowDefinition(_message.Message):
     ON_FAILURE_FIELD_NUMBER: _ClassVar[int]
     ON_EXIT_FIELD_NUMBER: _ClassVar[int]
     KEEP_CHILDREN_FIELD_NUMBER: _ClassVar[int]
+    KEYS_FIELD_NUMBER: _ClassVar[int]
     name: str
     deadline_ms: int
     guards: Guards
@@ -314,7 +328,8 @@ class WorkflowDefinition(_message.Message):
     on_failure: TaskNode
     on_exit: TaskNode
     keep_children: bool
-    def __init__(self, name: _Optional[str] = ..., deadline_ms: _Optional[int] = ..., guards: _Optional[_Union[Guards, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., output: _Optional[str] = ..., input_schema: _Optional[bytes] = ..., on_failure: _Optional[_Union[TaskNode, _Mapping]] = ..., on_exit: _Optional[_Union[TaskNode, _Mapping]] = ..., keep_children: _Optional[bool] = ...) -> None: ...
+    keys: WorkflowKeys
+    def __init__(self, name: _Optional[str] = ..., deadline_ms: _Optional[int] = ..., guards: _Optional[_Union[Guards, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., output: _Optional[str] = ..., input_schema: _Optional[bytes] = ..., on_failure: _Optional[_Union[TaskNode, _Mapping]] = ..., on_exit: _Optional[_Union[TaskNode, _Mapping]] = ..., keep_children: _Optional[bool] = ..., keys: _Optional[_Union[WorkflowKeys, _Mapping]] = ...) -> None: ...
 
 class MapItem(_message.Message):
     __slots__ = ("payload", "fairness_key", "limits")
@@ -473,7 +488,7 @@ class WorkflowNode(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., attempts: _Optional[int] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., error: _Optional[str] = ..., total: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., live: _Optional[int] = ..., workflow_id: _Optional[str] = ..., iteration: _Optional[int] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., kind: _Optional[str] = ..., added_by: _Optional[str] = ..., asks: _Optional[int] = ..., decisions: _Optional[_Mapping[str, bool]] = ..., quorum: _Optional[int] = ..., question: _Optional[str] = ...) -> None: ...
 
 class WorkflowInfo(_message.Message):
-    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "node_count", "nodes_ended", "handlers")
+    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "node_count", "nodes_ended", "handlers", "concurrency_key", "fairness_key", "queued", "blocks_key")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -501,6 +516,10 @@ class WorkflowInfo(_message.Message):
     NODE_COUNT_FIELD_NUMBER: _ClassVar[int]
     NODES_ENDED_FIELD_NUMBER: _ClassVar[int]
     HANDLERS_FIELD_NUMBER: _ClassVar[int]
+    CONCURRENCY_KEY_FIELD_NUMBER: _ClassVar[int]
+    FAIRNESS_KEY_FIELD_NUMBER: _ClassVar[int]
+    QUEUED_FIELD_NUMBER: _ClassVar[int]
+    BLOCKS_KEY_FIELD_NUMBER: _ClassVar[int]
     id: str
     name: str
     digest: str
@@ -521,7 +540,11 @@ class WorkflowInfo(_message.Message):
     node_count: int
     nodes_ended: int
     handlers: _containers.RepeatedCompositeFieldContainer[WorkflowNode]
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ...) -> None: ...
+    concurrency_key: str
+    fairness_key: str
+    queued: bool
+    blocks_key: bool
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: _Optional[bool] = ..., blocks_key: _Optional[bool] = ...) -> None: ...
 
 class PutDefinitionRequest(_message.Message):
     __slots__ = ("header", "definition")

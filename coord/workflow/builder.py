@@ -21,6 +21,7 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle, depth_with, needed_by
 from coord.workflow.canonical import in_order
 from coord.workflow.compiling import compiled
+from coord.workflow.computed import Place, replace_options
 from coord.workflow.expressions import (
     Condition,
     Edge,
@@ -28,6 +29,7 @@ from coord.workflow.expressions import (
     Facts,
     Field,
     Input,
+    Item,
     Items,
     Placeholder,
     path_of,
@@ -50,11 +52,11 @@ class NodeBuilder(Placeholder):
     def __init__(self, name: str, does: Mapping[str, Any]) -> None:
         self.name = name
         self.what = f"the result of {name!r}"
-        self._data: dict[str, Any] = dict(does)
         self._after: list[Edge] = []
         self._given: list[Edge] = []  # the successes of nodes whose results it works on
         self._is_referred = False
         self._needed: list[str] = []  # that have to come before it, whether or not `after` says so
+        self._data: dict[str, Any] = replace_options(does, self._source)
 
     def __repr__(self) -> str:
         return f"<node {self.name!r}>"
@@ -179,7 +181,8 @@ class NodeBuilder(Placeholder):
     def compensate(self, task: HasOptions | None = None, /, **options: Any) -> Self:
         """Undo it with a task, if the workflow fails or is cancelled later. The task gets its
         result. It is a function with `@agent.task()`, or has these options."""
-        self._data["compensate"] = {**(task.node_options() if task else {}), **options}
+        given = {**(task.node_options() if task else {}), **options}
+        self._data["compensate"] = replace_options(given, self._source)
         return self
 
     @property
@@ -232,6 +235,22 @@ class NodeBuilder(Placeholder):
         json_bytes(value)
         return {"value": value}
 
+    def _source(self, place: Place, value: Any) -> Any:
+        """Return an option as it is in a file, also if its value comes from the data."""
+        if not isinstance(value, Placeholder):
+            return value
+        if isinstance(value, Input):
+            return {"input": path_of(value)}
+        if isinstance(value, Item | Items):
+            return {"item": value.path or True if isinstance(value, Item) else True}
+        if not isinstance(value, NodeBuilder | Field | Fact):
+            raise TypeError(f"{value.what} cannot be the value of {'.'.join(place)}")
+        node = value._referred() if isinstance(value, NodeBuilder) else value.node
+        self._needed.append(node)
+        if isinstance(value, Fact):
+            return {"fact": value.data["fact"]}
+        return {"node": node, "field": value.name} if isinstance(value, Field) else {"node": node}
+
     def _part_of_node(self, value: NodeBuilder | Field | Fact) -> dict[str, str]:
         node = value._referred() if isinstance(value, NodeBuilder) else value.node
         if node not in {edge.node for edge in self._given}:
@@ -245,7 +264,7 @@ class WorkflowBuilder:
     """A workflow that is being described. `options` are the fields of a file beside its nodes."""
 
     def __init__(self, name: str, **options: Any) -> None:
-        self._data = {"name": name, **options}
+        self._data = {"name": name, **replace_options(options, _of_input)}
         self.nodes: dict[str, NodeBuilder] = {}
         self._children: list[Bundle] = []
 
@@ -330,6 +349,11 @@ class WorkflowBuilder:
         return found
 
 
+def _of_input(place: Place, value: Any) -> Any:
+    """Return a key of a whole workflow as it is in a file."""
+    return {"input": path_of(value)} if isinstance(value, Input) else value
+
+
 def _nodes_in(condition: Any) -> Sequence[str]:
     """Return the nodes whose facts a condition names."""
     if isinstance(condition, list):
@@ -339,4 +363,14 @@ def _nodes_in(condition: Any) -> Sequence[str]:
     return [name for one in condition.values() for name in _nodes_in(one)]
 
 
-__all__ = ["Condition", "Edge", "Fact", "Field", "Input", "Items", "NodeBuilder", "WorkflowBuilder"]
+__all__ = [
+    "Condition",
+    "Edge",
+    "Fact",
+    "Field",
+    "Input",
+    "Item",
+    "Items",
+    "NodeBuilder",
+    "WorkflowBuilder",
+]

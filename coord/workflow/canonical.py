@@ -56,7 +56,7 @@ def _named(node: pb.NodeSpec) -> set[str]:
         return set()
     facts = [fact for one in (node.when, node.loop.until) for _, fact in comparisons(one)]
     found = {node.map.over, *[fact.node for fact in facts]}
-    found.update([one.node or one.fact_of for one in node.input])
+    found.update([one.node or one.fact_of for one in (*node.input, *node.computed)])
     return found - {"", node.name}
 
 

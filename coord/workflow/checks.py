@@ -11,6 +11,7 @@ from typing import Final
 
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.canonical import in_order, predecessors
+from coord.workflow.computed import place_of
 from coord.workflow.conditions import comparisons
 from coord.workflow.forms import DEFAULT_MAX_TASKS, MAX_DEPTH, MAX_NODES
 from coord.workflow.joins import Joins, too_high
@@ -67,6 +68,7 @@ class _Checker:
             yield from self._loop(node)
             yield from self._facts(node)
             yield from self._arguments(node)
+            yield from self._computed(node)
         yield from self._types_of_facts()
         yield from self._output()
         yield from self._counts()
@@ -203,6 +205,20 @@ class _Checker:
                 yield from self._comes_before(one.fact_of, node, path, "take a fact")
             elif one.item and not node.HasField("map"):
                 yield Problem("there is an item in a node with a map only: add map", path)
+
+    def _computed(self, node: pb.NodeSpec) -> Iterator[Problem]:
+        for one in node.computed:
+            place = place_of(one.name)
+            path: Path = ("nodes", node.name, *place)
+            if one.node or one.fact_of:
+                yield from self._comes_before(one.node or one.fact_of, node, path, "take a value")
+            if one.fact_of:
+                fact = pb.Condition.Fact(node=one.fact_of, name=one.field)
+                yield from self._known_fact(fact, path)
+            elif one.item and place[0] != "compensate" and not node.HasField("map"):
+                yield Problem("there is an item in a node with a map only: add map", path)
+            elif one.item and place[0] != "compensate" and node.map.batch > 1:
+                yield Problem("the items of a batch can differ in this value: remove batch", path)
 
     # ---- conditions
 

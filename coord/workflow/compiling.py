@@ -15,6 +15,7 @@ from coord.pb import scheduling_pb2, task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.canonical import arranged
 from coord.workflow.checks import graph_problems
+from coord.workflow.computed import drop_stand_ins, read_keys, take_computed
 from coord.workflow.conditions import condition_of
 from coord.workflow.enums import number_of
 from coord.workflow.forms import (
@@ -79,6 +80,7 @@ class _Reader:
                 found.guards.MergeFrom(pb.Guards(**form.guards.model_dump()))
             found.input_schema = self._schema(form.input_schema, ("input_schema",))
             self._cleanup(found, form)
+            read_keys(found, form, self.problems)
         if isinstance(nodes, dict):
             specs = [self.node(name, nodes[name]) for name in nodes]
             for node in self._after_map:
@@ -105,9 +107,11 @@ class _Reader:
             self.problems.append(Problem(text, path, of_key=has_no_space))
             self.unclear.add(name)
             return found
+        data = take_computed(found, data, path, self.problems)
         graph = {field: data[field] for field in data if field in GraphForm.model_fields}
         self._graph(found, graph, path)
         self._work(found, {field: data[field] for field in data if field not in graph}, path)
+        drop_stand_ins(found)
         return found
 
     # ---- where a node stands, and on what it works

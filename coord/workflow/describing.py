@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 
 from coord.pb import scheduling_pb2, task_spec_pb2
 from coord.pb import workflow_pb2 as pb
+from coord.workflow.computed import keys_data, put_computed
 from coord.workflow.conditions import condition_data
 from coord.workflow.enums import name_of
 from coord.workflow.requirements import text_of
@@ -28,12 +29,13 @@ _HANDLERS: Final = ("on_failure", "on_exit")
 def definition_data(definition: pb.WorkflowDefinition) -> dict[str, Any]:
     """Return the data of a definition. `coord.workflow.compiling` makes the same definition of
     it."""
-    found = _fields(definition, without=("nodes", "keep_children", *_HANDLERS))
+    found = _fields(definition, without=("nodes", "keys", "keep_children", *_HANDLERS))
     for name in _HANDLERS:
         if definition.HasField(name):
             found[name] = task_data(getattr(definition, name).task)
     if definition.keep_children:
         found["compensate_children"] = False
+    found |= keys_data(definition.keys)
     return {**found, "nodes": {node.name: node_data(node) for node in definition.nodes}}
 
 
@@ -58,6 +60,7 @@ def node_data(node: pb.NodeSpec) -> dict[str, Any]:
         found |= _args(node.args)
     if node.input:
         found["input"] = _arguments(node.input)
+    put_computed(found, node.computed)
     return found
 
 

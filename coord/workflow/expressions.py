@@ -145,6 +145,16 @@ class Items(Placeholder):
         self.what = f"the list of items of {node!r}"
 
 
+class Item(Placeholder):
+    """The item that a task of a map works on, or a dotted path within it. For a compensation, it is
+    the result that is undone. It can be a key, a label or a delay."""
+
+    what = "the item"
+
+    def __init__(self, path: str = "") -> None:
+        self.path = path
+
+
 class Field(Placeholder):
     """A field of the result of a node."""
 

@@ -109,6 +109,16 @@ def _short(value: str) -> str:
     return value
 
 
+def _item_path(value: Any) -> Any:
+    if value is not True and not isinstance(value, str):
+        raise wrong(f"item is true or the name of a field, not {shown(value)}")
+    return value is True or _name(value)
+
+
+def _key(value: Any) -> Any:
+    return _text(value) if isinstance(value, str) else value
+
+
 def _digest(value: str) -> str:
     if not _DIGEST.fullmatch(value):
         raise wrong(f"a digest has 64 hexadecimal digits, which {shown(value)} has not")
@@ -138,6 +148,9 @@ Conditions = Annotated[
 Labels = Annotated[dict[Name, Text], AfterValidator(_at_most(32))]
 Resources = Annotated[dict[Name, Amount], AfterValidator(_at_most(32))]
 Limits = Annotated[dict[Name, Amount], AfterValidator(_at_most(8))]
+Strategy = Literal[
+    "queue", "cancel_newest", "cancel_oldest", "replace", "ordered", "ordered_blocking"
+]
 
 
 class Form(BaseModel):
@@ -175,7 +188,7 @@ class TaskForm(Form):
     limits: Limits = {}
     concurrency_key: Text = ""
     concurrency_limit: Hint = 0
-    concurrency_strategy: Literal["queue", "cancel_newest", "cancel_oldest", "replace"] = "queue"
+    concurrency_strategy: Strategy = "queue"
     fairness_key: Text = ""
     affinity_key: Text = ""
     affinity_wait_ms: Duration = 0
@@ -248,6 +261,17 @@ class ArgumentForm(Form):
     item: Literal[True] | None = None
 
 
+class SourceForm(Form):
+    """Where the value of a computed option comes from: one of these. `input`, `item` and `field`
+    are dotted paths."""
+
+    node: Name | None = None
+    field: Name | None = None
+    fact: Name | None = None
+    input: Name | None = None
+    item: Annotated[Any, AfterValidator(_item_path)] = None
+
+
 class SleepForm(Form):
     """A time that a workflow waits."""
 
@@ -289,4 +313,8 @@ class DefinitionForm(Form):
     on_failure: TaskForm | None = None
     on_exit: TaskForm | None = None
     compensate_children: bool = True
+    concurrency_key: Annotated[Any, AfterValidator(_key)] = ""
+    concurrency_limit: Hint = 0
+    concurrency_strategy: Strategy = "queue"
+    fairness_key: Annotated[Any, AfterValidator(_key)] = ""
     nodes: dict[str, Any]

@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import Any, Final, cast
 
 from coord.client.durations import to_ms
-from coord.client.types import TaskSpec
+from coord.client.types import ConcurrencyStrategy, TaskSpec
 from coord.pb import scheduling_pb2 as pb
 from coord.workflow.requirements import requirement_of, text_of
 
@@ -30,6 +30,18 @@ def has_needs(spec: TaskSpec) -> bool:
     return any(_needs_of(spec))
 
 
+def strategy_of(strategy: int | str) -> int:
+    """Return a concurrency strategy that is given by its number or its name. Raises ValueError for
+    an unknown name."""
+    if not isinstance(strategy, str):
+        return strategy
+    found = ConcurrencyStrategy.__members__.get(strategy.upper().replace("-", "_"))
+    if found is None:
+        known = ", ".join(one.name.lower() for one in ConcurrencyStrategy)
+        raise ValueError(f"there is no concurrency strategy {strategy!r}: use one of {known}")
+    return found
+
+
 def needs_message(spec: TaskSpec) -> pb.Needs:
     """Return the message. Raises ValueError for a condition that cannot be read."""
     if isinstance(spec.requires, str):
@@ -41,7 +53,7 @@ def needs_message(spec: TaskSpec) -> pb.Needs:
         concurrency_key=spec.concurrency_key,
         concurrency_limit=spec.concurrency_limit or (1 if spec.concurrency_key else 0),
         fairness_key=spec.fairness_key,
-        concurrency_strategy=cast("pb.ConcurrencyStrategy", spec.concurrency_strategy),
+        concurrency_strategy=cast("pb.ConcurrencyStrategy", strategy_of(spec.concurrency_strategy)),
         affinity_key=spec.affinity_key,
         affinity_wait_ms=to_ms(spec.affinity_wait_ms),
     )

@@ -88,6 +88,10 @@ def workflow_from(info: pb.WorkflowInfo, nodes: Iterable[pb.WorkflowNode] = ()) 
         node_count=info.node_count,
         nodes_ended=info.nodes_ended,
         handlers=tuple([_node(one) for one in info.handlers]),
+        concurrency_key=info.concurrency_key,
+        fairness_key=info.fairness_key,
+        queued=info.queued,
+        blocks_key=info.blocks_key,
     )
 
 

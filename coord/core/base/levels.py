@@ -27,6 +27,8 @@ new level. The level never goes down.
     level 8   a task can wait for several things at the same time;
               charges count as they are reported, also after a lease has ended;
               tasks and workflows record the task that submitted them, and are kept for it;
+              ordered concurrency keys; keys, labels and delays from the data of a workflow;
+              keys of whole workflows; guards count the tasks of nested workflows in advance;
               a task records how its payload holds its arguments;
               workflows have exit handlers, compensate their completed children, see the facts of
               these and can repeat them, and a map can finish all items before it fails;

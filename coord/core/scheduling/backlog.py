@@ -43,6 +43,7 @@ from coord.core.scheduling.tenants import BY_COUNT, Tenants
 
 PLAIN_LANE: Final[LaneKey] = ("", "", 0, ())
 NO_GATES: Final[tuple[Gate, ...]] = ()
+_CLOSED: Final = -1  # the limit of tasks that wait for their turn: its gate never has room
 
 
 class Backlog(LaneOrder):
@@ -505,7 +506,8 @@ def _lane_key(needs: Needs | None, gates: tuple[Gate, ...]) -> LaneKey:
     if needs is None:
         return PLAIN_LANE
     names = tuple([gate.key.name for gate in gates]) if gates else ()
-    return (needs.fairness_key, needs.concurrency_key, needs.concurrency_limit, names)
+    limit = _CLOSED if needs.waits_turn else needs.concurrency_limit
+    return (needs.fairness_key, needs.concurrency_key, limit, names)
 
 
 def _class_name(one: SchedulingClass) -> str:

@@ -54,6 +54,11 @@ class Strategy(IntEnum):
     CANCEL_NEWEST = 1
     CANCEL_OLDEST = 2
     REPLACE = 3
+    ORDERED = 4  # from level 8 on
+    ORDERED_BLOCKING = 5
+
+
+ORDERED: Final = frozenset({int(Strategy.ORDERED), int(Strategy.ORDERED_BLOCKING)})
 
 
 class Needs(NamedTuple):
@@ -61,7 +66,7 @@ class Needs(NamedTuple):
     `fairness_key`: the tenant on whose account the task is handed out. `concurrency_strategy`: a
     `Strategy`; `coord.core.tasks.strategies` carries it out. `affinity_key`: the task waits for the
     worker of this key, for `affinity_wait_ms` at most. `affinity_over`: it has waited, and goes to
-    any worker from now on."""
+    any worker from now on. `waits_turn`, `line_owner`: see `coord.core.tasks.turns`."""
 
     demands: Demands | None = None
     concurrency_key: str = ""
@@ -71,6 +76,8 @@ class Needs(NamedTuple):
     affinity_key: str = ""
     affinity_wait_ms: int = 0
     affinity_over: bool = False
+    waits_turn: bool = False
+    line_owner: int = 0
 
 
 def pinned_to(pin: int, demands: Demands | None) -> Demands | None:
@@ -144,6 +151,8 @@ def encode_needs(needs: Needs) -> Row:
         elif demands.gang:
             row = (*row, demands.gang, demands.gang_size)
     others = (row, needs.concurrency_key, needs.concurrency_limit, needs.fairness_key)
+    if needs.waits_turn or needs.line_owner:
+        return (row, *needs[1:])
     if needs.affinity_key:
         affinity = (needs.affinity_key, needs.affinity_wait_ms, needs.affinity_over)
         return (*others, needs.concurrency_strategy, *affinity)
@@ -171,7 +180,9 @@ def needs_text(needs: Needs) -> str:
         f"concurrency_limit={needs.concurrency_limit!a}, fairness_key={needs.fairness_key!a}, "
         f"concurrency_strategy={needs.concurrency_strategy!a})"
     )
-    newer = (*(() if of is None else of[3:]), *needs[5:])
+    newer = (*(() if of is None else of[3:]), *needs[5:8])
+    if needs.waits_turn or needs.line_owner:
+        newer += (needs.waits_turn, needs.line_owner)
     return f"{known}{newer!a}" if any(newer) else known
 
 

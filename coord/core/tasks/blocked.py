@@ -23,6 +23,7 @@ from coord.core.scheduling.blockers import (
     behind_gang,
     held_by_key,
     held_by_limit,
+    held_in_line,
     misplaced,
     obstructions,
     waits_for,
@@ -40,6 +41,7 @@ from coord.core.tasks.keys import gates_for, held_limits, key_for
 from coord.core.tasks.kinds import TASK
 from coord.core.tasks.records import Queue, Task, task_id_of
 from coord.core.tasks.transitions import pinned_until_ms
+from coord.core.tasks.turns import line_of_task
 
 MAX_WORKERS_SEEN: Final = 2_000
 _MAX_TASKS_SEEN: Final = 4_000
@@ -73,7 +75,7 @@ def blockers_of(
     found = paused(queue)
     found += _placement(state, queue, task, workers, now_ms)
     if task.needs is not None:
-        found += _key(state, queue, task.needs)
+        found += turn_blockers(state, queue, task) or _key(state, queue, task.needs)
         found += _limits(state, queue, task, moment(state, now_ms), caller)
     if not found:
         at = moment(state, now_ms)
@@ -136,6 +138,16 @@ def _placement(
     if len(workers) == MAX_WORKERS_SEEN:
         found[-1] = found[-1]._replace(why=f"{found[-1].why}, and further ones were not looked at")
     return found
+
+
+def turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
+    """Return what holds a task that waits for its turn at an ordered key."""
+    if task.needs is None or not task.needs.waits_turn:
+        return []
+    line = line_of_task(queue, task.needs)
+    holder, ahead = state.tasks[line.holders.first()], line.waiting.rank(task.serial)
+    key = task.needs.concurrency_key
+    return [held_in_line(key, holder.task_id, holder.state.name.lower(), ahead)]
 
 
 def _key(state: State, queue: Queue, needs: Needs) -> list[Blocker]:

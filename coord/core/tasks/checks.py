@@ -21,6 +21,7 @@ from coord.core.tasks.retention import is_compact, kept_ms
 from coord.core.tasks.retention_checks import check_account, check_retained
 from coord.core.tasks.retrying import MAX_OVERLOADS
 from coord.core.tasks.transitions import keeps_key
+from coord.core.tasks.turns import blocks_key, is_in_line, line_name
 
 
 def check(state: State) -> None:
@@ -91,7 +92,7 @@ def _check_task(state: State, task: Task) -> None:
 
 
 def _has_owner(task: Task) -> bool:
-    return task.kept or task.flow is not None
+    return task.kept or task.flow is not None or blocks_key(task)
 
 
 def _check_scheduled(state: State, task: Task) -> None:
@@ -225,6 +226,13 @@ def _check_concurrency_keys(queue: Queue, own: list[Task]) -> None:
         if task.needs is not None and not task.finished:
             runs = task.state is TaskState.CLAIMED or keeps_key(task)
             counted.enter(task.type, task.needs, task.serial, runs=runs)
+        if task.needs is not None and is_in_line(task):
+            waits = task.needs.waits_turn
+            counted.lines.add(line_name(task.needs), task.serial, waits=waits)
+            invariant(not waits or task.lease is None, "a task runs only in its turn", task.serial)
+    lines = queue.keyed.lines.entries()
+    invariant(counted.lines.entries() == lines, "lines of ordered keys", lines)
+    invariant(all(holders for holders, _ in lines.values()), "every line has a holder", lines)
     invariant(counted.kinds == queue.keyed.kinds, "kinds of tasks with needs", queue.keyed.kinds)
     for name in ("running", "waiting"):
         known, wanted = [

@@ -19,6 +19,7 @@ from coord.core.tasks.handlers import ahead_of
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.records import Queue, Task, serial_of, task_id_of
 from coord.core.tasks.refusals import task_not_found
+from coord.core.tasks.turns import blocks_key
 
 _SHOWN_STUCK: Final = 5
 _SAID_APART: Final = frozenset({"QUEUE_PAUSED", BEHIND, NO_WORKERS})  # also without a blocker
@@ -83,7 +84,7 @@ def explain_task(
         found += _stuck_workers(state, workers, caller)
     relatives = relatives_of(state, task.serial, caller)
     found += _blocked_children(state, task, relatives, now_ms, caller)
-    found += _uncounted(task)
+    found += _uncounted(task) + _blocking(task)
     reasons = tuple(dict.fromkeys(reason for reason, _ in found))
     summary = f"Task {task_id}: {'; '.join(said for _, said in found)}."
     ready_in_ms, count = info.ready_in_ms, len(workers)
@@ -100,6 +101,13 @@ def _blocked_children(
             for one in held_by_ancestors(state, state.tasks[serial_of(child.id)], now_ms, caller):
                 return [("CHILD_BLOCKED", f"its child {child.id} cannot start: {one.why}")]
     return []
+
+
+def _blocking(task: Task) -> list[tuple[str, str]]:
+    if task.needs is None or not blocks_key(task):
+        return []
+    key = task.needs.concurrency_key
+    return [("BLOCKS_KEY", f"it blocks ordered key {key!a} until it is retried or cancelled")]
 
 
 def _uncounted(task: Task) -> list[tuple[str, str]]:

@@ -54,8 +54,10 @@ from coord.core.tasks.transitions import (
     announce_ready,
     cancel,
     revive,
+    unblock_key,
     wait_or_ready,
 )
+from coord.core.tasks.turns import blocks_key
 
 DEFAULT_OPTIONS: Final = TaskOptions(
     max_attempts=3,
@@ -217,18 +219,19 @@ def _options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> TaskOptions
 
 def cancel_task(ctx: Context, tables: TaskTables, command: CancelTask) -> Rejected | TaskChanged:
     """Ends an unfinished task; its holder's token is refused from now on. Cancelling a cancelled
-    task is done already."""
+    task is done already. A dead task can be cancelled only while it blocks an ordered key."""
     task = tables.task_here(ctx, command.task_id)
     if task is None:
         return task_not_found(command.task_id)
     if task.state is CANCELLED:
         return _changed(task)
-    if task.finished:
+    if task.finished and not blocks_key(task):
         return task_finished(task)
     task = tables.tasks.edit(task.serial)
-    if command.reason:
+    if command.reason and not (task.finished and task.flow is not None):
         note_error(task, command.reason)
-    cancel(ctx, tables, tables.queues.edit(task.queue), task)
+    end = unblock_key if task.finished else cancel
+    end(ctx, tables, tables.queues.edit(task.queue), task)
     return _changed(task)
 
 

@@ -3,6 +3,7 @@ have a concurrency key."""
 
 from __future__ import annotations
 
+from coord.core.base.lines import Lines
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.needs import Needs, pinned_to
@@ -12,13 +13,14 @@ class KeyedTasks:
     """The serials of tasks with a concurrency key: those that run, and those that wait for a
     worker, a retry or their time."""
 
-    __slots__ = ("kinds", "running", "waiting")
+    __slots__ = ("kinds", "lines", "running", "waiting")
 
     def __init__(self) -> None:
         # The scheduling classes that claims may have to look at one by one, now or later.
         self.kinds: dict[ClassKey, int] = {}
         self.running: dict[str, SortedKeys[int]] = {}
         self.waiting: dict[str, SortedKeys[int]] = {}
+        self.lines: Lines[tuple[str, int]] = Lines()  # see `coord.core.tasks.turns`
 
     def count(self, key: str) -> int:
         """Return the number of unfinished tasks with a key."""

@@ -6,9 +6,11 @@ anything looks at the command."""
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Any, Final
 
 from coord.core.domain import Trim
+from coord.core.scheduling.needs import ORDERED
 from coord.core.tasks.commands import (
     CompleteTasks,
     FailTasks,
@@ -24,6 +26,7 @@ PLACEMENT_LEVEL: Final = 4
 WORKFLOW_LEVEL: Final = 6
 CHARGES_LEVEL: Final = 8
 PAYLOAD_FORM_LEVEL: Final = 8
+KEYS_LEVEL: Final = 8  # ordered keys, computed options, and keys of workflows
 CALLER_FIRST_LEVEL: Final = 8  # from here on, a match checks a claim's caller before its session
 
 
@@ -100,6 +103,38 @@ def _without_forms_of_added_nodes(command: CompleteTasks) -> None:
             drop_payload_forms(item.commit.children)
 
 
+def _unordered(work: Any) -> Any:
+    """Return the work of a node, or a task, without an ordered key."""
+    needs = work.needs if isinstance(work, TaskSpec) else None
+    if needs is None or needs.concurrency_strategy not in ORDERED:
+        return work
+    return replace(work, needs=needs._replace(concurrency_strategy=0))
+
+
+def _without_order(command: SubmitTasks) -> None:
+    for spec in command.tasks:
+        if spec.needs is not None:
+            spec.needs = _unordered(spec).needs
+
+
+def nodes_without_keys(nodes: Iterable[Any]) -> tuple[Any, ...]:
+    """Return these workflow nodes without ordered keys and computed options."""
+    return tuple(
+        [
+            one._replace(
+                does=_unordered(one.does), compensate=_unordered(one.compensate), computed=()
+            )
+            for one in nodes
+        ]
+    )
+
+
+def _without_keys_of_added_nodes(command: CompleteTasks) -> None:
+    for item in command.items:
+        if item.commit is not None and item.commit.children:
+            item.commit = replace(item.commit, children=nodes_without_keys(item.commit.children))
+
+
 def _without_parent(command: SubmitTasks) -> None:
     command.parent = None
 
@@ -110,11 +145,13 @@ TRIMS: Final = {
         Trim(PLACEMENT_LEVEL, _place_tasks),
         Trim(WORKFLOW_LEVEL, _without_asking),
         Trim(CHILDREN_LEVEL, _without_parent),
+        Trim(KEYS_LEVEL, _without_order),
         Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
     ),
     CompleteTasks: (
         Trim(SCHEDULING_LEVEL, _complete),
         Trim(WORKFLOW_LEVEL, _without_commits),
+        Trim(KEYS_LEVEL, _without_keys_of_added_nodes),
         Trim(PAYLOAD_FORM_LEVEL, _without_forms_of_added_nodes, optional=True),
     ),
     FailTasks: (Trim(SCHEDULING_LEVEL, _fail),),

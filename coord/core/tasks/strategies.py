@@ -3,7 +3,7 @@
 A key is *in use* while as many of its tasks are unfinished as may run at a time, whether they run
 or wait. Then a new task waits, is cancelled, or has the oldest one cancelled. With `REPLACE`, it
 takes the place of all that wait, whether the key is in use or not. Tasks that come back later
-(retries, lost leases, redrives) only ever wait."""
+(retries, lost leases, redrives) only ever wait. For ordered keys, see `coord.core.tasks.turns`."""
 
 from __future__ import annotations
 
@@ -11,12 +11,13 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.scheduling.needs import Needs, Strategy
+from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.records import Queue, Task
 from coord.core.tasks.states import CANCELLED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import cancel, enter_finished, wait_or_ready
+from coord.core.tasks.turns import join_line
 
 MAX_REPLACED: Final = 500  # by the tasks of one request together, or one by each
 _CANCEL_NEWEST: Final = int(Strategy.CANCEL_NEWEST)
@@ -47,7 +48,9 @@ def enter_by_strategy(
         enter_finished(ctx, tables, queue, task, CANCELLED)
         return
     leaving: list[int] = []
-    if strategy == _REPLACE:
+    if strategy in ORDERED:
+        join_line(ctx, tables, queue, task)
+    elif strategy == _REPLACE:
         leaving = list(islice(keyed.waiting.get(key, ()), replaced))
     elif strategy == _CANCEL_OLDEST and is_in_use:
         leaving = [keyed.oldest(key)]

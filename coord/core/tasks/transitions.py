@@ -20,7 +20,7 @@ from coord.core.scheduling.admission import Ending, Holder, tenants_of
 from coord.core.scheduling.breakers import Result
 from coord.core.scheduling.gates import Gate
 from coord.core.scheduling.keys import look_for
-from coord.core.scheduling.needs import Needs, with_costs
+from coord.core.scheduling.needs import Needs, Strategy, with_costs
 from coord.core.scheduling.pinning import pins_of
 from coord.core.tasks import estimates, ranks
 from coord.core.tasks.account import leave_journal, resize, take_off
@@ -59,6 +59,14 @@ from coord.core.tasks.states import (
     SUSPENDED,
 )
 from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.turns import (
+    blocks_key,
+    is_in_line,
+    is_ordered,
+    join_line,
+    leave_line,
+    line_name,
+)
 
 _TASK_FINISHED: Final = EventKind.TASK_FINISHED
 _TASK_READY: Final = EventKind.TASK_READY
@@ -165,6 +173,8 @@ def enter_finished(
         queue.cancelled_total += 1
     else:
         raise InvariantViolation("a task ends in a final state", (task.serial, end))
+    if task.needs is not None and is_ordered(task) and not blocks_key(task):
+        leave_line(ctx, tables, queue, task)
     enter(ctx, tables, queue, task)
     if task.flow is not None:
         keep_for_flow(ctx, tables, queue, task)
@@ -202,6 +212,8 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     invariant(task.finished, "forgotten task is finished", task)
     queue = tables.queues.edit(task.queue)
     leave(ctx, tables, queue, task)
+    if blocks_key(task):
+        leave_line(ctx, tables, queue, task)
     take_off(tables, queue, task)
     leave_journal(tables, task)
     if task.idempotency_key:
@@ -237,7 +249,23 @@ def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     total_ms = task.options.total_timeout_ms
     task.dies_at_ms = ctx.now_ms + total_ms if total_ms else 0
     queue.retried_total += 1
+    if is_ordered(task):
+        join_line(ctx, tables, queue, task)
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
+
+
+def unblock_key(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """Cancel a dead task that blocks its ordered key. A task of a workflow stays dead, because its
+    node has already recorded that, and only stops blocking."""
+    assert task.needs is not None
+    if task.flow is None:
+        leave(ctx, tables, queue, task)
+        del tables.finished[task.serial]
+        enter_finished(ctx, tables, queue, task, CANCELLED)
+        return
+    leave_line(ctx, tables, queue, task)
+    task.needs = tables.share_needs(task.needs._replace(concurrency_strategy=int(Strategy.ORDERED)))
+    task.mod_revision = ctx.next_revision()
 
 
 def requeue(ctx: Context, tables: TaskTables, queue: Queue, task: Task, delay_ms: int) -> None:
@@ -410,6 +438,8 @@ def enter_all(ctx: Context, tables: TaskTables, tasks: Iterable[Task]) -> None:
     for task in tasks:
         now_in = task.state
         queue = tables.queues[task.queue]
+        if task.needs is not None and is_in_line(task):
+            queue.keyed.lines.add(line_name(task.needs), task.serial, waits=task.needs.waits_turn)
         if task.finished:
             _enter_ended(ctx, tables, queue, task)
             entering.setdefault((task.queue, now_in), []).append(task.serial)
@@ -474,7 +504,7 @@ def _deadline_of(task: Task) -> int:
             return _first_end(lease, deadline)
         return lease.expires_at_ms
     if task.finished:
-        return 0 if task.kept else task.since_ms + kept_ms(task)
+        return 0 if task.kept or blocks_key(task) else task.since_ms + kept_ms(task)
     if task.state in _WAIT_FOR_A_TIME and task.ready_at_ms:
         return min(deadline, task.ready_at_ms) if deadline else task.ready_at_ms
     if task.options.schedule_to_start_timeout_ms and task.state is READY:

@@ -55,6 +55,8 @@ def _first_tasks(tables: FlowTables, namespace: str, command: StartWorkflow) -> 
     stored = find_definition(tables, namespace, command.definition)
     if stored is None or find_workflow(tables, namespace, command.id) is not None:
         return
+    if stored.definition.keys is not None:  # it may have to wait for its turn
+        return
     graph = graph_of(stored)
     for place in islice(graph.roots, _LOOKED_AT):
         does = graph.nodes[place].does

@@ -22,6 +22,7 @@ from coord.core.scheduling.bounds import check_amounts
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.commits import Commit, CommittedItem
 from coord.core.tasks.spec_bounds import check_spec
+from coord.core.workflows.computed_checks import check_computed, check_keys, with_examples
 from coord.core.workflows.conditions import facts_in
 from coord.core.workflows.definitions import (
     Approval,
@@ -77,6 +78,7 @@ def check_definition(one: Definition) -> Rejected | None:
         or check_range("guards.max_tasks", one.guards.max_tasks, 0, LIMITS.max_tasks)
         or check_range("guards.max_depth", one.guards.max_depth, 0, 8)
         or check_range("guards.max_repeats", one.guards.max_repeats, 0, LIMITS.max_workflow_nodes)
+        or (None if one.keys is None else check_keys(one.keys))
         or check_nodes("nodes", one.nodes)
         or (one.cleanup.on_failure and _check_task("on_failure", one.cleanup.on_failure))
         or (one.cleanup.on_exit and _check_task("on_exit", one.cleanup.on_exit))
@@ -108,6 +110,11 @@ def check_nodes(field: str, nodes: tuple[Node, ...]) -> Rejected | None:
 def _check_node(at: str, node: Node, known: _Known) -> Rejected | None:
     if _SLASH in node.name:
         return invalid(f"{at}.name", f"{at}.name: the name of a node has no slash")
+    if node.computed:
+        refused = check_computed(f"{at}.computed", node, known)
+        if refused is not None:
+            return refused
+        node = with_examples(node)
     return (
         validate_name(f"{at}.name", node.name)
         or _check_edges(at, node, known)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from coord.core.base.invariants import invariant
+from coord.core.base.lines import Lines
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.workflows.attributes import AttributeIndex
@@ -18,8 +19,9 @@ from coord.core.workflows.opening import DEFAULT_WINDOW
 from coord.core.workflows.rebuilding import counted_size
 from coord.core.workflows.records import FlowNode, Undo, Workflow
 from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
-from coord.core.workflows.tables import FlowTables
+from coord.core.workflows.tables import FlowTables, LineName
 from coord.core.workflows.transitions import due_of, unended_needs
+from coord.core.workflows.turns import is_in_line, is_queued, line_name
 
 
 def check(state: State) -> None:
@@ -36,6 +38,17 @@ def check(state: State) -> None:
         known = workflow_serial in tables.workflows
         invariant(known, "the workflow of a task is known", (workflow_serial, place))
     _check_derived(tables)
+    _check_lines(tables)
+
+
+def _check_lines(tables: FlowTables) -> None:
+    counted: Lines[LineName] = Lines()
+    for serial, workflow in tables.workflows.items():
+        if workflow.turn is not None and is_in_line(workflow):
+            counted.add(line_name(tables, workflow), serial, waits=workflow.turn.waits)
+    lines = tables.lines.entries()
+    invariant(counted.entries() == lines, "lines of workflows", lines)
+    invariant(all(holders for holders, _ in lines.values()), "every line has a holder", lines)
 
 
 def _check_workflow(
@@ -148,7 +161,7 @@ def _check_edges(tables: FlowTables, workflow: Workflow, nodes: dict[int, FlowNo
         if job.workflow == serial and job.kind == JobKind.RESOLVE
     }
     is_settled = not has_more(tables, workflow)
-    is_paused = workflow.state is WorkflowState.PAUSED
+    is_paused = workflow.state is WorkflowState.PAUSED or is_queued(workflow)
     held, missed = [0] * len(graph.nodes), [0] * len(graph.nodes)
     for place, node in nodes.items():
         if node.state in NOT_ENDED:

@@ -296,6 +296,7 @@ def below(prefix: str, node: Node) -> Node:
         map=over,
         loop=loop,
         input=tuple([_argument_below(prefix, one) for one in node.input]),
+        computed=tuple([_argument_below(prefix, one) for one in node.computed]),
     )
 
 

@@ -14,13 +14,17 @@ completed, the latest first. Such a child stays COMPLETED; only the states of it
 from __future__ import annotations
 
 from coord.core.base.context import Context
+from coord.core.base.refusal import Rejected
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.records import task_id_of
+from coord.core.workflows.computed import task_of_node
 from coord.core.workflows.effects import Trace, trace_of
 from coord.core.workflows.history import note
+from coord.core.workflows.inputs import result_to_undo
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.making import make_task, refuse_task
 from coord.core.workflows.records import EventKind, FlowNode, Job, Reason, Undo, Why, Workflow
+from coord.core.workflows.refusals import reason_of
 from coord.core.workflows.states import NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import arm, finish
@@ -118,9 +122,14 @@ def _make_next_task(
         if trace is Trace.UNKNOWN:
             _give_up(node, (int(Why.UNKNOWN_EFFECT), task_id_of(serial)))
             continue
-        refused = refuse_task(ctx, tables, workflow, spec, spec.needs)
+        undone = result_to_undo(tables, workflow, place, node, node.undoing)
+        task = task_of_node(ctx, tables, workflow, place, spec, undone)
+        if isinstance(task, Rejected):
+            _give_up(node, reason_of(task))
+            continue
+        refused = refuse_task(ctx, tables, workflow, task, task.needs)
         if refused is None:
-            make_task(ctx, tables, workflow, place, node, ~node.undoing, spec, spec.needs)
+            make_task(ctx, tables, workflow, place, node, ~node.undoing, task, task.needs)
             return True
         _give_up(node, (int(Why.REFUSED), refused.reason.value))
     return False

@@ -21,6 +21,7 @@ from coord.core.workflows.tables import graph_of
 _NODE_US: Final = 12
 _STEP_US: Final = 35
 _USUAL_STEPS: Final = 4
+_JSON_BYTES_A_US: Final = 40
 
 
 def _put(state: State, namespace: str, command: PutDefinition) -> int:
@@ -31,7 +32,9 @@ def _start(state: State, namespace: str, command: StartWorkflow) -> int:
     """All nodes that come after nothing open at once, as far as the entry has room for them."""
     stored = find_definition(flow_tables(state), namespace, command.definition)
     steps = 0 if stored is None else len(graph_of(stored).roots)
-    return min(max(_USUAL_STEPS, steps), state.limits.max_workflow_steps) * _STEP_US
+    has_keys = stored is not None and stored.definition.keys is not None
+    reading_us = len(command.input) // _JSON_BYTES_A_US if has_keys else 0
+    return min(max(_USUAL_STEPS, steps), state.limits.max_workflow_steps) * _STEP_US + reading_us
 
 
 def _control(state: State, namespace: str, command: ControlWorkflow) -> int:

@@ -20,6 +20,7 @@ from coord.core.workflows.definitions import (
     Definition,
     Edge,
     Guards,
+    Keys,
     Loop,
     MapOver,
     Node,
@@ -101,7 +102,7 @@ def _cleanup_in(row: GivenRow) -> Cleanup:
 def node_row(node: Node) -> Row:
     """Return a node as a row."""
     loop = node.loop
-    return (
+    row = (
         node.name,
         _work_row(node.does),
         tuple([tuple(edge) for edge in node.after]),
@@ -111,13 +112,22 @@ def node_row(node: Node) -> Row:
         node.map and _map_row(node.map),
         loop and (_condition_row(loop.until), loop.max_iterations),
         node.compensate and spec_row(node.compensate),
-        tuple([(int(one.kind), *one[1:]) for one in node.input]),
+        _arguments_row(node.input),
     )
+    return (*row, _arguments_row(node.computed)) if node.computed else row
+
+
+def _arguments_row(arguments: tuple[Argument, ...]) -> Row:
+    return tuple([(int(one.kind), *one[1:]) for one in arguments])
+
+
+def _arguments_in(row: GivenRow) -> tuple[Argument, ...]:
+    return tuple([Argument(*one) for one in row])
 
 
 def node_in_row(row: GivenRow) -> Node:
     """Return the node in a row."""
-    name, does, after, join, when, args, over, loop, compensate, parts = row
+    name, does, after, join, when, args, over, loop, compensate, parts = row[:10]
     return Node(
         name,
         _work_in(does),
@@ -128,7 +138,8 @@ def node_in_row(row: GivenRow) -> Node:
         over and MapOver(*over),
         loop and Loop(_condition_in(loop[0]), loop[1]),
         compensate and spec_in_row(compensate),
-        tuple([Argument(*one) for one in parts]),
+        _arguments_in(parts),
+        _arguments_in(row[10]) if len(row) > 10 else (),
     )
 
 
@@ -136,6 +147,8 @@ def definition_row(one: Definition) -> Row:
     """Return a definition as a row."""
     nodes = tuple([node_row(node) for node in one.nodes])
     row = (one.name, nodes, one.deadline_ms, tuple(one.guards), one.output, one.input_schema)
+    if one.keys is not None:
+        return (*row, _cleanup_row(one.cleanup), (_arguments_row(one.keys.computed), *one.keys[1:]))
     return row if one.cleanup == NO_CLEANUP else (*row, _cleanup_row(one.cleanup))
 
 
@@ -144,6 +157,8 @@ def definition_in_row(row: GivenRow) -> Definition:
     name, nodes, deadline_ms, guards, *others = row
     if others[2:]:
         others[2] = _cleanup_in(others[2])
+    if others[3:] and others[3] is not None:
+        others[3] = Keys(_arguments_in(others[3][0]), *others[3][1:])
     return Definition(
         name, tuple([node_in_row(node) for node in nodes]), deadline_ms, Guards(*guards), *others
     )

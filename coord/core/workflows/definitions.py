@@ -155,6 +155,15 @@ class Node(NamedTuple):
     loop: Loop | None = None
     compensate: TaskSpec | None = None
     input: tuple[Argument, ...] = ()
+    computed: tuple[Argument, ...] = ()  # see `coord.core.workflows.computed`; from level 8 on
+
+
+class Keys(NamedTuple):
+    """The keys of a whole workflow: see coord.v1.WorkflowKeys. `strategy`: a `Strategy`."""
+
+    computed: tuple[Argument, ...]
+    limit: int = 0
+    strategy: int = 0
 
 
 class Guards(NamedTuple):
@@ -191,6 +200,7 @@ class Definition(NamedTuple):
     output: str = ""
     input_schema: bytes = b""
     cleanup: Cleanup = NO_CLEANUP
+    keys: Keys | None = None  # from level 8 on
 
 
 def digests_of(nodes: tuple[Node, ...]) -> set[str]:

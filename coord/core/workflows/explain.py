@@ -22,6 +22,7 @@ from coord.core.workflows.records import FlowNode, Undo, Why, Workflow
 from coord.core.workflows.refusals import workflow_not_found
 from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
 from coord.core.workflows.transitions import unended_needs
+from coord.core.workflows.turns import is_queued, turn_text
 
 MAX_EXPLAINED: Final = 100
 """Nodes that are explained; a workflow with more says so in its summary."""
@@ -88,6 +89,8 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
         text += f"; {why}"
     if workflow.undo_state in _UNDONE_BY_PARENT:
         text += f"; {_UNDONE_BY_PARENT[workflow.undo_state]}"
+    if turn := turn_text(flow_tables(state), workflow):
+        text += f"; {turn}"
     if waiting > MAX_EXPLAINED:
         text += f"; {MAX_EXPLAINED} of {waiting} others are explained"
     return text + "."
@@ -192,8 +195,8 @@ def _why_blocked(state: State, workflow: Workflow, place: int, node: FlowNode) -
     graph = flow_tables(state).graph(workflow)
     spec = graph.nodes[place]
     if node.held >= needed_of(spec):
-        if workflow.state is WorkflowState.PAUSED:
-            return (_PAUSED, ())
+        if workflow.state is WorkflowState.PAUSED or is_queued(workflow):
+            return (_why_not_yet(workflow, "its workflow waits for its concurrency key"), ())
         needs = unended_needs(flow_tables(state), workflow, place)
         if needs:
             return ("it works on what others have not done yet", _names(graph, needs))
@@ -229,7 +232,8 @@ def _why_child(state: State, workflow: Workflow, node: FlowNode) -> str:
     child = units[0] if units else None
     if child is None:
         return _why_not_yet(workflow, "its workflow is about to begin")
-    return f"it waits for the workflow {child.name[1]!a}, which is {child.state.name.lower()}"
+    shown = "queued for its concurrency key" if is_queued(child) else child.state.name.lower()
+    return f"it waits for the workflow {child.name[1]!a}, which is {shown}"
 
 
 def _why_not_yet(workflow: Workflow, otherwise: str) -> str:

@@ -29,6 +29,7 @@ NEEDED: Final = -1
 """Not an edge: the node at its end does not open before this one has ended, however it ends."""
 
 _HANDLE: Final = frozenset({FAILURE, DONE})
+_OF_NODES: Final = frozenset({ArgumentKind.NODE, ArgumentKind.FACT})
 
 NO_NODE: Final = -1
 
@@ -55,6 +56,7 @@ def names_needed(node: Node) -> list[str]:
         found.append(node.map.over)
     after = {edge.node for edge in node.after}
     found += [one.of for one in node.input if one.kind == ArgumentKind.FACT]
+    found += [one.of for one in node.computed if one.kind in _OF_NODES]
     results = [one.of for one in node.input if one.kind == ArgumentKind.NODE]
     found += [name for name in results if name not in after]
     seen = {node.name} if is_partial(node) else {node.name, *after}

@@ -2,7 +2,10 @@
 it.
 
 So each guard is asked for the workflow itself, and for those around it. Tasks are promised before
-they are made, so that no map ends in its middle."""
+they are made, so that no map ends in its middle.
+
+With `Workflow.counts_nested`, a child is promised together with all that its definition declares,
+at any depth, and counts as one task at least. It then starts its own children without asking."""
 
 from __future__ import annotations
 
@@ -20,6 +23,7 @@ from coord.core.workflows.refusals import guard_met
 from coord.core.workflows.tables import FlowTables, graph_of
 
 _DEFAULT_GUARDS: Final = Guards(max_tasks=10_000, max_depth=8, max_repeats=3)
+_COUNTLESS: Final = 1 << 40  # more tasks than any guard allows
 
 
 def guards_of(stored: Stored) -> Guards:
@@ -136,8 +140,64 @@ def tasks_of_unit(tables: FlowTables, workflow: Workflow, node: Node) -> int:
     """Return how many tasks a node has for one of its items."""
     if isinstance(node.does, Child):
         stored = tables.definitions.get((workflow.name[0], node.does.digest))
-        return 0 if stored is None else graph_of(stored).tasks
+        if stored is None:
+            return 0
+        return _declared_tasks(tables, stored) if workflow.counts_nested else graph_of(stored).tasks
     return int(isinstance(node.does, TaskSpec))
+
+
+def tasks_to_promise(tables: FlowTables, workflow: Workflow, place: int) -> int:
+    """Return how many tasks of the child that a node starts have not been promised yet. Those of an
+    added node were promised with its commit, and those of a child's child with that child."""
+    graph = tables.graph(workflow)
+    if graph.parents[place] != NO_NODE or is_prepaid(workflow):
+        return 0
+    return tasks_of_node(tables, workflow, graph.nodes[place])
+
+
+def is_prepaid(workflow: Workflow) -> bool:
+    """Return whether the children in a workflow's definition were promised before it started."""
+    return workflow.counts_nested and workflow.depth > 1
+
+
+def refuse_nested(tables: FlowTables, parent: Workflow, stored: Stored) -> Rejected | None:
+    """Return why a child cannot start because it declares more than its own guard allows."""
+    most = guards_of(stored).max_tasks
+    is_over = parent.counts_nested and nested_tasks(tables, stored) > most
+    return guard_met("max_tasks", most) if is_over else None
+
+
+def _declared_tasks(tables: FlowTables, stored: Stored) -> int:
+    nodes = stored.definition.nodes
+    if stored.declared is None:
+        own = sum([isinstance(node.does, TaskSpec) and node.map is None for node in nodes])
+        stored.declared = min(max(1, own + nested_tasks(tables, stored)), _COUNTLESS)
+    return stored.declared
+
+
+def nested_tasks(tables: FlowTables, stored: Stored) -> int:
+    """Return how many tasks the children in a definition declare, at any depth. Maps are counted
+    when their items are known. Definitions can nest too deeply for recursion."""
+    left = [stored]
+    while left:
+        one = left[-1]
+        children = [] if one.nested is not None else _children_of(tables, one)
+        unknown = {child.digest: child for child in children if child.nested is None}
+        if unknown:
+            left += unknown.values()
+            continue
+        if one.nested is None:
+            one.nested = sum([_declared_tasks(tables, child) for child in children])
+        left.pop()
+    return stored.nested or 0
+
+
+def _children_of(tables: FlowTables, stored: Stored) -> list[Stored]:
+    return [
+        tables.definitions[stored.namespace, node.does.digest]
+        for node in stored.definition.nodes
+        if isinstance(node.does, Child) and node.map is None
+    ]
 
 
 def is_promised(tables: FlowTables, workflow: Workflow, place: int) -> bool:

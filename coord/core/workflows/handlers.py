@@ -11,6 +11,7 @@ from coord.core.scheduling.admission import unknown_limit
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.namespaces import check_room
 from coord.core.tasks.parents import check_parent, link_to
+from coord.core.tasks.records import serial_of
 from coord.core.workflows.commands import (
     ControlWorkflow,
     DefinitionPut,
@@ -27,6 +28,7 @@ from coord.core.workflows.definitions import digests_of
 from coord.core.workflows.evaluation import follow
 from coord.core.workflows.forgetting import begin_to_forget, drop_if_unused, need_children
 from coord.core.workflows.history import user_of
+from coord.core.workflows.keys import keys_for, release_key
 from coord.core.workflows.lookup import definition_here, find_definition, workflow_here
 from coord.core.workflows.pausing import pause, resume
 from coord.core.workflows.records import Signal, Stored, Why, Workflow
@@ -47,6 +49,7 @@ from coord.core.workflows.starting import (
 from coord.core.workflows.states import GOES_ON, TERMINAL, WorkflowState
 from coord.core.workflows.tables import FlowTables, graph_of
 from coord.core.workflows.transitions import By, complete, revoke, stop
+from coord.core.workflows.turns import blocks_key
 
 DEFAULT_GRACE_MS: Final = 10_000
 
@@ -118,9 +121,14 @@ def start_workflow(
     refused = check_workflow_room(ctx, tables) or _check_tasks(ctx, tables, stored)
     if refused is not None:
         return refused
+    caller = serial_of(command.parent.task_id) if command.parent and command.parent.called else 0
+    keys = keys_for(ctx, tables, stored, command.input, caller)
+    if isinstance(keys, Rejected):
+        return keys
     wanted = f"w{ctx.revision + 1}"
     name = ctx.name(command.id) if command.id else free_name(tables, ctx.namespace, wanted)
     start = Start(name, command.input, user_of(ctx))
+    start.keys = keys
     start.attributes = command.attributes
     start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
     workflow = create_workflow(ctx, tables, stored, start)
@@ -190,7 +198,9 @@ def control_workflow(
         return found
     workflow, by = tables.workflows.edit(found.serial), By(user_of(ctx))
     complete(ctx, tables, workflow)
-    if command.control == WorkflowControl.CANCEL:
+    if command.control == WorkflowControl.CANCEL and blocks_key(workflow):
+        release_key(ctx, tables, workflow)
+    elif command.control == WorkflowControl.CANCEL:
         if workflow.state in TERMINAL and workflow.state is not WorkflowState.CANCELLED:
             return workflow_ended(workflow)
         grace_ms, why = command.grace_ms or DEFAULT_GRACE_MS, (int(Why.ASKED), command.reason)

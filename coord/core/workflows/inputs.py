@@ -163,7 +163,7 @@ def input_of_task(tables: FlowTables, task: Task, level: int) -> Input:
     serial, place, unit = task.flow
     workflow, node = tables.workflows[serial], tables.nodes[serial, place]
     if unit < 0:
-        return _value(_result_to_undo(tables, workflow, place, node, ~unit))
+        return _value(result_to_undo(tables, workflow, place, node, ~unit))
     if tables.graph(workflow).nodes[place].map is None:
         return input_of(tables, workflow, place, node, level)
     return input_of_unit(tables, workflow, place, unit)
@@ -264,9 +264,10 @@ def _most_in_parts(tables: FlowTables, workflow: Workflow, place: int, unit: int
     return size
 
 
-def _result_to_undo(
+def result_to_undo(
     tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, unit: int
 ) -> bytes:
+    """Return the result that a compensation works on."""
     if node.tasks:
         return result_of_unit(tables, workflow, place, node, unit) or b""
     if node.results is not None:

@@ -6,7 +6,12 @@ from typing import Final
 
 from coord.core.domain import Trim
 from coord.core.tasks.family import CHILDREN_LEVEL
-from coord.core.tasks.levels import PAYLOAD_FORM_LEVEL, drop_payload_forms
+from coord.core.tasks.levels import (
+    KEYS_LEVEL,
+    PAYLOAD_FORM_LEVEL,
+    drop_payload_forms,
+    nodes_without_keys,
+)
 from coord.core.workflows.cleanup import CLEANUP_LEVEL, without_cleanup
 from coord.core.workflows.commands import ControlNode, PutDefinition, StartWorkflow
 from coord.core.workflows.definitions import NO_CLEANUP
@@ -27,6 +32,11 @@ def _without_cleanup(command: PutDefinition) -> None:
     command.definition = command.definition._replace(nodes=nodes, cleanup=NO_CLEANUP)
 
 
+def _without_keys(command: PutDefinition) -> None:
+    nodes = nodes_without_keys(command.definition.nodes)
+    command.definition = command.definition._replace(nodes=nodes, keys=None)
+
+
 def _without_parent(command: StartWorkflow) -> None:
     command.parent = None
 
@@ -36,6 +46,7 @@ TRIMS: Final[dict[type, tuple[Trim, ...]]] = {
     PutDefinition: (
         Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
         Trim(CLEANUP_LEVEL, _without_cleanup),
+        Trim(KEYS_LEVEL, _without_keys),
     ),
     StartWorkflow: (Trim(CHILDREN_LEVEL, _without_parent),),
 }

@@ -29,7 +29,14 @@ def refuse_task(
 ) -> Rejected | None:
     """Return why a task cannot be made now, or None."""
     queue = (workflow.name[0], spec.queue)
-    return check_task_of_flow(ctx, tables.tasks, queue, spec.type, needs)
+    return check_task_of_flow(ctx, tables.tasks, queue, spec.type, _with_tenant(workflow, needs))
+
+
+def _with_tenant(workflow: Workflow, needs: Needs | None) -> Needs | None:
+    """Give a task the fairness key of its workflow, unless it has its own."""
+    if not workflow.fairness_key or (needs is not None and needs.fairness_key):
+        return needs
+    return (needs or Needs())._replace(fairness_key=workflow.fairness_key)
 
 
 def make_task(
@@ -56,7 +63,7 @@ def make_task(
         spec = replace(spec, labels={**_labels_of(tables, workflow), **spec.labels})
     queue = queue_for_edit(tables.tasks, (workflow.name[0], spec.queue))
     flow = FlowPlace(workflow.serial, place, unit)
-    create_task(ctx, tables.tasks, queue, spec, needs, 0, 1, flow)
+    create_task(ctx, tables.tasks, queue, spec, _with_tenant(workflow, needs), 0, 1, flow)
 
 
 def _labels_of(tables: FlowTables, workflow: Workflow) -> dict[str, str]:

@@ -6,10 +6,11 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.workflows.definitions import Argument, ArgumentKind, Child, Loop
-from coord.core.workflows.guarding import refuse_depth
+from coord.core.workflows.guarding import refuse_depth, refuse_nested
 from coord.core.workflows.history import note
 from coord.core.workflows.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
 from coord.core.workflows.jobs import JobKind
+from coord.core.workflows.keys import keys_for
 from coord.core.workflows.outcomes import count_unit, is_over
 from coord.core.workflows.records import EventKind, FlowNode, Job, Part, Parts, Why, Workflow
 from coord.core.workflows.refusals import definition_not_found, reason_of
@@ -55,7 +56,11 @@ def start_child(
     stored = tables.definitions.get((workflow.name[0], does.digest))
     if stored is None:
         return definition_not_found(does.digest)
-    refused = refuse_depth(tables, workflow) or check_workflow_room(ctx, tables)
+    refused = (
+        refuse_depth(tables, workflow)
+        or refuse_nested(tables, workflow, stored)
+        or check_workflow_room(ctx, tables)
+    )
     if refused is not None:
         return refused
     if unit == _NO_UNIT:
@@ -67,7 +72,11 @@ def start_child(
         return limit_exceeded("bytes_of_the_input_of_a_workflow", limit)
     given, parts = _put_together(tables, workflow, found)
     ctx.steps_left -= sum([one.in_all for one in found.before]) // _RESULTS_A_STEP
+    keys = keys_for(ctx, tables, stored, parts or given, workflow.serial)
+    if isinstance(keys, Rejected):
+        return keys
     start = Start(_name_of(ctx, tables, workflow, place, unit), given, workflow.started_by)
+    start.keys = keys
     start.parts, start.retention_ms = parts, workflow.retention_ms
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))

@@ -8,6 +8,7 @@ from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.commits import CommittedItem
+from coord.core.workflows.computed import SLEEP, options_of, task_of_node, values_of_node
 from coord.core.workflows.definitions import Approval, Wait
 from coord.core.workflows.facts import condition_holds, map_facts
 from coord.core.workflows.graph import NO_NODE, is_partial, needed_of
@@ -17,6 +18,7 @@ from coord.core.workflows.guarding import (
     refuse_tasks,
     tasks_of_node,
     tasks_of_unit,
+    tasks_to_promise,
     units_of,
 )
 from coord.core.workflows.history import note
@@ -32,6 +34,7 @@ from coord.core.workflows.signals import begin_wait
 from coord.core.workflows.states import GOES_ON, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import end_node, unended_needs, wait_until
+from coord.core.workflows.turns import is_queued
 
 DEFAULT_WINDOW: Final = 100
 
@@ -73,7 +76,7 @@ def open_node(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) 
     node, spec = tables.node_for_edit(workflow, place), tables.graph(workflow).nodes[place]
     if node.state is not NodeState.BLOCKED or workflow.state is not WorkflowState.RUNNING:
         return
-    if unended_needs(tables, workflow, place):
+    if unended_needs(tables, workflow, place) or (workflow.turn and is_queued(workflow)):
         return
     if spec.when is not None and not condition_holds(tables, workflow, spec.when):
         end_node(ctx, tables, workflow, place, NodeState.SKIPPED)
@@ -91,7 +94,7 @@ def open_node(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) 
         node.iteration = 1 if spec.loop is not None else 0
         _make_single(ctx, tables, workflow, place, node, does)
     elif isinstance(does, Wait):
-        begin_wait(ctx, tables, workflow, place, node, does)
+        _begin_wait(ctx, tables, workflow, place, node, does)
     elif isinstance(does, Approval):
         if does.timeout_ms:
             wait_until(ctx, workflow, place, node, ctx.now_ms + does.timeout_ms)
@@ -100,14 +103,31 @@ def open_node(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) 
         _start_child(ctx, tables, workflow, place, node)
 
 
+def _begin_wait(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, wait: Wait
+) -> None:
+    options = options_of(tables.graph(workflow).nodes[place].computed, undo=False)
+    if options:
+        values = values_of_node(ctx, tables, workflow, options)
+        if isinstance(values, Rejected):
+            end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(values))
+            return
+        wait = wait._replace(timeout_ms=max(1, values[SLEEP]))
+    begin_wait(ctx, tables, workflow, place, node, wait)
+
+
 def _make_single(
     ctx: Context,
     tables: FlowTables,
     workflow: Workflow,
     place: int,
     node: FlowNode,
-    spec: TaskSpec,
+    declared: TaskSpec,
 ) -> None:
+    spec = task_of_node(ctx, tables, workflow, place, declared)
+    if isinstance(spec, Rejected):
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(spec))
+        return
     needs = with_limits(spec.needs, workflow.limits)
     refused = refuse_task(ctx, tables, workflow, spec, needs)
     if refused is None:
@@ -120,8 +140,7 @@ def _start_child(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode
 ) -> None:
     graph = tables.graph(workflow)
-    # The tasks of nodes that were added were promised with them.
-    tasks = tasks_of_node(tables, workflow, graph.nodes[place]) * (graph.parents[place] == NO_NODE)
+    tasks = tasks_to_promise(tables, workflow, place)
     if node.iteration > 1:
         tasks = max(1, tasks_of_node(tables, workflow, graph.nodes[place]))
     started = refuse_tasks(tables, workflow, tasks) or start_child(
@@ -222,11 +241,14 @@ def _begin_unit(
         node.next, node.done = node.next + len(items), node.done + len(items)
         return None
     if isinstance(does, TaskSpec):
-        needs = with_limits(needs_of_item(does, found), workflow.limits)
-        refused = refuse_task(ctx, tables, workflow, does, needs)
+        spec = task_of_node(ctx, tables, workflow, place, does, found[0].payload)
+        if isinstance(spec, Rejected):
+            return spec
+        needs = with_limits(needs_of_item(spec, found), workflow.limits)
+        refused = refuse_task(ctx, tables, workflow, spec, needs)
         if refused is None:
             node.next += len(items)
-            make_task(ctx, tables, workflow, place, node, unit, does, needs)
+            make_task(ctx, tables, workflow, place, node, unit, spec, needs)
         return refused
     started = start_child(ctx, tables, workflow, place, node, unit)
     if isinstance(started, Rejected):

@@ -23,6 +23,7 @@ from coord.core.workflows.refusals import definition_not_found, workflow_not_fou
 from coord.core.workflows.results import Result, result_count, results_of, workflow_result
 from coord.core.workflows.states import TERMINAL, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
+from coord.core.workflows.turns import blocks_key, is_queued
 
 SHOWN_TASKS: Final = 100
 _LISTED_AT_ONCE: Final = 2_000
@@ -68,6 +69,10 @@ class WorkflowInfo(NamedTuple):
     output: str
     has_results: bool
     handlers: tuple[NodeInfo, ...] = ()
+    concurrency_key: str = ""
+    fairness_key: str = ""
+    queued: bool = False
+    blocks_key: bool = False
 
 
 class DefinitionInfo(NamedTuple):
@@ -138,6 +143,10 @@ def workflow_info(state: State, workflow: Workflow, *, bare: bool = False) -> Wo
         "" if graph.output < 0 else graph.nodes[graph.output].name,
         result is None,
         handlers=tuple([_handler_info(state, workflow, run) for run in workflow.handlers]),
+        concurrency_key="" if workflow.turn is None else workflow.turn.key,
+        fairness_key=workflow.fairness_key,
+        queued=is_queued(workflow),
+        blocks_key=blocks_key(workflow),
     )
 
 

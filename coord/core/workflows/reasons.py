@@ -31,6 +31,11 @@ _TEXTS: Final = {
     Why.UNKNOWN_EFFECT: "nobody knows whether an effect of task {} has happened: look at it",
     Why.ADDER: "node {}, whose task has added it, has ended without it",
     Why.CHILD_UNDO: "child workflow {} could not be compensated completely",
+    Why.NO_VALUE: "cannot set {}: the value is missing",
+    Why.BAD_KEY: "cannot set {}: the value must be a whole number or one line of up to 256 bytes",
+    Why.BAD_DELAY: "cannot set {}: the value must be milliseconds or a duration, 0 to 366 days",
+    Why.KEY_IN_USE: "its concurrency key was in use by workflow {}",
+    Why.MADE_WAY: "it made way for workflow {}, which has the same concurrency key",
 }
 
 

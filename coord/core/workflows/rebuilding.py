@@ -25,6 +25,7 @@ from coord.core.workflows.sizes import (
 from coord.core.workflows.states import TERMINAL, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables, graph_of
 from coord.core.workflows.transitions import arm, has_ended
+from coord.core.workflows.turns import is_in_line, line_name
 
 
 def rebuild(ctx: Context, tables: FlowTables) -> None:
@@ -43,6 +44,8 @@ def rebuild(ctx: Context, tables: FlowTables) -> None:
             tables.attributes.add(workflow, tables.stored(workflow).definition.name)
         if workflow.state not in TERMINAL and workflow.state is not WorkflowState.RUNNING:
             tables.halted.add(serial)
+        if workflow.turn is not None and is_in_line(workflow):
+            tables.lines.add(line_name(tables, workflow), serial, waits=workflow.turn.waits)
         link = tables.tasks.family.links.get(serial)
         if workflow.undo_state in {Undo.POSSIBLE, Undo.RUNNING}:
             index_undoable(tables.workflows[workflow.parent[0]], workflow)

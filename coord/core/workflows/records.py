@@ -48,6 +48,11 @@ class Why(IntEnum):
     UNKNOWN_EFFECT = 15  # of the task with this id: see `coord.core.journal`
     ADDER = 16  # the node with this name, whose task has added it, has ended without it
     CHILD_UNDO = 70  # the workflow with this id could not be compensated completely
+    NO_VALUE = 50  # for this computed option: its name, "=", and its source
+    BAD_KEY = 51  # the same, but the value cannot be a key or a label
+    BAD_DELAY = 52
+    KEY_IN_USE = 53  # its concurrency key, by the workflow with this id
+    MADE_WAY = 54  # for the newer workflow with this id, which has the same concurrency key
 
 
 Reason = tuple[int, str]
@@ -72,6 +77,8 @@ class Stored:
     instances: int = 0
     needed: int = 0  # definitions with a node that starts it
     graph: Graph | None = None
+    nested: int | None = None  # see `coord.core.workflows.guarding.nested_tasks`
+    declared: int | None = None  # the same, with its own tasks
 
 
 class Part(NamedTuple):
@@ -106,6 +113,17 @@ class HandlerRun(NamedTuple):
     state: int = int(NodeState.BLOCKED)
     task: int = 0
     why: Reason = NO_REASON
+
+
+class Turn(NamedTuple):
+    """The place of a workflow at its concurrency key: see `coord.core.workflows.turns`. `owner`:
+    the workflow around it that has the same key, or 0."""
+
+    key: str
+    limit: int
+    strategy: int
+    owner: int = 0
+    waits: bool = False
 
 
 @dataclass(slots=True)
@@ -144,6 +162,8 @@ class Workflow:
     undoes_children: bool = False  # it, or its outermost parent, was started at level 8 or later
     undo_state: int = 0  # an `Undo`
     handlers: tuple[HandlerRun, ...] = ()  # of its latest ending, in the order in which they run
+    turn: Turn | None = None
+    fairness_key: str = ""  # of its tasks that have none of their own
     # ---- derived
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes
@@ -154,6 +174,11 @@ class Workflow:
     undoable: dict[int, list[int]] | None = None  # by node: children still to undo, oldest first
     groups: dict[tuple[int, int], int] = field(default_factory=dict)
     """How many of the nodes have not ended that one task of a map has added."""
+
+    @property
+    def counts_nested(self) -> bool:
+        """Whether guards count nested workflows in advance, which came with the same level."""
+        return self.undoes_children
 
 
 class Mailbox:
@@ -249,6 +274,8 @@ class EventKind(IntEnum):
     HANDLER_STARTED = 70
     HANDLER_DONE = 71
     HANDLER_FAILED = 72
+    QUEUED = 50
+    ADMITTED = 51
 
 
 class Event(NamedTuple):
@@ -320,6 +347,8 @@ def _workflow_row(w: Workflow) -> Row:
         w.undoes_children,
         w.undo_state,
         tuple([tuple(run) for run in w.handlers]),
+        w.turn and tuple(w.turn),
+        w.fairness_key,
     )
 
 
@@ -339,6 +368,7 @@ def decode_workflow(row: GivenRow) -> tuple[int, Workflow]:
     values[28] = tuple(values[28])
     workflow = Workflow(*values)
     workflow.handlers = _handlers_in(workflow.handlers)
+    workflow.turn = workflow.turn and Turn(*workflow.turn)
     return row[0], workflow
 
 

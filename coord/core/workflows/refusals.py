@@ -14,6 +14,8 @@ GUARD: Final = "guard"
 BUSY: Final = "busy"
 RENAMED: Final = "renamed"
 OTHERS: Final = "others"
+OPTION: Final = "option"
+_OF_PROBLEMS: Final = {"missing": Why.NO_VALUE, "key": Why.BAD_KEY, "delay": Why.BAD_DELAY}
 
 
 def workflow_not_found(name: str) -> Rejected:
@@ -92,9 +94,25 @@ def guard_met(guard: str, limit: int) -> Rejected:
     return refuse(Reason.LIMIT_EXCEEDED, ("guard", guard), ("limit", str(limit)), ("of", GUARD))
 
 
+def bad_option(option: str, source: str, problem: str) -> Rejected:
+    """The refusal of data that gives a computed option no value. `problem`: "missing", or that the
+    value is no "key" or no "delay"."""
+    return refuse(
+        Reason.INVALID_ARGUMENT,
+        ("field", "input"),
+        ("of", OPTION),
+        ("option", option),
+        ("problem", problem),
+        ("source", source),
+    )
+
+
 def reason_of(refused: Rejected) -> Cause:
     """Return why a node has failed whose task, or workflow, was refused."""
-    guard = dict(refused.metadata).get("guard", "")
+    values = dict(refused.metadata)
+    if values.get("of") == OPTION:
+        return (int(_OF_PROBLEMS[values["problem"]]), f"{values['option']}={values['source']}")
+    guard = values.get("guard", "")
     return (int(Why.GUARD), guard) if guard else (int(Why.REFUSED), refused.reason.value)
 
 

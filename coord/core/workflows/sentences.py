@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.base.refusal import Reason
 from coord.core.base.sentences import Case, Sentence, Values
-from coord.core.workflows.refusals import BUSY, COMMIT, GUARD, OTHERS, RENAMED
+from coord.core.workflows.refusals import BUSY, COMMIT, GUARD, OPTION, OTHERS, RENAMED
 
 _WANTED: Final = {
     "open": "only one that has not ended is skipped or completed",
@@ -98,6 +98,15 @@ def _bad_commit(values: Values) -> str:
     )
 
 
+def _bad_option(values: Values) -> str:
+    is_missing = values["problem"] == "missing"
+    problem = "is missing" if is_missing else "is not a short line of text or a whole number"
+    return (
+        f"the workflow was not started: it takes its {values['option']} from {values['source']!a},"
+        f" which {problem}; fix the input, or pass null to run without the key"
+    )
+
+
 def _guard_met(values: Values) -> str:
     guard, limit = values["guard"], values["limit"]
     return f"the guard {guard} of the definition allows {limit}; nothing was done"
@@ -115,5 +124,6 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     (Reason.PERMISSION_DENIED, OTHERS): _others_decide,
     (Reason.INVALID_ARGUMENT, COMMIT): _bad_commit,
     (Reason.INVALID_ARGUMENT, RENAMED): _renamed,
+    (Reason.INVALID_ARGUMENT, OPTION): _bad_option,
     (Reason.LIMIT_EXCEEDED, GUARD): _guard_met,
 }

@@ -12,6 +12,7 @@ WORKFLOW_BYTES: Final = 1_000
 NODE_BYTES: Final = 600
 SIGNAL_BYTES: Final = 500
 EVENT_BYTES: Final = 300
+_TURN_BYTES: Final = 600  # with a line of its own
 _DEFINITION_BYTES: Final = 1_000
 _DEFINITION_PARTS: Final = 8  # of its source, as objects
 
@@ -19,6 +20,7 @@ _DEFINITION_PARTS: Final = 8  # of its source, as objects
 def workflow_size(one: Workflow) -> int:
     """Return the size of a workflow without its nodes."""
     size = WORKFLOW_BYTES + len(one.input) + len(one.name[1]) + parts_size(one.parts)
+    size += len(one.fairness_key) + (0 if one.turn is None else _TURN_BYTES + len(one.turn.key))
     for name, value in one.attributes:
         size += ITEM_BYTES + len(name) + (len(value) if isinstance(value, str) else 0)
     return size

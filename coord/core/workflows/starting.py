@@ -8,13 +8,16 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.workflows.cleanup import undoes_children
+from coord.core.workflows.guarding import is_prepaid, nested_tasks
 from coord.core.workflows.history import note
 from coord.core.workflows.jobs import JobKind
+from coord.core.workflows.keys import RunKeys, enter_by_strategy
 from coord.core.workflows.records import EventKind, Facts, Job, Parts, Stored, Workflow
 from coord.core.workflows.sizes import workflow_size
 from coord.core.workflows.states import WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import arm
+from coord.core.workflows.turns import is_queued
 
 DEFAULT_RETENTION_MS: Final = 86_400_000
 
@@ -27,6 +30,7 @@ class Start:
         "by",
         "depth",
         "input",
+        "keys",
         "limits",
         "name",
         "parent",
@@ -42,6 +46,7 @@ class Start:
         self.retention_ms = DEFAULT_RETENTION_MS
         self.parent = (0, 0, 0)
         self.depth = 1
+        self.keys = RunKeys()
         self.parts: Parts = ()
         self.limits: tuple[tuple[str, int], ...] = ()
 
@@ -83,6 +88,9 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
         limits=start.limits,
     )
     workflow.undoes_children = undoes_children(ctx, tables, start.parent[0])
+    workflow.turn, workflow.fairness_key = start.keys
+    if is_prepaid(workflow):
+        workflow.tasks = nested_tasks(tables, stored)
     tables.workflows.insert(serial, workflow)
     tables.size += workflow_size(workflow)
     tables.by_name.put(start.name, serial)
@@ -90,5 +98,8 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
     stored.instances += 1
     note(ctx, tables, workflow, EventKind.STARTED, actor=start.by, detail=definition.name)
     arm(ctx, workflow)
-    tables.jobs.append(Job(JobKind.START, serial))
+    if workflow.turn is not None:
+        enter_by_strategy(ctx, tables, workflow)
+    if not is_queued(workflow):
+        tables.jobs.append(Job(JobKind.START, serial))
     return workflow

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import Any
 
+from coord.core.base.lines import Lines
 from coord.core.base.names import Name
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.table import Table
@@ -51,6 +52,9 @@ from coord.core.workflows.states import WorkflowState
 DefinitionKey = tuple[str, str]
 """(namespace, digest)"""
 
+LineName = tuple[str, str, str, int]
+"""(namespace, name of the definition, concurrency key, `Turn.owner`)"""
+
 
 class FlowTables:
     """Definitions, workflows, and what belongs to these. Workflows and their parts have the serial
@@ -67,6 +71,7 @@ class FlowTables:
         "jobs",
         "journals",
         "left",
+        "lines",
         "locks",
         "nodes",
         "outcomes",
@@ -118,6 +123,7 @@ class FlowTables:
         self.attributes = AttributeIndex()
         self.versions: dict[Name, list[str]] = {}  # digests by name of the definition, newest last
         self.halted: set[int] = set()  # workflows whose ready tasks nobody gets
+        self.lines: Lines[LineName] = Lines()  # see `coord.core.workflows.turns`
         self.size = 0  # bytes of all rows
         # ---- of the request that is being applied
         self.jobs: deque[Job] = deque()

@@ -18,6 +18,7 @@ from coord.core.workflows.kinds import NODE_TIMER, WORKFLOW_TIMER
 from coord.core.workflows.records import NO_REASON, EventKind, FlowNode, Job, Reason, Why, Workflow
 from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
+from coord.core.workflows.turns import blocks_key, leave_line
 
 _EVENTS: Final = {
     NodeState.DONE: EventKind.DONE,
@@ -160,6 +161,8 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
     tables.halted.discard(workflow.serial)
     note(ctx, tables, workflow, EventKind.ENDED, detail=state.name)
     plan_cleanup(ctx, tables, workflow)
+    if workflow.turn is not None and not blocks_key(workflow):
+        leave_line(ctx, tables, workflow)
     arm(ctx, workflow)
     ctx.emit(WorkflowEvent.ENDED, workflow.name)
     tables.tasks.family.child_ended(workflow.serial, WORKFLOW_SIGNAL + workflow.name[1])
@@ -183,7 +186,8 @@ def due_of(workflow: Workflow) -> int:
     if workflow.state in TERMINAL:
         if workflow.kept or not workflow.retention_ms:  # without a retention, it is being purged
             return 0
-        return 0 if is_retained(workflow) else workflow.ended_ms + workflow.retention_ms
+        is_needed = is_retained(workflow) or blocks_key(workflow)
+        return 0 if is_needed else workflow.ended_ms + workflow.retention_ms
     return workflow.deadline_ms if workflow.state in GOES_ON else workflow.revoked_ms
 
 

@@ -16,7 +16,13 @@ from coord.core.base.refusal import Rejected
 from coord.core.workflows.commands import UpgradeWorkflow, WorkflowUpgraded
 from coord.core.workflows.forgetting import release_definition
 from coord.core.workflows.graph import NO_NODE, Graph
-from coord.core.workflows.guarding import promise_tasks, refuse_tasks, tasks_of_items
+from coord.core.workflows.guarding import (
+    is_prepaid,
+    nested_tasks,
+    promise_tasks,
+    refuse_tasks,
+    tasks_of_items,
+)
 from coord.core.workflows.history import note, user_of
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.lookup import definition_here, workflow_here
@@ -57,6 +63,8 @@ def upgrade_workflow(
     tasks = tasks_of_items(tables, found, graph) - tasks_of_items(
         tables, found, tables.graph(found)
     )
+    if is_prepaid(found):
+        tasks += nested_tasks(tables, stored) - nested_tasks(tables, tables.stored(found))
     refused = _check_failures(tables, found, graph)
     if refused is None and tasks > 0:
         refused = refuse_tasks(tables, found, tasks, stored)

@@ -69,6 +69,6 @@ def test_estimates_know_of_strategies(strategy: Strategy) -> None:
 
 
 def test_a_strategy_that_nobody_knows_is_refused() -> None:
-    refused = World(0).do(submit(1, 4))
+    refused = World(0).do(submit(1, 6))
     assert isinstance(refused, Rejected)
     assert dict(refused.metadata)["field"] == "tasks[0].concurrency_strategy"

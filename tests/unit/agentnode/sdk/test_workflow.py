@@ -201,7 +201,10 @@ MISTAKES: dict[str, tuple[Callable[..., Any], str]] = {
     "wrong constant": (lambda topic: make_plan.node(5), "valid string"),
     "wrong constant beside": (lambda topic: publish.node(topic, 5), "'title' cannot be sent"),
     "not items": (lambda topic: read_page.map(make_plan.node(topic)), "as plan.items, not <node"),
-    "key": (lambda topic: mail.node(topic, "x"), "mail.options(concurrency_key=...)"),
+    "key": (
+        lambda topic: mail.options(fairness=lambda user: user.lower()).node(topic, "x"),
+        "mail.options(concurrency_key=...)",
+    ),
     "result": (lambda topic: topic, "return the node whose result is that of the workflow"),
     "condition": (lambda topic: make_plan.node(topic).when(True), "a condition is made of facts"),
     "edge": (lambda topic: make_plan.node(topic).after("x"), "after another node or its end"),
