@@ -168,7 +168,14 @@ class TaskFunction(Generic[P, R]):
             raise TypeError(
                 f"{option}: task {self.name!r} must take one argument, a WorkflowEnd, or none"
             ) from None
-        return self.node_options(), rates_of(self._options)
+        options = self.node_options()
+        values = (*options.values(), *options.get("labels", {}).values())
+        if any(isinstance(one, Placeholder) for one in values):
+            raise TypeError(
+                f"{option}: task {self.name!r} cannot take a key, label or delay from its argument:"
+                " give it a fixed one with .options()"
+            )
+        return options, rates_of(self._options)
 
     def handle(self, task_id: str) -> Handle[R]:
         """Return the handle of a task that was submitted before, perhaps by another process."""
