@@ -48,6 +48,23 @@ def definitions(draw: st.DrawFn, name: str, others: list[str]) -> Definition:
 
 
 @st.composite
+def sagas(draw: st.DrawFn, name: str, others: list[str]) -> Definition:
+    """Like `definitions`, but children often complete before their parent fails."""
+    task = _task()
+    cleanup = Cleanup(draw(st.sampled_from([None, task])), task)
+    if not others:
+        return Definition(name, (Node("a", task, compensate=task),), cleanup=cleanup)
+    loop = draw(st.sampled_from([None, Loop(_fact("b", "n", 2), 2)]))
+    nodes = (
+        Node("a", Child(others[0])),
+        Node("b", Child(others[0]), loop=loop),
+        Node("c", task, compensate=task),
+        Node("d", Wait(("s",), False, 4_001), (Edge("a"), Edge("b"))),
+    )
+    return Definition(name, nodes, 20_503, cleanup=cleanup)
+
+
+@st.composite
 def _nodes(draw: st.DrawFn, before: list[Node], name: str, number: int, others: list[str]) -> Node:
     """`number`: no two nodes have the same, so that nothing is due at the same moment."""
     known = [node.name for node in before]

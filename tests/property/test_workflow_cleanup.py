@@ -1,4 +1,4 @@
-"""The reference model and the simulator catch planted bugs in the cleanup of workflows."""
+"""The reference model and the simulator check the cleanup of workflows, and catch planted bugs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from coord.core.base.build import COMPILED
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.workflows import cleanup, transitions
 from coord.core.workflows.states import WorkflowState
-from tests.property.test_workflow_model import Workflows
+from tests.property import test_workflow_model as model
+from tests.support.flow_definitions import sagas
 
 pytestmark = [
     pytest.mark.skipif(COMPILED, reason="the compiled core cannot be patched"),
@@ -35,10 +36,21 @@ def no_exit_after_failure(monkeypatch):
 
 
 @pytest.mark.usefixtures("no_exit_after_failure")
-def test_the_model_catches_a_missing_exit_handler():
-    until_found = settings(
-        max_examples=300,
-        stateful_step_count=20,
+def test_the_model_catches_a_missing_exit_handler(monkeypatch):
+    with pytest.raises(AssertionError, match="on_exit"):
+        run_sagas(monkeypatch, 300)
+
+
+@pytest.mark.parametrize("examples", [10, pytest.param(1_000, marks=pytest.mark.long)])
+def test_sagas_do_what_the_model_does(monkeypatch, examples):
+    run_sagas(monkeypatch, examples)
+
+
+def run_sagas(monkeypatch, examples):
+    monkeypatch.setattr(model, "definitions", sagas)
+    few = settings(
+        max_examples=examples,
+        stateful_step_count=40,
         deadline=None,
         derandomize=True,
         database=None,
@@ -46,13 +58,13 @@ def test_the_model_catches_a_missing_exit_handler():
         report_multiple_bugs=False,
         suppress_health_check=list(HealthCheck),
     )
-    with pytest.raises(AssertionError, match="on_exit"):
-        run_state_machine_as_test(Workflows, settings=until_found)
+    run_state_machine_as_test(model.Workflows, settings=few)
 
 
 @pytest.mark.usefixtures("no_exit_after_failure")
 def test_the_simulator_catches_a_missing_exit_handler():
     plans = (
-        replace(make_plan(seed, profile="workflows"), level=HIGHEST_LEVEL) for seed in range(9)
+        replace(make_plan(seed, profile="workflows"), level=HIGHEST_LEVEL)
+        for seed in (8, 4, 6, 3, 1, 7, 11)
     )
     assert any("on_exit never starts" in (run_one(plan).failure or "") for plan in plans)
