@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from google.protobuf.message import Message
+
 from coord.codec.errors import DecodeError
 from coord.codec.task_specs import spec_in
 from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
@@ -32,6 +34,7 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.digest import canonical_bytes, digest_of_bytes
 
 _MAX_DEPTH: Final = 50  # of messages in messages; more are refused before they are looked at
+_FIRST_LEVEL_8_FIELD: Final = 100  # in every message of a definition
 _ARGUMENTS: Final = {
     "node": ArgumentKind.NODE,
     "input": ArgumentKind.INPUT,
@@ -46,6 +49,23 @@ def canonical(definition: pb.WorkflowDefinition) -> tuple[bytes, str]:
     """Return the canonical bytes of a definition, and its digest."""
     source = canonical_bytes(definition)
     return source, digest_of_bytes(source)
+
+
+def canonical_at_level_7(definition: pb.WorkflowDefinition) -> tuple[bytes, str]:
+    """Do the same as `canonical` without the fields that came with feature level 8."""
+    known = pb.WorkflowDefinition()
+    known.CopyFrom(definition)
+    _clear_level_8_fields(known)
+    return canonical(known)
+
+
+def _clear_level_8_fields(message: Message) -> None:
+    for field, value in message.ListFields():
+        if field.number >= _FIRST_LEVEL_8_FIELD:
+            message.ClearField(field.name)
+        elif field.message_type is not None and not field.message_type.GetOptions().map_entry:
+            for inner in [value] if isinstance(value, Message) else value:
+                _clear_level_8_fields(inner)
 
 
 def definition_in(m: pb.WorkflowDefinition) -> Definition:

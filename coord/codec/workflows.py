@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any, Final
 
 from google.protobuf.message import Message
@@ -9,7 +10,13 @@ from google.protobuf.message import Message
 from coord.codec.lookup import Lookup, header_only
 from coord.codec.row import MAX_PARTS, Kind, KindRow
 from coord.codec.task_specs import parent_in
-from coord.codec.workflow_nodes import canonical, definition_in, facts_in, items_in
+from coord.codec.workflow_nodes import (
+    canonical,
+    canonical_at_level_7,
+    definition_in,
+    facts_in,
+    items_in,
+)
 from coord.core.base.limits import LIMITS
 from coord.core.workflows.commands import (
     ControlNode,
@@ -46,7 +53,8 @@ class WorkflowKind(Kind):
 
 
 def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
-    return PutDefinition(definition_in(m.definition), *canonical(m.definition))
+    earlier = partial(canonical_at_level_7, m.definition)
+    return PutDefinition(definition_in(m.definition), *canonical(m.definition), earlier)
 
 
 def _delete(m: pb.DeleteDefinitionRequest) -> DeleteDefinition:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Callable
+from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -14,11 +15,15 @@ from coord.core.workflows.records import Facts
 
 @dataclass(slots=True)
 class PutDefinition:
-    """`source`: the canonical bytes of the definition, of which `digest` is the SHA-256."""
+    """`source`: the canonical bytes of the definition, of which `digest` is the SHA-256.
+    `at_level_7` returns both as a build computes them that does not know the fields of level 8."""
 
     definition: Definition
     source: bytes
     digest: str
+    at_level_7: Callable[[], tuple[bytes, str]] | None = field(
+        default=None, compare=False, repr=False
+    )
 
 
 @dataclass(slots=True)

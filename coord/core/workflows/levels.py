@@ -37,6 +37,12 @@ def _without_keys(command: PutDefinition) -> None:
     command.definition = command.definition._replace(nodes=nodes, keys=None)
 
 
+def _with_earlier_digest(command: PutDefinition) -> None:
+    """A leader with an older build accepts newer fields and ignores them, also for the digest."""
+    if command.at_level_7 is not None:
+        command.source, command.digest = command.at_level_7()
+
+
 def _without_parent(command: StartWorkflow) -> None:
     command.parent = None
 
@@ -45,6 +51,7 @@ TRIMS: Final[dict[type, tuple[Trim, ...]]] = {
     ControlNode: (Trim(_OPERATOR_LEVEL, _without_items),),
     PutDefinition: (
         Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
+        Trim(CLEANUP_LEVEL, _with_earlier_digest, optional=True),
         Trim(CLEANUP_LEVEL, _without_cleanup),
         Trim(KEYS_LEVEL, _without_keys),
     ),

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from coord.codec.workflows import ROWS, WorkflowKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -29,6 +30,8 @@ from coord.core.tasks.records import serial_of
 from coord.core.workflows.commands import PutDefinition, StartWorkflow
 from coord.core.workflows.definitions import NO_CLEANUP, Cleanup, Definition, MapOver
 from coord.core.workflows.queries import flow_tables
+from coord.pb.workflow_pb2 import PutDefinitionRequest
+from coord.workflow.files import read_text
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 from tests.support.core_workflows import digest_of, node_of
@@ -133,6 +136,19 @@ def _finishing_map() -> PutDefinition:
 def test_cleanup_options_need_level_8(command: PutDefinition) -> None:
     assert REGISTRY.newer_field(replace(command), 7) == ("definition", 8)
     assert REGISTRY.newer_field(put("w", "a"), 7) is None
+
+
+def test_at_level_7_a_logged_definition_is_stored_as_older_builds_store_it() -> None:
+    """An older leader logs the request as it came, with the fields that it does not know."""
+    plain = "name: w\nnodes: {a: {queue: q, labels: {k: v}}, b: {queue: q, map: {over: a%s}}}\n"
+    newer = plain % ", finish_all: true" + "on_exit: {queue: q}"
+    (row,) = [one for one in ROWS if one.kind is WorkflowKind.PUT_DEFINITION]
+    digests = set()
+    for text in (plain % "", newer):
+        world = World(level=7)
+        world.do(row.decode(PutDefinitionRequest(definition=read_text(text).definition)))
+        digests.add(world.machine.digest())
+    assert len(digests) == 1
 
 
 def test_a_task_cannot_add_a_finishing_map_at_level_7() -> None:
