@@ -91,7 +91,12 @@ from coord.pb import (
 )
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb.workflow_pb2 import StartWorkflowRequest
-from tests.support.workflow_samples import LATER_FIELDS_6, LATER_FIELDS_7, WORKFLOW_SAMPLES
+from tests.support.workflow_samples import (
+    CLEANUP_SAMPLE,
+    LATER_FIELDS_6,
+    LATER_FIELDS_7,
+    WORKFLOW_SAMPLES,
+)
 
 HEADER = common_pb2.RequestHeader(session_id=5, sequence=9, acked_below=8)
 K_OVERLOAD = task_pb2.ErrorClass.ERROR_CLASS_OVERLOAD
@@ -700,6 +705,7 @@ LATER_FIELDS_5: list[tuple[K, Message, Command]] = [
 
 
 LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
+    CLEANUP_SAMPLE,
     (
         K.SUBMIT_TASKS,
         task_pb2.SubmitRequest(

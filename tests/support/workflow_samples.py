@@ -24,6 +24,7 @@ from coord.core.workflows.definitions import (
     Argument,
     ArgumentKind,
     Child,
+    Cleanup,
     Combine,
     Condition,
     Definition,
@@ -271,3 +272,21 @@ LATER_FIELDS_7: list[tuple[K, Message, Command]] = [
     ),
 ]
 """Requests with the fields that came with feature level 7."""
+
+_WITH_CLEANUP = pb.WorkflowDefinition(
+    name="w",
+    nodes=[pb.NodeSpec(name="b", task=_TASK, map=pb.MapSpec(over="a", finish_all=True))],
+    on_failure=_TASK,
+    on_exit=_TASK,
+    keep_children=True,
+)
+_WITH_CLEANUP_VALUE = Definition(
+    "w",
+    (Node("b", _TASK_VALUE, map=MapOver("a", finish_all=True)),),
+    cleanup=Cleanup(_TASK_VALUE, _TASK_VALUE, keep_children=True),
+)
+CLEANUP_SAMPLE: tuple[K, Message, Command] = (
+    K.PUT_DEFINITION,
+    pb.PutDefinitionRequest(header=HEADER, definition=_WITH_CLEANUP),
+    PutDefinition(_WITH_CLEANUP_VALUE, *canonical(_WITH_CLEANUP)),
+)
