@@ -140,11 +140,11 @@ def keys_of_workflow(options: Mapping[str, Any], arguments: Sequence[str]) -> di
     found = _concurrency(options["concurrency"], "all") if "concurrency" in options else {}
     if "fairness" in options:
         found["fairness_key"] = _not_fixed(options["fairness"])
-    if "concurrency_strategy" in found:
-        found["concurrency_strategy"] = ConcurrencyStrategy(
-            found["concurrency_strategy"]
-        ).name.lower()
-    return {name: _checked(name, one, arguments) for name, one in found.items()}
+    found = {name: _checked(name, one, arguments) for name, one in found.items()}
+    strategy = found.get("concurrency_strategy")
+    if strategy is not None:
+        found["concurrency_strategy"] = ConcurrencyStrategy(strategy).name.lower()
+    return found
 
 
 def rates_of(options: Mapping[str, Any]) -> dict[str, Rate]:
@@ -199,6 +199,8 @@ def _not_fixed(source: object) -> object:
 def _checked(name: str, value: object, arguments: Sequence[str]) -> object:
     if name in _KEYS and not isinstance(value, str):
         return checked_key(value, arguments)
+    if name == "concurrency_strategy" and isinstance(value, str):
+        return strategy_of(value)
     if name == "delay_ms" and isinstance(value, _FROM_DATA):
         return checked_key(value, arguments)
     if name == "labels" and isinstance(value, Mapping):

@@ -1,6 +1,6 @@
 """The input of a workflow in a workflow, put together from its parts.
 
-The state machine only keeps these, and never reads JSON. So it is done here, whenever a worker is
+The state machine only keeps these, and never writes JSON. So it is done here, whenever a worker is
 handed a task that needs the input."""
 
 from __future__ import annotations

@@ -20,12 +20,11 @@ def failure_of(seed):
 @pytest.mark.slow
 @pytest.mark.skipif(COMPILED, reason="the compiled core cannot be patched")
 def test_a_key_that_only_limits_concurrency_is_caught(monkeypatch):
-    assert failure_of(0) is None
     monkeypatch.setattr(Line, "has_room", lambda self, limit: True)
     assert "has overtaken" in failure_of(0)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 100))
+@pytest.mark.parametrize("seed", range(100))
 def test_order_holds_through_faults(seed):
     assert failure_of(seed) is None

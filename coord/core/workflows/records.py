@@ -84,7 +84,7 @@ class Stored:
 class Part(NamedTuple):
     """A part of the input of a workflow: the parameter `name` ("": the next one), as JSON. With
     `field`, only that field of it is meant. Nobody puts the parts together before a worker needs
-    them, since the state machine does not read JSON. `value` can have parts of its own, if it is
+    them, since the state machine does not write JSON. `value` can have parts of its own, if it is
     the input of the workflow around this one."""
 
     name: str
