@@ -185,7 +185,8 @@ def mistakes(state: State, workflow_id: str) -> Iterator[str]:
     ]
     events = [SeenEvent(event.kind, event.node) for event in found[0]]
     yield from cleanup_mistakes(flow, nodes[0], found[0])
-    yield from judge(flow.state.name, seen, events)
+    is_held = flow.queued and flow.state.name == "RUNNING"  # nothing opens, as in a pause
+    yield from judge("PAUSED" if is_held else flow.state.name, seen, events)
 
 
 def _taken(state: State, workflow_id: str, spec: Node) -> list[str]:

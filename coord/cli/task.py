@@ -122,8 +122,8 @@ async def cancel(
 ) -> None:
     """Cancel a task that has not ended."""
     async with cli.client() as client:
-        await client.tasks.cancel(task_id, reason=reason)
-    report_state(cli, task_id, "cancelled")
+        state = await client.tasks.cancel(task_id, reason=reason)
+    report_state(cli, task_id, str(state))
 
 
 @remote(app, "signal")

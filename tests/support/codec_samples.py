@@ -93,6 +93,7 @@ from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb.workflow_pb2 import StartWorkflowRequest
 from tests.support.workflow_samples import (
     CLEANUP_SAMPLE,
+    KEYS_SAMPLE,
     LATER_FIELDS_6,
     LATER_FIELDS_7,
     WORKFLOW_SAMPLES,
@@ -706,6 +707,7 @@ LATER_FIELDS_5: list[tuple[K, Message, Command]] = [
 
 LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
     CLEANUP_SAMPLE,
+    KEYS_SAMPLE,
     (
         K.SUBMIT_TASKS,
         task_pb2.SubmitRequest(

@@ -30,6 +30,7 @@ from coord.core.workflows.definitions import (
     Definition,
     Edge,
     Guards,
+    Keys,
     Loop,
     MapOver,
     Node,
@@ -289,4 +290,22 @@ CLEANUP_SAMPLE: tuple[K, Message, Command] = (
     K.PUT_DEFINITION,
     pb.PutDefinitionRequest(header=HEADER, definition=_WITH_CLEANUP),
     PutDefinition(_WITH_CLEANUP_VALUE, *canonical(_WITH_CLEANUP)),
+)
+
+_KEY = pb.Argument(name="concurrency_key", input="a.b")
+_KEY_VALUE = Argument(ArgumentKind.INPUT, "concurrency_key", "a.b")
+_WITH_KEYS = pb.WorkflowDefinition(
+    name="w",
+    nodes=[pb.NodeSpec(name="a", task=_TASK, computed=[_KEY])],
+    keys=pb.WorkflowKeys(
+        computed=[_KEY], concurrency_limit=2, concurrency_strategy="CONCURRENCY_STRATEGY_ORDERED"
+    ),
+)
+_WITH_KEYS_VALUE = Definition(
+    "w", (Node("a", _TASK_VALUE, computed=(_KEY_VALUE,)),), keys=Keys((_KEY_VALUE,), 2, 4)
+)
+KEYS_SAMPLE: tuple[K, Message, Command] = (
+    K.PUT_DEFINITION,
+    pb.PutDefinitionRequest(header=HEADER, definition=_WITH_KEYS),
+    PutDefinition(_WITH_KEYS_VALUE, *canonical(_WITH_KEYS)),
 )
