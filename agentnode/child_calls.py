@@ -28,6 +28,7 @@ from agentnode.replay.calls import Call, Kind, step_of, wait_of
 from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import WaitOptions
 from agentnode.replay.run import Run
+from agentnode.replay.slots import shortened
 from agentnode.replay.threads import BlockingCall, OnLoop
 from agentnode.services import confirm
 from coord.client import Client, CoordError, DeadlineError, Parent, TaskFailedError
@@ -117,10 +118,19 @@ class ChildCall(Generic[R]):
     # ---- durable calls
 
     def _drawing(self) -> Call:
+        """Return the step that draws the child's token. If the journal has it under an alias, that
+        name is kept, so that a rename does not start the child again."""
+        for alias in self.kind.aliases:
+            call = self._drawing_as(alias)
+            if shortened(call.identity) in self._run.history.identities:
+                return call
+        return self._drawing_as(self.kind.name)
+
+    def _drawing_as(self, name: str) -> Call:
         def draw(arguments: object) -> Any:
             return uuid.uuid4().hex
 
-        draw.__name__ = f"child {self.kind.name}"
+        draw.__name__ = f"child {name}"
         try:
             return step_of(draw, [self.kind.arguments])
         except PermanentError:  # only their annotations say how to serialize them

@@ -10,6 +10,7 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from agentnode.prerequisites import NOTHING, Prerequisites, limits_defined
 from coord.client import (
+    AppVersion,
     Client,
     CoordError,
     Parent,
@@ -51,6 +52,9 @@ class ChildKind(Protocol[R_co]):
 
     @property
     def hedge_after_ms(self) -> int: ...
+    @property
+    def aliases(self) -> tuple[str, ...]:
+        """Other names under which an earlier attempt may have recorded the call."""
 
     def signal(self, child_id: str) -> str:
         """Return the name of the signal that the cluster sends when the child ends."""
@@ -80,6 +84,8 @@ class ChildTask(Generic[R]):
     run_here: Callable[[], Any]
     prerequisites: Prerequisites = NOTHING
     hedge_after_ms: int = 0
+    aliases: tuple[str, ...] = ()
+    version: str = ""
 
     def __post_init__(self) -> None:
         spec = self.spec
@@ -112,7 +118,9 @@ class ChildTask(Generic[R]):
             spec = replace(spec, delay_ms=0, affinity_key="", affinity_wait_ms=0)
         try:
             async with limits_defined(client, self.prerequisites):
-                (task,) = await client.tasks.submit_many([spec], parent=parent)
+                (task,) = await client.tasks.submit_many(
+                    [spec], parent=parent, version=self.version
+                )
         except CoordError as error:
             if error.reason != "IDEMPOTENCY_CONFLICT":
                 raise
@@ -151,6 +159,8 @@ class ChildWorkflow(Generic[R]):
     read: Callable[[str, bytes], R]
     prerequisites: Prerequisites
     hedge_after_ms: int = 0
+    aliases: tuple[str, ...] = ()
+    version: AppVersion | None = None
 
     def signal(self, child_id: str) -> str:
         return f"$workflow:{child_id}"
@@ -160,7 +170,11 @@ class ChildWorkflow(Generic[R]):
         try:
             async with limits_defined(client, self.prerequisites):
                 await client.workflows.start(
-                    self.definition, self.payload, workflow_id=child_id, parent=parent
+                    self.definition,
+                    self.payload,
+                    workflow_id=child_id,
+                    parent=parent,
+                    version=self.version,
                 )
         except CoordError as error:
             if error.reason != "IDEMPOTENCY_CONFLICT":  # as for tasks

@@ -208,6 +208,14 @@ def exec_(
     label: Label = None,
     resource: Resource = None,
     type_: Types = None,
+    app_version: Annotated[
+        str,
+        typer.Option(
+            "--app-version",
+            metavar="VERSION",
+            help="The version of the command, as in Agent(version=...); needs --type",
+        ),
+    ] = "",
     dialogue: Annotated[
         bool, typer.Option("--dialogue", help="Answer the command: steps, effects, waits.")
     ] = False,
@@ -248,6 +256,7 @@ def exec_(
         kill_after_ms=config.cancel_grace_ms // 2,
         dialogue=dialogue,
         roles=grant or (),
+        version=app_version,
     )
     _serve(runner, config, process)
 

@@ -23,6 +23,10 @@ class PermanentError(Exception):
     """Raise it in a handler when another attempt cannot help: the task is dead at once."""
 
 
+class PayloadMismatchError(PermanentError):
+    """A payload that does not fit the parameters of its handler, which has therefore not run."""
+
+
 class RetryLater(Exception):  # noqa: N818 - reads as the instruction it is
     """Raise it in a handler to end this attempt and ask for the next one after `after_ms`."""
 

@@ -10,12 +10,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import functools
 import os
 import threading
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol
 
 from agentnode.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
+from agentnode.errors import PayloadMismatchError
+from agentnode.fingerprint import fingerprint_of
 from agentnode.flow_input import Input, parts_of, payload_of
 from agentnode.held import HeldTask
 from agentnode.outcome import (
@@ -24,6 +27,7 @@ from agentnode.outcome import (
     Outcome,
     Stopped,
     Unhandled,
+    bounded,
     from_exception,
     give_up_locks,
 )
@@ -52,6 +56,10 @@ class Runner(Protocol):
     def types(self, queues: Sequence[str]) -> Sequence[str]:
         """Return the types of tasks that it can run for a worker of these queues; none = all."""
 
+    @property
+    def version(self) -> str:
+        """The version of the application; "" if it has none."""
+
 
 class RegistryRunner:
     """A runner for the handlers of a registry."""
@@ -64,9 +72,13 @@ class RegistryRunner:
         return self._registry.find(held.claim.type, held.claim.queue)
 
     def types(self, queues: Sequence[str]) -> Sequence[str]:
-        names = [handler.name for handler in self._registry]
+        names = self._registry.types
         untyped = any(self._registry.find("", queue) is not None for queue in queues)
         return [*names, ""] if untyped else names
+
+    @property
+    def version(self) -> str:
+        return self._registry.version
 
     def timeout_ms(self, held: HeldTask) -> int:
         handler = self.handler_of(held)
@@ -76,9 +88,23 @@ class RegistryRunner:
         handler = self.handler_of(held)
         if handler is None:
             return Unhandled(f"no handler for type {held.claim.type!r}")
-        if handler.is_async:
-            return await _run_coroutine(handler, held, services)
-        return await _run_in_thread(handler, held, services)
+        run = _run_coroutine if handler.is_async else _run_in_thread
+        outcome = await run(handler, held, services)
+        if isinstance(outcome, Unhandled):
+            return Unhandled(outcome.reason, _fingerprint(self._registry))
+        return outcome
+
+
+_fingerprint = functools.lru_cache(8)(fingerprint_of)
+
+
+def _outcome_of(error: BaseException, handler: Handler, held: HeldTask) -> Outcome:
+    """Return what an exception means. A payload that a program has written was right for some
+    version of the handler, so its task is parked. Any other payload that does not fit is wrong."""
+    claim = held.claim
+    if type(error) is PayloadMismatchError and (claim.payload_form or claim.workflow is not None):
+        return Unhandled(bounded(str(error)))
+    return from_exception(error, handler.permanent)
 
 
 async def in_task(attempt: Coroutine[Any, Any, Outcome]) -> Outcome:
@@ -105,7 +131,7 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     except BaseException as error:
         run.escaped(error)
         is_stopped = issubclass(type(error), asyncio.CancelledError) and held.cancelled.is_set()
-        outcome = Stopped() if is_stopped else from_exception(error, handler.permanent)
+        outcome = Stopped() if is_stopped else _outcome_of(error, handler, held)
     finally:
         _end_a_fork(process)
     return await run.finish(outcome)
@@ -144,7 +170,7 @@ async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServ
                 return _done(handler, context, handler.call(given, context))
         except BaseException as error:
             run.escaped(error)
-            return from_exception(error, handler.permanent)
+            return _outcome_of(error, handler, held)
 
     name = f"{HANDLER_THREAD}{held.claim.task_id}"
     return await run.finish(await _in_thread(attempt, name=name))

@@ -32,12 +32,14 @@ class Offer:
         types: Sequence[str],
         labels: Mapping[str, str],
         resources: Mapping[str, int],
+        version: str = "",
     ) -> None:
         self.settled = asyncio.Event()  # the cluster has an offer, or takes none
         self._workers = workers
         self._types = types
         self._labels = labels
         self._resources = resources
+        self._version = {"version": version} if version else {}
         self._withheld: dict[tuple[str, int], Mapping[str, int]] = {}  # by task
         self._changed = asyncio.Event()
         self._log = structlog.get_logger("agentnode.offer")
@@ -70,12 +72,16 @@ class Offer:
     async def _declare(self, resources: Mapping[str, int]) -> float | None:
         """Return after how many seconds to try again; None if the cluster has the offer."""
         try:
-            await self._workers.offer(types=self._types, labels=self._labels, resources=resources)
+            await self._workers.offer(
+                types=self._types, labels=self._labels, resources=resources, **self._version
+            )
         except InvalidArgumentError as error:
             raise WorkerRefusedError(f"the cluster refuses what it offers: {error}") from error
         except CoordError as error:
             if is_worth_repeating(error):
                 return _RETRY_S
+            if self._version:  # without the offer, it would continue runs of any version
+                raise WorkerRefusedError(f"the cluster refuses its version: {error}") from error
             if not self.settled.is_set():
                 self._log.info("the worker goes without an offer", reason=error.reason)
             self.settled.set()

@@ -67,9 +67,11 @@ class Stopped:
 
 @dataclass(frozen=True, slots=True)
 class Unhandled:
-    """A task for which this worker has no handler. Another worker may have one."""
+    """A task that this worker cannot handle, although another one may. It has no handler for it,
+    or the payload does not fit the code whose fingerprint is `rejected_by`."""
 
     reason: str
+    rejected_by: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -111,7 +111,7 @@ class HeldTasksApi(Protocol):
     ) -> object: ...
 
     async def release(
-        self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = ""
+        self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = "", rejected_by: str = ""
     ) -> object: ...
 
 
@@ -194,7 +194,12 @@ class WorkersApi(Protocol):
     """The part of `Client.workers` that a worker uses."""
 
     async def offer(
-        self, *, types: Sequence[str], labels: Mapping[str, str], resources: Mapping[str, int]
+        self,
+        *,
+        types: Sequence[str],
+        labels: Mapping[str, str],
+        resources: Mapping[str, int],
+        version: str = "",
     ) -> object: ...
 
 

@@ -8,16 +8,17 @@ from __future__ import annotations
 
 import inspect
 import typing
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Protocol, TypeVar
 
 from agentnode.durations import Duration, to_ms
-from agentnode.errors import LoadError, PermanentError
+from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.flow_input import Input, Part, Payload, composed
 from agentnode.results import value_type
 from agentnode.values import UNUSABLE, ValueType, annotated, encode, to_bytes
+from coord.client import AppVersion
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
@@ -53,14 +54,15 @@ class Handler:
     permanent: tuple[type[BaseException], ...] = ()
     queue: str = ""  # where its tasks go, if it says so
     process: bool = False  # it runs in a process of its own
+    aliases: tuple[str, ...] = ()  # further types of tasks that it handles
 
     def call(self, given: Input, context: object) -> Any:
         """Call the function, and return what it returns: a coroutine if the handler is one. Raises
-        PermanentError when the payload does not fit."""
+        PayloadMismatchError when the payload does not fit."""
         try:
             by_position, by_name = self.form.arguments(given, context)
         except ValueError as error:
-            raise PermanentError(
+            raise PayloadMismatchError(
                 f"the payload does not fit handler {self.name!r}: {error}"
             ) from None
         return self.function(*by_position, **by_name)
@@ -125,10 +127,14 @@ class RegistryForm:
 
 
 class Registry:
-    """The handlers that one worker serves, by task type."""
+    """The handlers that one worker serves, by task type. `version` is as for `Agent`."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, version: str = "") -> None:
+        if not isinstance(version, str):
+            raise TypeError(f"a version is a string, such as '2', not {version!r}")
+        self.version = version
         self._handlers: dict[str, Handler] = {}
+        self._by_type: dict[str, Handler] = {}  # by names and aliases
 
     def task(
         self,
@@ -136,17 +142,20 @@ class Registry:
         *,
         timeout_ms: Duration = 0,
         permanent: tuple[type[BaseException], ...] = (),
+        aliases: Iterable[str] = (),
     ) -> Callable[[_F], _F]:
         """Register a function under `name`, which is its own name by default. Use it as a
         decorator.
 
         A plain function runs in its own thread, a coroutine function on the event loop.
         `timeout_ms` bounds one attempt (0: no bound). Exceptions of the `permanent` types make the
-        task dead at once; after all others it is tried again. Raises ValueError for a name that is
-        used twice, and TypeError for a function that cannot be a handler."""
+        task dead at once; after all others it is tried again. It also handles the task types in
+        `aliases`. Raises ValueError for a name that is used twice, and TypeError for a function
+        that cannot be a handler."""
         timeout_ms = to_ms(timeout_ms)
         if timeout_ms < 0:
             raise ValueError(f"timeout_ms must be 0 or more, not {timeout_ms}")
+        other_names = checked_aliases(aliases)
 
         def register(function: _F) -> _F:
             self.add(
@@ -157,6 +166,7 @@ class Registry:
                     is_async=is_async(function),
                     timeout_ms=timeout_ms,
                     permanent=permanent,
+                    aliases=other_names,
                 )
             )
             return function
@@ -164,19 +174,40 @@ class Registry:
         return register
 
     def add(self, handler: Handler) -> None:
-        """Register a handler. Raises ValueError if another one has its name."""
-        if handler.name in self._handlers:
-            raise ValueError(f"two handlers are named {handler.name!r}")
+        """Register a handler. Raises ValueError if another one has its name or an alias."""
+        names = (handler.name, *handler.aliases)
+        for name in names:
+            other = self._by_type.get(name)
+            if other is not None and other.name == handler.name:
+                raise ValueError(f"two handlers are named {name!r}")
+            if other is not None:
+                raise ValueError(
+                    f"{other.name!r} and {handler.name!r} both handle tasks of type {name!r}:"
+                    " remove the alias"
+                )
         self._handlers[handler.name] = handler
+        self._by_type |= dict.fromkeys(names, handler)
 
     def find(self, task_type: str, queue: str) -> Handler | None:
         """Return the handler of a task. It is found by the type of the task. Without a type, it is
         the one with the name of the queue, or the only one."""
         if task_type:
-            return self._handlers.get(task_type)
-        if queue in self._handlers:
-            return self._handlers[queue]
+            return self._by_type.get(task_type)
+        if queue in self._by_type:
+            return self._by_type[queue]
         return next(iter(self._handlers.values())) if len(self._handlers) == 1 else None
+
+    @property
+    def types(self) -> list[str]:
+        """The names and the aliases of the handlers."""
+        return list(self._by_type)
+
+    @property
+    def app_version(self) -> AppVersion | None:
+        """The version with the tasks that it handles; None without a version."""
+        if not self.version:
+            return None
+        return AppVersion(self.version, tuple(self.queues), tuple(self.types))
 
     @property
     def queues(self) -> list[str]:
@@ -195,6 +226,15 @@ class Registry:
 
     def __len__(self) -> int:
         return len(self._handlers)
+
+
+def checked_aliases(aliases: Iterable[str]) -> tuple[str, ...]:
+    """Return the aliases of a handler. Raises TypeError unless they are a list of names."""
+    is_list = isinstance(aliases, Iterable) and not isinstance(aliases, str)
+    names = tuple(aliases) if is_list else ()
+    if not is_list or not all(isinstance(name, str) and name for name in names):
+        raise TypeError(f'aliases is a list of names, such as ["old_name"], not {aliases!r}')
+    return tuple(dict.fromkeys(names))
 
 
 def _name_of(function: Callable[..., Any]) -> str:

@@ -43,6 +43,7 @@ _BACKOFF_MAX_S = 2.0
 _RETURN_FIRST_MS = 1_000
 _RETURN_MAX_MS = 30_000
 _MAX_RETURNS = 10_000
+_PARKING_LEVEL = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +80,8 @@ class Settlement:
         if isinstance(outcome, Done):
             return await self._commit(held, outcome)
         if isinstance(outcome, Unhandled):
-            return await self._pass_on(held, outcome)
+            parks = outcome.rejected_by and held.claim.feature_level >= _PARKING_LEVEL
+            return await (self._park if parks else self._pass_on)(held, outcome)
         if held.cancel_reason is CancelReason.DRAIN:
             await self._store_last_checkpoint(held)
             return await self.give_back(held, str(held.cancel_reason))
@@ -107,6 +109,15 @@ class Settlement:
         facts = {"reason": outcome.reason, "delay_ms": delay_ms}
         level = logging.WARNING if self._returns.is_news(outcome.reason) else logging.DEBUG
         return _refused(refusal) or Ending("task passed on", level, facts)
+
+    async def _park(self, held: HeldTask, outcome: Unhandled) -> Ending:
+        """Release the task for workers with other code. The attempt does not count."""
+        release = partial(
+            self._tasks.release, held.claim, reason=outcome.reason, rejected_by=outcome.rejected_by
+        )
+        refusal = await _deliver(held, release)
+        level = logging.WARNING if self._returns.is_news(outcome.reason) else logging.DEBUG
+        return _refused(refusal) or Ending("task parked", level, {"reason": outcome.reason})
 
     async def _commit(self, held: HeldTask, outcome: Done) -> Ending:
         complete = partial(self._complete, held, outcome)

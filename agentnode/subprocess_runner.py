@@ -81,16 +81,22 @@ class ExecRunner:
         kill_after_ms: Duration = 1_000,
         dialogue: bool = False,
         roles: Sequence[str] = (),
+        version: str = "",
     ) -> None:
         self.command = tuple(command)
         self._dialogue = dialogue
         self._roles = tuple(roles)
         self._types = tuple(types)
+        self._version = version
         self._kill_after_s = to_ms(kill_after_ms) / 1000
 
     def timeout_ms(self, held: HeldTask) -> int:
         """Return 0: the runner has no limit of its own, but the task may have one."""
         return 0
+
+    @property
+    def version(self) -> str:
+        return self._version
 
     def types(self, queues: Sequence[str]) -> Sequence[str]:
         return self._types

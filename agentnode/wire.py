@@ -131,8 +131,8 @@ def outcome_to_json(outcome: Outcome) -> dict[str, Any]:
             }
         case Failed(error, retryable, retry_after_ms, fault, overloaded):
             return {"failed": [error, retryable, retry_after_ms, fault, overloaded]}
-        case Unhandled(reason):
-            return {"unhandled": reason}
+        case Unhandled(reason, rejected_by):
+            return {"unhandled": [reason, rejected_by]}
         case Suspended(waits_for):
             return {"suspended": waits_for}
         case Stopped():
@@ -149,7 +149,7 @@ def outcome_from_json(fields: dict[str, Any]) -> Outcome:
         return Failed(*fields["failed"])
     if "suspended" in fields:
         return Suspended(fields["suspended"])
-    return Unhandled(fields["unhandled"]) if "unhandled" in fields else Stopped()
+    return Unhandled(*fields["unhandled"]) if "unhandled" in fields else Stopped()
 
 
 def _prerequisites_to_json(needed: Prerequisites) -> dict[str, Any]:

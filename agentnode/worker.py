@@ -102,7 +102,7 @@ class Worker:
         )
         self._settlement = Settlement(client, self._work, self._heartbeats)
         types = runner.types(config.queues)
-        self._offer = Offer(client.workers, types, config.labels, config.resources)
+        self._offer = Offer(client.workers, types, config.labels, config.resources, runner.version)
         self._stop = asyncio.Event()
         self._stop_now = asyncio.Event()
         self._attempts: set[asyncio.Task[None]] = set()

@@ -43,6 +43,7 @@ class History:
     def __init__(self) -> None:
         self.outcomes: dict[tuple[Kind, str], Recorded] = {}
         self.slots: dict[Address, Slot] = {}
+        self.identities: set[str] = set()  # of the slots
         self.unfinished_effects: set[str] = set()
         self.signals: dict[str, deque[JournalEntry]] = {}  # not taken yet, by name
         self.failures: dict[str, Slot] = {}  # those that count, by the key of their entry
@@ -96,6 +97,7 @@ class History:
         if found is None:
             key = address.identity if address.named else address.key()
             found = self.slots[address] = Slot(address, key)
+            self.identities.add(address.identity)
         return found
 
     def outcome(self, slot: Slot) -> Recorded | None:

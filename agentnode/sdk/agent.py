@@ -10,7 +10,7 @@ from os import PathLike
 from typing import Any, Concatenate, Unpack, overload
 
 from agentnode.context import AsyncTaskContext, TaskContext
-from agentnode.registry import Handler, Registry, is_async
+from agentnode.registry import Handler, Registry, checked_aliases, is_async
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.function import CoroutineTask, P, PlainTask, R
@@ -35,10 +35,11 @@ class Agent:
             handle = await send.submit("ada@example.org", text="Hello")
             print(await handle.result())
 
-    `agentnode run MODULE` is a worker for them. `queue` is for tasks that name none."""
+    `agentnode run MODULE` is a worker for them. `queue` is for tasks that name none. With a
+    `version`, each run stays on workers of the version that started it: see docs/deploying.md."""
 
-    def __init__(self, *, queue: str = "default") -> None:
-        self.registry = Registry()
+    def __init__(self, *, queue: str = "default", version: str = "") -> None:
+        self.registry = Registry(version=version)
         self._queue = queue
         self._connections = Connections()
 
@@ -67,13 +68,15 @@ class Agent:
         /,
         *,
         name: str = "",
+        aliases: Iterable[str] = (),
         permanent: tuple[type[BaseException], ...] = (),
         process: bool = False,
         **options: Unpack[FunctionOptions],
     ) -> Declaration:
         """Make a task of a function, whose first parameter may be a context: `@agent.task(...)`.
 
-        `name` is the type of its tasks (default: the function's name). Exceptions of the
+        `name` is the type of its tasks (default: the function's name). It also handles tasks of the
+        types in `aliases`, such as its name before a rename. Exceptions of the
         `permanent` types make a task dead at once. With `process`, `agentnode run` runs the
         function in a process of its own, which is for functions that compute. All other options are
         those of the tasks that `submit` and `map` make; `attempt_timeout_ms` also holds for tasks
@@ -83,7 +86,9 @@ class Agent:
         if "idempotency_key" in options:
             raise TypeError("an idempotency key is for one task: f.options(idempotency_key=...)")
         options.setdefault("queue", self._queue)
-        return Declaration(partial(self._add, name, permanent, process, options))
+        return Declaration(
+            partial(self._add, name, checked_aliases(aliases), permanent, process, options)
+        )
 
     def workflow(
         self, _function: None = None, /, *, name: str = "", **options: Unpack[WorkflowOptions]
@@ -103,11 +108,14 @@ class Agent:
         if _function is not None:
             raise TypeError("write the decorator with parentheses: @agent.workflow()")
         rules = workflow_options(options)
-        return WorkflowDeclaration(name, self._connections, rules, options.get("budget"))
+        return WorkflowDeclaration(
+            name, self._connections, rules, options.get("budget"), self.registry
+        )
 
     def _add(
         self,
         name: str,
+        aliases: tuple[str, ...],
         permanent: tuple[type[BaseException], ...],
         process: bool,
         options: FunctionOptions,
@@ -132,10 +140,11 @@ class Agent:
             permanent=permanent,
             queue=found["queue"],
             process=process,
+            aliases=aliases,
         )
         self.registry.add(handler)
         kind = CoroutineTask if awaited else PlainTask
-        return kind(function, signature, self._connections, found)
+        return kind(function, signature, self._connections, found, aliases, self.registry.version)
 
 
 class WorkflowDeclaration:
@@ -147,7 +156,9 @@ class WorkflowDeclaration:
         connections: Connections,
         options: Mapping[str, Any],
         budget: Budget | None,
+        registry: Registry,
     ) -> None:
+        self._registry = registry
         self._name, self._connections = name, connections
         self._options, self._budget = options, budget
 
@@ -162,7 +173,9 @@ class WorkflowDeclaration:
                 f"a workflow is described by a plain function (`def`), not by {function!r}"
             )
         name = self._name or function.__name__
-        return WorkflowFunction(function, name, self._connections, self._options, self._budget)
+        return WorkflowFunction(
+            function, name, self._connections, self._options, self._budget, self._registry
+        )
 
 
 class Declaration:

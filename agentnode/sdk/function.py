@@ -48,6 +48,8 @@ class TaskFunction(Generic[P, R]):
         signature: TaskSignature,
         connections: Connections,
         options: Mapping[str, Any],
+        aliases: tuple[str, ...] = (),
+        version: str = "",
     ) -> None:
         functools.update_wrapper(cast("Callable[..., Any]", self), function)
         self.function = function
@@ -55,6 +57,8 @@ class TaskFunction(Generic[P, R]):
         self._signature = signature
         self._connections = connections
         self._options = options
+        self._aliases = aliases
+        self._version = version
 
     def __repr__(self) -> str:
         return f"<task {self.name!r}>"
@@ -152,6 +156,8 @@ class TaskFunction(Generic[P, R]):
             functools.partial(run_here, *args, **kwargs),
             Prerequisites(rates=rates_of(self._options)),
             self._options.get(HEDGE, 0),
+            self._aliases,
+            self._version,
         )
 
     def node_options(self) -> Mapping[str, Any]:
@@ -184,7 +190,7 @@ class TaskFunction(Generic[P, R]):
     async def _submit_all(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:
         client = await self._connections.client()
         async with limits_defined(client, Prerequisites(rates=rates_of(self._options))):
-            tasks = await _submit(client, specs)
+            tasks = await _submit(client, specs, self._version)
         return [
             Handle(
                 task.task_id, self._connections, self._signature.result_type, existed=task.existed
@@ -193,17 +199,17 @@ class TaskFunction(Generic[P, R]):
         ]
 
 
-async def _submit(client: Client, specs: Sequence[TaskSpec]) -> list[SubmittedTask]:
+async def _submit(client: Client, specs: Sequence[TaskSpec], version: str) -> list[SubmittedTask]:
     """Submit tasks: as children, if a handler does it."""
     if not in_handler():
-        return await client.tasks.submit_many(specs)
+        return await client.tasks.submit_many(specs, version=version)
     tasks: list[SubmittedTask] = []
     # One request at a time, so that a refused parent does not repeat the accepted ones.
     for group, _ in groups([spec_message(spec) for spec in specs]):
         part = specs[len(tasks) : len(tasks) + len(group)]
         keyed = any(spec.idempotency_key for spec in part)
         tasks += await submit_as_child(
-            functools.partial(client.tasks.submit_many, part), keyed=keyed
+            functools.partial(client.tasks.submit_many, part, version=version), keyed=keyed
         )
     return tasks
 

@@ -159,6 +159,9 @@ class TaskSignature:
             value = self._value(name, part.value)
             if value is not Parameter.empty:
                 bound.arguments[name] = value
+        for one in self._parameters:
+            if one.default is Parameter.empty and one.name not in bound.arguments:
+                raise ValueError(f"the argument {one.name!r} is missing")
         return bound.args, bound.kwargs
 
     def _reads(self, position: int, part: Part) -> bool:

@@ -11,6 +11,7 @@ from agentnode.draft import Draft, current, drawing
 from agentnode.durations import Duration, Share, to_ms
 from agentnode.parenthood import submit_as_child
 from agentnode.prerequisites import limits_defined
+from agentnode.registry import Registry
 from agentnode.results import Results
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.computed import workflow_keys
@@ -23,6 +24,7 @@ from agentnode.sdk.options import Concurrency, keys_of_workflow
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
 from agentnode.values import ValueType
+from coord.client import AppVersion, Between, Client, UpgradeResult, WorkflowState
 from coord.workflow.bundle import Bundle
 from coord.workflow.expressions import Items
 from coord.workflow.problems import did_you_mean
@@ -87,6 +89,7 @@ class WorkflowFunction(Generic[P, R]):
         connections: Connections,
         options: Mapping[str, Any],
         budget: Budget | None = None,
+        registry: Registry | None = None,
     ) -> None:
         functools.update_wrapper(cast("Callable[..., Any]", self), function)
         self.function = function
@@ -96,6 +99,7 @@ class WorkflowFunction(Generic[P, R]):
         self._options = {name: one for name, one in options.items() if name not in _KEYS}
         self._keys = keys_of_workflow(options, self._signature.names)
         self._budget = budget
+        self._registry = registry
 
     def __repr__(self) -> str:
         return f"<workflow {self.name!r}>"
@@ -106,6 +110,11 @@ class WorkflowFunction(Generic[P, R]):
         is wrong with it, and TypeError if the function uses its parameters as values."""
         draft, output = self._drawn
         return draft.build(output)
+
+    @property
+    def app_version(self) -> AppVersion | None:
+        """The version of its agent, if that has one."""
+        return None if self._registry is None else self._registry.app_version
 
     async def start(
         self,
@@ -130,6 +139,7 @@ class WorkflowFunction(Generic[P, R]):
                 workflow_id=id,
                 attributes=attributes,
                 retention_ms=to_ms(retention_ms),
+                version=self.app_version,
             )
             started = await submit_as_child(start, keyed=bool(id))
         return WorkflowHandle(
@@ -145,7 +155,33 @@ class WorkflowFunction(Generic[P, R]):
             dict(self._signature.names_of(args, kwargs)),
             functools.partial(workflow_result, self.result_type),
             self._drawn[0].prerequisites,
+            version=self.app_version,
         )
+
+    async def upgrade(self, workflow_id: str) -> str:
+        """Give a running workflow this definition, and return its digest. Nodes that have opened
+        must be unchanged. If the agent has a version, the other nodes run on that version."""
+        client = await self._connections.client()
+        await self.define_limits(client)
+        return await client.workflows.upgrade(workflow_id, self)
+
+    async def upgrade_all(
+        self,
+        state: WorkflowState = WorkflowState.UNKNOWN,
+        *,
+        attributes: Mapping[str, str | int | bool | Between] | None = None,
+    ) -> list[UpgradeResult]:
+        """Upgrade the running and paused workflows of this name that match the filters. A workflow
+        that cannot be upgraded continues unchanged, and its result has an `error`."""
+        client = await self._connections.client()
+        await self.define_limits(client)
+        return await client.workflows.upgrade_all(self, state, attributes=attributes)
+
+    async def define_limits(self, client: Client) -> None:
+        """Create the limits for the rates and the budgets in the definition. `start` and `upgrade`
+        do this themselves."""
+        async with limits_defined(client, self._drawn[0].prerequisites):
+            pass
 
     def _payload(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
         try:

@@ -43,6 +43,7 @@ MODULES: Final = {
     "queue": "queue",
     "limit": "limit",
     "worker": "worker",
+    "deployment": "deployment",
     "session": "session",
     "lock": "lock",
     "kv": "kv",

@@ -13,8 +13,8 @@ from coord.cli.output import json_argument, json_list_argument, note
 from coord.cli.remote import Remote
 from coord.cli.task_wait import LONGEST_WAIT_MS
 from coord.cli.workflow_facts import facts_argument
-from coord.cli.workflow_files import definition_argument
 from coord.cli.workflow_options import NodeName, Reason, WorkflowId
+from coord.cli.workflow_upgrade import upgrade
 from coord.cli.workflow_views import decision_text
 from coord.client import NodeState, WorkflowState
 from coord.terminal.options import whole
@@ -179,23 +179,6 @@ async def redrive(cli: Remote, workflow_id: WorkflowId, reason: Reason = "") -> 
         cli.out.line(f"{counted(count, 'task')} of {workflow_id} put back")
     else:
         cli.out.line(f"{workflow_id} has no dead task that waits for a decision")
-
-
-async def upgrade(
-    cli: Remote,
-    workflow_id: WorkflowId,
-    definition: Annotated[
-        str, typer.Argument(metavar="FILE", help="Or the name of a stored definition.")
-    ],
-) -> None:
-    """Give a running workflow another definition. It may differ in nodes that have not opened."""
-    found = definition_argument(definition)
-    async with cli.client() as client:
-        digest = await client.workflows.upgrade(workflow_id, found)
-    if cli.out.is_json:
-        cli.out.json({"id": workflow_id, "digest": digest})
-    else:
-        cli.out.line(f"{workflow_id} has the definition {digest[:12]}")
 
 
 def _report(cli: Remote, workflow_id: str, state: WorkflowState) -> None:

@@ -31,6 +31,7 @@ def workflow_json(workflow: Workflow) -> dict[str, Any]:
         "id": workflow.workflow_id,
         "name": workflow.name,
         "digest": workflow.digest,
+        "version": workflow.version,
         "state": str(workflow.state),
         "error": workflow.error,
         "parent_id": workflow.parent_id,
@@ -105,6 +106,7 @@ def workflow_facts(workflow: Workflow) -> dict[str, object]:
     return {
         "workflow": workflow.workflow_id,
         "definition": f"{workflow.name} ({workflow.digest[:12]})",
+        "version": workflow.version,
         "state": str(workflow.state),
         "nodes": ended,
         "error": Lines(workflow.error),

@@ -37,6 +37,7 @@ from coord.client.cluster_types import (
     NodeStatus,
     Quota,
 )
+from coord.client.deployment_types import AppVersion, Deployment, UpgradeResult
 from coord.client.family_types import Child, Parent, Relatives
 from coord.client.journal_types import (
     Handover,
@@ -147,6 +148,7 @@ from coord.security.credentials import Credentials
 
 __all__ = [
     "DEFAULT_ENDPOINTS",
+    "AppVersion",
     "AuditPage",
     "AuditRecord",
     "Between",
@@ -171,6 +173,7 @@ __all__ = [
     "DefinitionInfo",
     "Delete",
     "DeleteResult",
+    "Deployment",
     "EndingTask",
     "ErrorClass",
     "FailedPreconditionError",
@@ -255,6 +258,7 @@ __all__ = [
     "UnauthenticatedError",
     "UnavailableError",
     "UnimplementedError",
+    "UpgradeResult",
     "User",
     "Work",
     "WorkerExplanation",

@@ -12,6 +12,7 @@ from typing import Final
 from coord.client.auth import Auth
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
+from coord.client.deployments import Deployments
 from coord.client.journal import Journal
 from coord.client.kv import Kv
 from coord.client.limits import Limits
@@ -100,6 +101,7 @@ class Client:
         self.journal = Journal(self._core)
         self.limits = Limits(self._core)
         self.workers = Workers(self._core)
+        self.deployments = Deployments(self._core)
         self.locks = Locks(self._core)
         self.kv = Kv(self._core)
         self.sessions = Sessions(self._core)

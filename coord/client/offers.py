@@ -24,6 +24,7 @@ class WorkerOffer:
     labels: Mapping[str, str]
     resources: Mapping[str, int]
     slots: int | None
+    version: str = ""
 
     def request(self, header: common_pb2.RequestHeader) -> pb.SetWorkerRequest:
         return pb.SetWorkerRequest(
@@ -32,4 +33,5 @@ class WorkerOffer:
             labels=self.labels,
             resources=self.resources,
             slots=self.slots,
+            version=self.version,
         )

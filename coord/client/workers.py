@@ -48,15 +48,17 @@ class Workers:
         labels: Mapping[str, str] | None = None,
         resources: Mapping[str, int] | None = None,
         slots: int | None = None,
+        version: str = "",
         timeout_ms: int | None = None,
     ) -> None:
         """Declare as a whole what this client offers to the tasks that it claims: the types that it
         handles (none: all), its labels, and its resources in whole units. It is handed only tasks
         that this is enough for; those that it has are left alone. When the client has to open
-        another session, it declares the same again before it claims anything.
+        another session, it declares the same again before it claims anything. With the `version`
+        of its application, it also gets the tasks that are pinned to that version.
 
         Raises FailedPreconditionError (LEVEL_TOO_LOW) below feature level 3."""
-        offer = WorkerOffer(tuple(types), dict(labels or {}), dict(resources or {}), slots)
+        offer = WorkerOffer(tuple(types), dict(labels or {}), dict(resources or {}), slots, version)
         deadline = self._core.deadline(timeout_ms)
         async with self._in_turn:
             await self._declare(offer, deadline)

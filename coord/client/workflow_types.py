@@ -144,6 +144,7 @@ class Workflow:
     fairness_key: str = ""
     queued: bool = False  # it waits for its turn at the concurrency key
     blocks_key: bool = False  # it has failed, and keeps the workflows with its key waiting
+    version: str = ""  # of the application, if it is pinned to one
 
     @property
     def finished(self) -> bool:

@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 from coord.codec import (
     auth,
     cluster,
+    deployments,
     journal,
     kv,
     locks,
@@ -37,6 +38,7 @@ DOMAIN_ROWS: Final = (
     waits.ROWS,
     auth.ROWS,
     workflows.ROWS,
+    deployments.ROWS,
 )
 
 

@@ -110,7 +110,7 @@ def _pause_limit(m: pb.PauseLimitRequest) -> PauseLimit:
 
 def _set_worker(m: pb.SetWorkerRequest) -> SetWorker:
     slots = m.slots if m.HasField("slots") else None
-    return SetWorker(tuple(m.types), dict(m.labels), dict(m.resources), slots)
+    return SetWorker(tuple(m.types), dict(m.labels), dict(m.resources), slots, m.version)
 
 
 def _drain_worker(m: pb.DrainWorkerRequest) -> DrainWorker:

@@ -85,7 +85,7 @@ K = TaskKind
 
 def _submit(m: task_pb2.SubmitRequest) -> SubmitTasks:
     return SubmitTasks(
-        [spec_in(task) for task in m.tasks], m.refuse_infeasible, m.gang, parent_in(m)
+        [spec_in(task) for task in m.tasks], m.refuse_infeasible, m.gang, parent_in(m), m.version
     )
 
 
@@ -176,7 +176,10 @@ def _fail(m: task_pb2.FailRequest) -> FailTasks:
 def _release(m: task_pb2.ReleaseRequest) -> ReleaseTasks:
     item_of = ReleaseItem
     return ReleaseTasks(
-        [item_of(item.task_id, item.fencing_token, item.delay_ms, item.reason) for item in m.items]
+        [
+            item_of(item.task_id, item.fencing_token, item.delay_ms, item.reason, item.rejected_by)
+            for item in m.items
+        ]
     )
 
 

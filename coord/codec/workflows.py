@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
+from coord.codec.deployments import app_version_in
 from coord.codec.lookup import Lookup, header_only
 from coord.codec.row import MAX_PARTS, Kind, KindRow
 from coord.codec.task_specs import parent_in
@@ -63,7 +64,9 @@ def _delete(m: pb.DeleteDefinitionRequest) -> DeleteDefinition:
 
 def _start(m: pb.StartWorkflowRequest) -> StartWorkflow:
     facts = facts_in(m.attributes)
-    return StartWorkflow(m.id, m.definition, m.input, facts, m.retention_ms, parent_in(m))
+    return StartWorkflow(
+        m.id, m.definition, m.input, facts, m.retention_ms, parent_in(m), app_version_in(m)
+    )
 
 
 def _signal(m: pb.SignalWorkflowRequest) -> SignalWorkflow:
@@ -85,7 +88,7 @@ def _control_node(m: pb.ControlNodeRequest) -> ControlNode:
 
 
 def _upgrade(m: pb.UpgradeWorkflowRequest) -> UpgradeWorkflow:
-    return UpgradeWorkflow(m.id, m.definition)
+    return UpgradeWorkflow(m.id, m.definition, app_version_in(m))
 
 
 def _was_put(command: Any, reply: DefinitionPut, lookup: Lookup) -> Message:

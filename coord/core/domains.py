@@ -9,6 +9,7 @@ from coord.core.auth.domain import AUTH
 from coord.core.base.refusal import Rejected
 from coord.core.children.domain import CHILDREN
 from coord.core.cluster.domain import CLUSTER
+from coord.core.deployments.domain import DEPLOYMENTS
 from coord.core.domain import Domain, Registry
 from coord.core.journal.domain import JOURNAL
 from coord.core.kv.domain import KV
@@ -31,6 +32,7 @@ DOMAINS: Final[tuple[Domain, ...]] = (
     AUTH,
     WORKFLOWS,
     CHILDREN,
+    DEPLOYMENTS,
 )
 
 REGISTRY: Final = Registry(DOMAINS)

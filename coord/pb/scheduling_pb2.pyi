@@ -360,7 +360,7 @@ class ListLimitKeysResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., keys: _Optional[_Iterable[_Union[LimitKeyInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
 class SetWorkerRequest(_message.Message):
-    __slots__ = ("header", "types", "labels", "resources", "slots")
+    __slots__ = ("header", "types", "labels", "resources", "slots", "version")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -380,12 +380,14 @@ class SetWorkerRequest(_message.Message):
     LABELS_FIELD_NUMBER: _ClassVar[int]
     RESOURCES_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     types: _containers.RepeatedScalarFieldContainer[str]
     labels: _containers.ScalarMap[str, str]
     resources: _containers.ScalarMap[str, int]
     slots: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., types: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., slots: _Optional[int] = ...) -> None: ...
+    version: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., types: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Mapping[str, int]] = ..., slots: _Optional[int] = ..., version: _Optional[str] = ...) -> None: ...
 
 class SetWorkerResponse(_message.Message):
     __slots__ = ("header",)

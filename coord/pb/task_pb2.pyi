@@ -102,18 +102,20 @@ ERROR_CLASS_TRANSIENT: ErrorClass
 ERROR_CLASS_OVERLOAD: ErrorClass
 
 class SubmitRequest(_message.Message):
-    __slots__ = ("header", "tasks", "refuse_infeasible", "gang", "parent")
+    __slots__ = ("header", "tasks", "refuse_infeasible", "gang", "parent", "version")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     REFUSE_INFEASIBLE_FIELD_NUMBER: _ClassVar[int]
     GANG_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     tasks: _containers.RepeatedCompositeFieldContainer[_task_spec_pb2.TaskSpec]
     refuse_infeasible: bool
     gang: bool
     parent: _task_spec_pb2.Parent
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: _Optional[bool] = ..., gang: _Optional[bool] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ...) -> None: ...
+    version: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: _Optional[bool] = ..., gang: _Optional[bool] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ...) -> None: ...
 
 class SubmittedTask(_message.Message):
     __slots__ = ("task_id", "revision", "existed")
@@ -374,16 +376,18 @@ class FailResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ...) -> None: ...
 
 class ReleaseItem(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "delay_ms", "reason")
+    __slots__ = ("task_id", "fencing_token", "delay_ms", "reason", "rejected_by")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
+    REJECTED_BY_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     delay_ms: int
     reason: str
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., delay_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+    rejected_by: str
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., delay_ms: _Optional[int] = ..., reason: _Optional[str] = ..., rejected_by: _Optional[str] = ...) -> None: ...
 
 class ReleaseRequest(_message.Message):
     __slots__ = ("header", "items")

@@ -38,6 +38,7 @@ from coord.rpc.own_commands import RENEW, OwnCommands
 from coord.rpc.services.auth import AuthService
 from coord.rpc.services.cluster import ClusterService
 from coord.rpc.services.context import Backend, numeric_id
+from coord.rpc.services.deployments import DeploymentService
 from coord.rpc.services.journal import JournalService
 from coord.rpc.services.locks import LockService
 from coord.rpc.services.output import OutputService
@@ -78,6 +79,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     WaitService,
     SchedulingService,
     WorkflowService,
+    DeploymentService,
     AuthService,
     OutputService,
     ClusterService,

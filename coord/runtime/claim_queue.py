@@ -332,6 +332,13 @@ class ClaimQueue(Generic[OutcomeT]):
                     self._end_barrenness(line, queue, claim.claimant)
                     self._look_at(queue, line)
 
+    def offer_again(self, queue: Name) -> None:
+        """Look at a queue whose tasks may suit workers that they did not suit before."""
+        line = self._lines.get(queue)
+        if line is not None:
+            line.barren.clear()
+            self._look_at(queue, line)
+
     def end_all(self, error: Exception) -> None:
         """End every parked claim with `error`."""
         claims = dict.fromkeys(claim for line in self._lines.values() for claim in line.claims)

@@ -75,6 +75,8 @@ class Driver(Part, Generic[OutcomeT]):
             elif event.kind is SchedulingEvent.WORKER_CHANGED:
                 self.claims.worker_changed(int(cast(str, event.subject)))
                 self.claims.look_where_workers_matter()
+            elif event.kind is SchedulingEvent.REJECTIONS_ENDED:
+                self.claims.offer_again(cast(Name, event.subject))
             elif event.kind is EventKind.SESSION_ENDED:
                 self.claims.look_where_workers_matter()
         self.levels.tell()

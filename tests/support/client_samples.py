@@ -400,6 +400,19 @@ async def _(face: Face, cluster: Cluster) -> None:
         await face.call("workers.drain", 1 << 40)
 
 
+@sample("deployments.list")
+@sample("deployments.set")
+@sample("deployments.unset")
+@sample("deployments.move")
+async def _(face: Face, cluster: Cluster) -> None:
+    await face.call("tasks.submit_many", [TaskSpec("versioned", b"", type="t")], version="v1")
+    await face.call("deployments.set", "v1")
+    assert [(one.share, one.tasks) for one in await face.call("deployments.list")] == [(100, 1)]
+    await face.call("deployments.unset", "v1")
+    await face.call("deployments.move", "v1", "")
+    assert [(one.share, one.tasks) for one in await face.call("deployments.list")] == [(0, 0)]
+
+
 # ---- locks
 
 

@@ -26,6 +26,7 @@ from coord.core.base.principal import Principal
 from coord.core.base.request import RequestId
 from coord.core.batch import Command
 from coord.core.cluster.commands import RaiseLevel, SetQuota
+from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.kv.commands import (
     CompareResult,
@@ -48,6 +49,7 @@ from coord.core.scheduling.commands import (
     SetWorker,
 )
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
+from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession
 from coord.core.tasks.commands import (
     CancelTask,
@@ -77,17 +79,19 @@ from coord.core.tasks.commands import (
 )
 from coord.core.tasks.spending import Charges
 from coord.core.waits.commands import SignalTask, WaitTask
-from coord.core.workflows.commands import StartWorkflow
+from coord.core.workflows.commands import StartWorkflow, UpgradeWorkflow
 from coord.pb import (
     auth_pb2,
     cluster_pb2,
     common_pb2,
+    deployment_pb2,
     journal_pb2,
     lock_pb2,
     scheduling_pb2,
     session_pb2,
     task_pb2,
     wait_pb2,
+    workflow_pb2,
 )
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb.workflow_pb2 import StartWorkflowRequest
@@ -360,6 +364,14 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             charge=4,
         ),
         ReturnLimit("t1", 2, "l", 3, 2, 4),
+    ),
+    K.SET_DEPLOYMENT: (
+        deployment_pb2.SetDeploymentRequest(header=HEADER, version="2", share=10),
+        SetDeployment("2", 10),
+    ),
+    K.MOVE_RUNS: (
+        deployment_pb2.MoveRunsRequest(header=HEADER, source="2", target="1", workflow_id="w"),
+        MoveRuns("2", "1", "w"),
     ),
     K.CHARGE: (
         scheduling_pb2.ChargeRequest(
@@ -753,6 +765,51 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
             header=HEADER, task_id="t1", fencing_token=2, timeout_ms=3, journal_length=4
         ),
         WaitTask("t1", 2, "", (), 3, journal_length=4),
+    ),
+    (
+        K.SET_DEPLOYMENT,
+        deployment_pb2.SetDeploymentRequest(header=HEADER, version="2", unset=True),
+        SetDeployment("2", None),
+    ),
+    (
+        K.MOVE_RUNS,
+        deployment_pb2.MoveRunsRequest(header=HEADER, source="2", task_id="t1"),
+        MoveRuns("2", "", task_id="t1"),
+    ),
+    (
+        K.SET_WORKER,
+        scheduling_pb2.SetWorkerRequest(header=HEADER, types=["t"], version="2"),
+        SetWorker(("t",), version="2"),
+    ),
+    (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(header=HEADER, tasks=[task_pb2.TaskSpec(queue="r")], version="2"),
+        SubmitTasks([TaskSpec("r", b"")], version="2"),
+    ),
+    (
+        K.RELEASE_TASKS,
+        task_pb2.ReleaseRequest(
+            header=HEADER,
+            items=[task_pb2.ReleaseItem(task_id="t1", fencing_token=2, rejected_by="f")],
+        ),
+        ReleaseTasks([ReleaseItem("t1", 2, rejected_by="f")]),
+    ),
+    (
+        K.START_WORKFLOW,
+        workflow_pb2.StartWorkflowRequest(
+            header=HEADER, definition="d", version=deployment_pb2.AppVersion(name="2")
+        ),
+        StartWorkflow("", "d", b"", version=AppVersion("2")),
+    ),
+    (
+        K.UPGRADE_WORKFLOW,
+        workflow_pb2.UpgradeWorkflowRequest(
+            header=HEADER,
+            id="w",
+            definition="d",
+            version=deployment_pb2.AppVersion(name="2", queues=["q"], types=["t"]),
+        ),
+        UpgradeWorkflow("w", "d", AppVersion("2", ("q",), ("t",))),
     ),
 ]
 """Those that came with feature level 8."""

@@ -107,10 +107,13 @@ async def _(face: Face, _: Cluster) -> None:
 @sample("workflows.skip")
 @sample("workflows.complete")
 @sample("workflows.upgrade")
+@sample("workflows.upgrade_all")
 async def _(face: Face, _: Cluster) -> None:
     name, _queue = await started(face, "  ok: {approve: {}}")
     more = "  ok: {approve: {}}\n  last: {queue: q, after: [ok]}"
     await face.call("workflows.upgrade", name, definition(name, name, more))
+    (same,) = await face.call("workflows.upgrade_all", definition(name, name, more))
+    assert (same.workflow_id, same.error) == (name, "")
     assert await face.call("workflows.skip", name, "last") is NodeState.SKIPPED
     assert await face.call("workflows.decide", name, "ok", approve=True) is NodeState.DONE
     await face.call("workflows.complete", name, "step", b"by hand")

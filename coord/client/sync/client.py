@@ -12,6 +12,7 @@ from coord.client.sync.auth import Auth
 from coord.client.sync.by_hand.client import BlockingClient
 from coord.client.sync.by_hand.locks import LockGrant, LostSignal
 from coord.client.sync.cluster import Cluster
+from coord.client.sync.deployments import Deployments
 from coord.client.sync.journal import Journal
 from coord.client.sync.kv import Kv
 from coord.client.sync.limits import Limits
@@ -93,6 +94,7 @@ class Client(BlockingClient):
         self.journal = Journal(self._loop, self._inner.journal)
         self.limits = Limits(self._loop, self._inner.limits)
         self.workers = Workers(self._loop, self._inner.workers)
+        self.deployments = Deployments(self._loop, self._inner.deployments)
         self.locks = Locks(self._loop, self._inner.locks)
         self.kv = Kv(self._loop, self._inner.kv)
         self.sessions = Sessions(self._loop, self._inner.sessions)

@@ -148,12 +148,20 @@ class Tasks:
         *,
         delay_ms: int = 0,
         reason: str = "",
+        rejected_by: str = "",
         timeout_ms: int | None = None,
     ) -> ItemResult:
         """Give the task back without counting the attempt. The `reason` is for people; `explain`
-        shows it until the task is claimed again."""
+        shows it until the task is claimed again. `rejected_by` parks a task whose payload does not
+        fit: it is a fingerprint of the worker's code, and the task waits for other code."""
         return self._loop.run(
-            self._inner.release(task, delay_ms=delay_ms, reason=reason, timeout_ms=timeout_ms)
+            self._inner.release(
+                task,
+                delay_ms=delay_ms,
+                reason=reason,
+                rejected_by=rejected_by,
+                timeout_ms=timeout_ms,
+            )
         )
 
     @takes_task_options
@@ -185,15 +193,21 @@ class Tasks:
         *,
         refuse_infeasible: bool = False,
         parent: Parent | None = None,
+        version: str = "",
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
         """Submit tasks, in order. Up to 1000 tasks of 4 MiB together are accepted as a whole or not
         at all. More are sent in several such groups; after an error, the groups before it stay
         accepted. `refuse_infeasible` is as for `submit`. With a `parent`, which the caller must
-        hold, the tasks become its children."""
+        hold, the tasks become its children. They are pinned to the submitter's `version`, unless
+        their parent or a deployment's shares choose another."""
         return self._loop.run(
             self._inner.submit_many(
-                tasks, refuse_infeasible=refuse_infeasible, parent=parent, timeout_ms=timeout_ms
+                tasks,
+                refuse_infeasible=refuse_infeasible,
+                parent=parent,
+                version=version,
+                timeout_ms=timeout_ms,
             )
         )
 

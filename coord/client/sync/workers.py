@@ -30,17 +30,24 @@ class Workers:
         labels: Mapping[str, str] | None = None,
         resources: Mapping[str, int] | None = None,
         slots: int | None = None,
+        version: str = "",
         timeout_ms: int | None = None,
     ) -> None:
         """Declare as a whole what this client offers to the tasks that it claims: the types that it
         handles (none: all), its labels, and its resources in whole units. It is handed only tasks
         that this is enough for; those that it has are left alone. When the client has to open
-        another session, it declares the same again before it claims anything.
+        another session, it declares the same again before it claims anything. With the `version` of
+        its application, it also gets the tasks that are pinned to that version.
 
         Raises FailedPreconditionError (LEVEL_TOO_LOW) below feature level 3."""
         self._loop.run(
             self._inner.offer(
-                types=types, labels=labels, resources=resources, slots=slots, timeout_ms=timeout_ms
+                types=types,
+                labels=labels,
+                resources=resources,
+                slots=slots,
+                version=version,
+                timeout_ms=timeout_ms,
             )
         )
 

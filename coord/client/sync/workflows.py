@@ -8,6 +8,7 @@ from __future__ import annotations
 import builtins
 from collections.abc import Iterable, Iterator, Mapping
 
+from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
@@ -82,6 +83,7 @@ class Workflows:
         attributes: Mapping[str, FactValue] | None = None,
         retention_ms: int = 0,
         parent: Parent | None = None,
+        version: AppVersion | None = None,
         timeout_ms: int | None = None,
     ) -> StartedWorkflow:
         """Start a workflow. `definition` is the digest of a stored one, or a name, which means the
@@ -91,10 +93,12 @@ class Workflows:
         its own `start` checks the input, and defines its rates and budgets.
 
         Without a `workflow_id`, the cluster makes one. The same start again, under the same id,
-        returns the workflow that exists; with another definition, input or attributes it raises
-        FailedPreconditionError (IDEMPOTENCY_CONFLICT), whose metadata `field` says what differs.
-        The workflow and its results are kept for `retention_ms` after its end (0: a day). With a
-        `parent`, which the caller must hold, the workflow becomes its child."""
+        returns the workflow that exists, even if the definition has changed since. With another
+        name, input or attributes it raises FailedPreconditionError (IDEMPOTENCY_CONFLICT), whose
+        metadata `field` says what differs. The workflow and its results are kept for `retention_ms`
+        after its end (0: a day). With a `parent`, which the caller must hold, the workflow becomes
+        its child. It is pinned to `version` (default: that of a function's agent), unless its
+        parent or a deployment's shares choose another."""
         return self._loop.run(
             self._inner.start(
                 definition,
@@ -103,6 +107,7 @@ class Workflows:
                 attributes=attributes,
                 retention_ms=retention_ms,
                 parent=parent,
+                version=version,
                 timeout_ms=timeout_ms,
             )
         )
@@ -379,5 +384,25 @@ class Workflows:
     ) -> str:
         """Give a running workflow another definition, in any form that `start` takes, and return
         its digest. It may differ in nodes that have not opened; otherwise FailedPreconditionError
-        (NODE_NOT_OPEN) names the node."""
+        (NODE_NOT_OPEN) names the node. If it is a function of an agent with a version, the nodes
+        that open from now on run on that version."""
         return self._loop.run(self._inner.upgrade(workflow_id, definition, timeout_ms=timeout_ms))
+
+    def upgrade_all(
+        self,
+        definition: AnyDefinition,
+        state: WorkflowState = WorkflowState.UNKNOWN,
+        *,
+        attributes: Mapping[str, FactValue | Between] | None = None,
+        dry_run: bool = False,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[UpgradeResult]:
+        """Upgrade the running and paused workflows that have the definition's name, newest first.
+        `state` and `attributes` filter them as in `list`. A refusal appears in that workflow's
+        result and does not stop the others. Workflows that end meanwhile are left out. `dry_run`
+        only returns the matches. `timeout_ms` bounds each of the calls that this takes."""
+        return self._loop.run(
+            self._inner.upgrade_all(
+                definition, state, attributes=attributes, dry_run=dry_run, timeout_ms=timeout_ms
+            )
+        )

@@ -170,15 +170,18 @@ class HeldTasks:
         *,
         delay_ms: int = 0,
         reason: str = "",
+        rejected_by: str = "",
         timeout_ms: int | None = None,
     ) -> ItemResult:
         """Give the task back without counting the attempt. The `reason` is for people; `explain`
-        shows it until the task is claimed again."""
+        shows it until the task is claimed again. `rejected_by` parks a task whose payload does not
+        fit: it is a fingerprint of the worker's code, and the task waits for other code."""
         message = pb.ReleaseItem(
             task_id=task.task_id,
             fencing_token=task.fencing_token,
             delay_ms=delay_ms,
             reason=reason,
+            rejected_by=rejected_by,
         )
         return checked(await self._ask_item(self._releases, message, timeout_ms))
 

@@ -71,8 +71,8 @@ class Tasks(HeldTasks):
         super().__init__(core, core.writer.write)
         self._submits = self._batcher(refuse_infeasible=False)
         self._strict_submits = self._batcher(refuse_infeasible=True)
-        # A request names one parent. Its batcher lives as long as a call uses it.
-        self._child_submits: WeakValueDictionary[tuple[Parent, bool], _Submits] = (
+        # A request names one parent and one version. Its batcher lives as long as a call uses it.
+        self._child_submits: WeakValueDictionary[tuple[Parent | None, str, bool], _Submits] = (
             WeakValueDictionary()
         )
         self._claims: dict[ClaimTerms, ClaimLine] = {}
@@ -103,19 +103,21 @@ class Tasks(HeldTasks):
         *,
         refuse_infeasible: bool = False,
         parent: Parent | None = None,
+        version: str = "",
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
         """Submit tasks, in order. Up to 1000 tasks of 4 MiB together are accepted as a whole or not
         at all. More are sent in several such groups; after an error, the groups before it stay
         accepted. `refuse_infeasible` is as for `submit`. With a `parent`, which the caller must
-        hold, the tasks become its children."""
+        hold, the tasks become its children. They are pinned to the submitter's `version`, unless
+        their parent or a deployment's shares choose another."""
         deadline = self._core.deadline(timeout_ms)
         specs = [spec_message(task) for task in tasks]
         submits = self._strict_submits if refuse_infeasible else self._submits
-        if parent is not None:
+        if parent is not None or version:
             submits = self._child_submits.setdefault(
-                (parent, refuse_infeasible),
-                self._batcher(refuse_infeasible=refuse_infeasible, parent=parent),
+                (parent, version, refuse_infeasible),
+                self._batcher(refuse_infeasible=refuse_infeasible, parent=parent, version=version),
             )
         done: builtins.list[SubmittedTask] = []
         for group, size_bytes in groups(specs):
@@ -396,7 +398,9 @@ class Tasks(HeldTasks):
         await asyncio.gather(*(one.close() for one in self._child_submits.values()))
         await super()._close()
 
-    def _batcher(self, *, refuse_infeasible: bool, parent: Parent | None = None) -> _Submits:
+    def _batcher(
+        self, *, refuse_infeasible: bool, parent: Parent | None = None, version: str = ""
+    ) -> _Submits:
         async def send(specs: Sequence[pb.TaskSpec], deadline: Deadline) -> Sequence[SubmittedTask]:
             def build(header: common_pb2.RequestHeader) -> pb.SubmitRequest:
                 return pb.SubmitRequest(
@@ -404,6 +408,7 @@ class Tasks(HeldTasks):
                     tasks=specs,
                     refuse_infeasible=refuse_infeasible,
                     parent=parent_message(parent),
+                    version=version,
                 )
 
             return _submitted(await self._core.writer.write(SUBMIT, build, deadline))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from coord.client.deployment_types import AppVersion
 from coord.client.workflow_types import (
     Between,
     DefinitionInfo,
@@ -18,6 +19,7 @@ from coord.client.workflow_types import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.pb import deployment_pb2
 from coord.pb import workflow_pb2 as pb
 
 _ENDS: Final = {
@@ -65,6 +67,13 @@ def _fact(name: str, value: object) -> pb.FactValue:
     raise TypeError(f"{name!r} must be a text, a whole number or a bool, not {value!r}")
 
 
+def version_message(version: AppVersion | None) -> deployment_pb2.AppVersion | None:
+    """Return a version as a message."""
+    if version is None:
+        return None
+    return deployment_pb2.AppVersion(name=version.name, queues=version.queues, types=version.types)
+
+
 def workflow_from(info: pb.WorkflowInfo, nodes: Iterable[pb.WorkflowNode] = ()) -> Workflow:
     """Return a workflow with these nodes."""
     return Workflow(
@@ -92,6 +101,7 @@ def workflow_from(info: pb.WorkflowInfo, nodes: Iterable[pb.WorkflowNode] = ()) 
         fairness_key=info.fairness_key,
         queued=info.queued,
         blocks_key=info.blocks_key,
+        version=info.version,
     )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from coord.client.deployment_types import AppVersion
 from coord.client.workflow_types import DefinitionInfo, StoredDefinition
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
@@ -58,6 +59,12 @@ def new_definition(given: object) -> Bundle:
     if isinstance(found, str):
         raise TypeError(f"{found!r} only names a definition: pass the definition itself")
     return found
+
+
+def version_of(given: object) -> AppVersion | None:
+    """Return the version of the agent that a workflow function belongs to, if it has one."""
+    found = getattr(given, "app_version", None)
+    return found if isinstance(found, AppVersion) else None
 
 
 def _is_file(text: str) -> bool:

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
 from coord.client.transport.errors import FailedPreconditionError, NotFoundError
@@ -36,6 +37,7 @@ from coord.client.workflows.convert import (
     explanation_from,
     fact_messages,
     search_messages,
+    version_message,
     workflow_from,
 )
 from coord.client.workflows.definitions import (
@@ -43,12 +45,13 @@ from coord.client.workflows.definitions import (
     NewDefinition,
     definition_of,
     new_definition,
+    version_of,
 )
 from coord.client.workflows.ending import check_completed
+from coord.client.workflows.upgrading import Upgrade
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
-from coord.workflow.places import in_places
 
 _PAGE: Final = 1_000
 _LONGEST_PAUSE_MS: Final = 2_000  # of a watch
@@ -138,6 +141,7 @@ class Workflows:
         attributes: Mapping[str, FactValue] | None = None,
         retention_ms: int = 0,
         parent: Parent | None = None,
+        version: AppVersion | None = None,
         timeout_ms: int | None = None,
     ) -> StartedWorkflow:
         """Start a workflow. `definition` is the digest of a stored one, or a name, which means the
@@ -147,10 +151,13 @@ class Workflows:
         its own `start` checks the input, and defines its rates and budgets.
 
         Without a `workflow_id`, the cluster makes one. The same start again, under the same id,
-        returns the workflow that exists; with another definition, input or attributes it raises
-        FailedPreconditionError (IDEMPOTENCY_CONFLICT), whose metadata `field` says what differs.
+        returns the workflow that exists, even if the definition has changed since. With another
+        name, input or attributes it raises FailedPreconditionError (IDEMPOTENCY_CONFLICT), whose
+        metadata `field` says what differs.
         The workflow and its results are kept for `retention_ms` after its end (0: a day). With a
-        `parent`, which the caller must hold, the workflow becomes its child."""
+        `parent`, which the caller must hold, the workflow becomes its child. It is pinned to
+        `version` (default: that of a function's agent), unless its parent or a deployment's shares
+        choose another."""
         data, facts = data_of(input), fact_messages(attributes)
         found = definition_of(definition)
         name = found.digest if isinstance(found, Bundle) else found
@@ -164,12 +171,15 @@ class Workflows:
                 attributes=facts,
                 retention_ms=retention_ms,
                 parent=parent_message(parent),
+                version=version_message(version or version_of(definition)),
             )
 
         try:
             reply = await self._core.write(methods.START_WORKFLOW, build, timeout_ms)
-        except NotFoundError:
-            if not isinstance(found, Bundle):
+        except (NotFoundError, FailedPreconditionError) as error:
+            # For an id that exists, the cluster cannot compare the name of an unknown digest.
+            is_new = isinstance(error, NotFoundError) or error.metadata.get("field") == "definition"
+            if not is_new or not isinstance(found, Bundle):
                 raise
             await self.put(found, timeout_ms=timeout_ms)
             reply = await self._core.write(methods.START_WORKFLOW, build, timeout_ms)
@@ -520,37 +530,25 @@ class Workflows:
     ) -> str:
         """Give a running workflow another definition, in any form that `start` takes, and return
         its digest. It may differ in nodes that have not opened; otherwise FailedPreconditionError
-        (NODE_NOT_OPEN) names the node."""
-        found = definition_of(definition)
-        places = await self._places(workflow_id, timeout_ms)
-        if isinstance(found, Bundle):
-            for one in found.needs:
-                await self._put(one.definition, timeout_ms)
-            wanted = found.definition
-        else:
-            known = await self.get_definition(found, timeout_ms=timeout_ms)
-            wanted = known.definition or pb.WorkflowDefinition()
-        while True:
-            stored = await self._put(in_places(wanted, places), timeout_ms)
-            try:
-                return await self._upgrade(workflow_id, stored.digest, timeout_ms)
-            except FailedPreconditionError:
-                before, places = places, await self._places(workflow_id, timeout_ms)
-                if places == before:
-                    raise  # otherwise, other nodes have begun meanwhile
+        (NODE_NOT_OPEN) names the node. If it is a function of an agent with a version, the nodes
+        that open from now on run on that version."""
+        return await Upgrade(self._core, self, definition, timeout_ms).apply(workflow_id)
 
-    async def _places(
-        self, workflow_id: str, timeout_ms: int | None
-    ) -> builtins.list[tuple[str, bool]]:
-        """Return the nodes of a workflow in their order, and whether each has begun."""
-        found = await self.get(workflow_id, timeout_ms=timeout_ms)
-        return [(node.name, node.state is not NodeState.BLOCKED) for node in found.nodes]
-
-    async def _upgrade(self, workflow_id: str, digest: str, timeout_ms: int | None) -> str:
-        def build(header: common_pb2.RequestHeader) -> pb.UpgradeWorkflowRequest:
-            return pb.UpgradeWorkflowRequest(header=header, id=workflow_id, definition=digest)
-
-        return (await self._core.write(methods.UPGRADE_WORKFLOW, build, timeout_ms)).digest
+    async def upgrade_all(
+        self,
+        definition: AnyDefinition,
+        state: WorkflowState = WorkflowState.UNKNOWN,
+        *,
+        attributes: Mapping[str, FactValue | Between] | None = None,
+        dry_run: bool = False,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[UpgradeResult]:
+        """Upgrade the running and paused workflows that have the definition's name, newest first.
+        `state` and `attributes` filter them as in `list`. A refusal appears in that workflow's
+        result and does not stop the others. Workflows that end meanwhile are left out. `dry_run`
+        only returns the matches. `timeout_ms` bounds each of the calls that this takes."""
+        upgrade = Upgrade(self._core, self, definition, timeout_ms)
+        return await upgrade.apply_to_all(state, attributes, dry_run=dry_run)
 
     async def _wait(
         self, workflow_id: str, after: int, end: Deadline | None, timeout_ms: int | None, **kw: Any

@@ -32,6 +32,7 @@ new level. The level never goes down.
               a task records how its payload holds its arguments;
               workflows have exit handlers, compensate their completed children, see the facts of
               these and can repeat them, and a map can finish all items before it fails;
+              runs are pinned to versions of applications; workers can reject a task's payload;
               a waiting claim is refused for its caller before its session
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays

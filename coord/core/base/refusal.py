@@ -29,6 +29,7 @@ class Reason(StrEnum):
     IDEMPOTENCY_CONFLICT = "IDEMPOTENCY_CONFLICT"  # the key belongs to a task with other content
     LOCK_NOT_FOUND = "LOCK_NOT_FOUND"
     LIMIT_NOT_FOUND = "LIMIT_NOT_FOUND"  # a named limit
+    VERSION_NOT_FOUND = "VERSION_NOT_FOUND"  # of an application
     INFEASIBLE = "INFEASIBLE"  # a task that nobody could ever take
     LOCK_NOT_HELD = "LOCK_NOT_HELD"
     REVISION_COMPACTED = "REVISION_COMPACTED"  # metadata: compacted

@@ -25,7 +25,7 @@ from coord.core.scheduling.needs import Demands, Needs, unmet_term
 from coord.core.scheduling.refusals import limit_not_found
 from coord.core.scheduling.tables import SchedulingTables
 from coord.core.scheduling.tenants import Tenants
-from coord.core.scheduling.workers import resource_room, suits_class
+from coord.core.scheduling.workers import Worker, resource_room, suits_class
 
 UNBOUNDED: Final = 1 << 62
 _MAX_LEVELLED: Final = 4_000  # places of tenants that change with what they are charged for
@@ -45,7 +45,17 @@ def offered_room(tables: SchedulingTables, session_id: int, key: ClassKey) -> in
         return undeclared_room(tables, session_id, demands)
     if worker.draining or not suits_class(worker, key):
         return 0
-    return UNBOUNDED if demands is None else resource_room(worker, demands)
+    if demands is None:
+        return UNBOUNDED
+    return 0 if worker.code and rejects(tables, worker, demands) else resource_room(worker, demands)
+
+
+def rejects(tables: SchedulingTables, worker: Worker, demands: Demands | None) -> bool:
+    """Return whether a worker is known to reject the payloads of tasks with these demands."""
+    found = demands and demands.rejections
+    if not found or worker.code not in found.codes:
+        return False
+    return worker.session_id <= found.newest and found.newest in tables.workers
 
 
 def undeclared_room(tables: SchedulingTables, session_id: int, demands: Demands | None) -> int:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from coord.core.scheduling import limits
+from coord.core.scheduling.admission import rejects
 from coord.core.scheduling.keys import REKEYING, obstacles_of, state_of
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.limit_keys import KeyName
@@ -37,6 +38,7 @@ MISPLACED: Final = "PLACEMENT"
 GANG: Final = "GANG"
 BEHIND_GANG: Final = "BEHIND_GANG"
 AFFINITY: Final = "AFFINITY"
+PARKED: Final = "PARKED"
 
 
 class Blocker(NamedTuple):
@@ -65,6 +67,9 @@ def misplaced(
         why = f"all workers of queue {queue!a} are being drained; {count}"
         return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} takes part again")]
     unmet = unmet_conditions(key, [offer_of(tables, one) for one in offering])
+    if not unmet and any(has_rejected(tables, one, key) for one in offering):
+        why = f"its payload fits no worker of queue {queue!a} that could take it; {count}"
+        return [Blocker(PLACEMENT, "payload", PARKED, why, f"{some} runs code that accepts it")]
     if not unmet:
         why = f"no worker of queue {queue!a} has all at once that the task needs; {count}"
         return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} has all of it")]
@@ -75,6 +80,12 @@ def misplaced(
         found.append(Blocker(PLACEMENT, name, MISPLACED, why, f"{some} {said}"))
     found[-1] = found[-1]._replace(why=f"{found[-1].why}; {count}")
     return found
+
+
+def has_rejected(tables: SchedulingTables, session_id: int, key: ClassKey) -> bool:
+    """Return whether the tasks of a class are kept from a worker because of their payloads."""
+    worker = tables.workers.get(session_id)
+    return worker is not None and rejects(tables, worker, key[1])
 
 
 def held_by_gang(queue: str, size: int, room: int) -> Blocker:

@@ -23,6 +23,7 @@ from coord.core.scheduling.commands import (
     SetWorker,
 )
 from coord.core.scheduling.needs import Demands, Needs, Op, Strategy, Term
+from coord.core.scheduling.versions import MAX_QUEUES, AppVersion
 
 MAX_AMOUNT: Final = (1 << 53) - 1
 _MAX_COUNT: Final = 1_000_000_000
@@ -92,8 +93,11 @@ def _set_worker(command: SetWorker, level: int) -> Rejected | None:
         refused = validate_name("types", kind, empty_allowed=True)
         if refused is not None:
             return refused
+    if command.version and not command.types:
+        return invalid("types", "a worker with a version must list the task types that it handles")
     return (
         check_labels(command.labels)
+        or validate_name("version", command.version, empty_allowed=True)
         or check_range("slots", command.slots or 0, 0, LIMITS.max_list_items)
         or check_amounts(
             "resources", tuple(command.resources.items()), LIMITS.max_resources, least=0
@@ -103,6 +107,22 @@ def _set_worker(command: SetWorker, level: int) -> Rejected | None:
 
 def _drain_worker(command: DrainWorker, level: int) -> Rejected | None:
     return check_range("session_id", command.session_id, 1, MAX_TOKEN)
+
+
+def check_app_version(version: AppVersion | None) -> Rejected | None:
+    """Return why a declared version is refused, or None."""
+    if version is None:
+        return None
+    if len(version.queues) > MAX_QUEUES:
+        return too_large("version.queues", len(version.queues), MAX_QUEUES, "items")
+    if len(version.types) > LIMITS.max_worker_types:
+        return too_large("version.types", len(version.types), LIMITS.max_worker_types, "items")
+    refused = validate_name("version.name", version.name)
+    for queue in version.queues:
+        refused = refused or validate_name("version.queues", queue)
+    for kind in version.types:
+        refused = refused or validate_name("version.types", kind, empty_allowed=True)
+    return refused
 
 
 def check_needs(needs: Needs) -> Rejected | None:

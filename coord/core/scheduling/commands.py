@@ -51,6 +51,7 @@ class SetWorker:
     labels: dict[str, str] = field(default_factory=dict)
     resources: dict[str, int] = field(default_factory=dict)
     slots: int | None = None  # None: as they were
+    version: str = ""  # from level 8 on
 
 
 @dataclass(slots=True)

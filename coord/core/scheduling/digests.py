@@ -34,6 +34,8 @@ def _pause_limit(crc: int, m: PauseLimit) -> int:
 
 def _set_worker(crc: int, m: SetWorker) -> int:
     resources = tuple(sorted(m.resources.items()))
+    if m.version:
+        crc = mix_plain(crc, (m.version,))
     return mix_plain(crc, (tuple(m.types), labels_of(m.labels), resources, m.slots))
 
 

@@ -5,6 +5,7 @@ than a changed limit allows, or than a worker still offers, nothing is let throu
 
 from __future__ import annotations
 
+from coord.core.base.access import Verb
 from coord.core.base.context import Context
 from coord.core.base.holdings import SessionEnd
 from coord.core.base.names import Name
@@ -33,6 +34,7 @@ from coord.core.scheduling.rates import Rate
 from coord.core.scheduling.refusals import limit_has_no_keys, limit_not_found
 from coord.core.scheduling.sizes import worker_size
 from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.versions import VERSION_LABEL, AppVersion
 from coord.core.scheduling.workers import Worker
 from coord.core.sessions.liveness import is_open_here, known_session
 
@@ -115,12 +117,23 @@ def set_worker(
     """Take down what the worker of a session offers now."""
     if not session_id:
         return session_required("declaring_a_worker")
+    labels = command.labels
+    if command.version:
+        queues = tuple(tables.sessions.sessions[session_id].queues)
+        declared = AppVersion(command.version, queues, command.types)
+        version = tables.versions.declare(ctx, declared, Verb.WORK)
+        if isinstance(version, Rejected):
+            return version
+        labels = {**labels, VERSION_LABEL: command.version}
     worker = _worker_for_edit(tables, session_id)
     tables.workers_size -= worker_size(worker)
+    tables.versions.count(ctx.namespace, worker.version, workers=-1)
+    tables.versions.count(ctx.namespace, command.version, workers=1)
+    worker.version = command.version
     taken = {name: amount - worker.free[name] for name, amount in worker.resources}
     taken |= {name: -free for name, free in worker.free.items() if name not in taken}
     worker.types = tuple(sorted(command.types))
-    worker.labels = labels_of(command.labels)
+    worker.labels = labels_of(labels)
     worker.resources = tuple(sorted(command.resources.items()))
     worker.free = dict(worker.resources)
     for name, amount in taken.items():
@@ -146,6 +159,16 @@ def drain_worker(ctx: Context, tables: SchedulingTables, command: DrainWorker) -
     return Done(ctx.next_revision())
 
 
+def note_code(tables: SchedulingTables, session_id: int, code: str) -> str:
+    """Record the fingerprint of a worker's code, unless it has one. Return the one that holds."""
+    worker = _worker_for_edit(tables, session_id)
+    if not worker.code:
+        worker.code = code
+        tables.workers_size += len(code)
+        tables.sessions.workers_version += 1
+    return worker.code
+
+
 def _worker_for_edit(tables: SchedulingTables, session_id: int) -> Worker:
     """The offer of a session; until it declares one, it handles all types and has its labels."""
     if session_id not in tables.workers:
@@ -160,7 +183,13 @@ def _worker_for_edit(tables: SchedulingTables, session_id: int) -> Worker:
 def forget_worker(ctx: Context, tables: SchedulingTables, session_id: int, why: SessionEnd) -> None:
     """The session of the worker ends."""
     tables.sessions.let_go(session_id, WORKER, session_id)
-    tables.workers_size -= worker_size(tables.workers.remove(session_id))
+    worker, session = tables.workers.remove(session_id), tables.sessions.sessions[session_id]
+    tables.workers_size -= worker_size(worker)
+    tables.versions.count(session.namespace, worker.version, workers=-1)
+    if worker.code:  # other workers may try the payloads that it has rejected
+        tables.sessions.workers_version += 1
+        for queue in session.queues:
+            ctx.announce(SchedulingEvent.REJECTIONS_ENDED, (session.namespace, queue))
 
 
 def rebuild(ctx: Context, tables: SchedulingTables) -> None:

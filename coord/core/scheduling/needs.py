@@ -31,6 +31,15 @@ class Term(NamedTuple):
     values: tuple[str, ...]
 
 
+class Rejections(NamedTuple):
+    """The workers for whose handlers the payload of a task does not fit: those that have shown one
+    of the fingerprints `codes`, up to the session `newest`. A fingerprint can miss a change, so
+    later workers try for themselves, and all try again once that session has ended."""
+
+    newest: int
+    codes: tuple[str, ...]
+
+
 class Demands(NamedTuple):
     """Conditions on the labels of a worker, resources that it must have free, and named limits with
     what the task costs of each. Resources and limits are sorted by name; amounts are at least 1.
@@ -44,6 +53,7 @@ class Demands(NamedTuple):
     gang: int = 0
     gang_size: int = 0
     pin: int = 0
+    rejections: Rejections | None = None  # from level 8 on
 
 
 class Strategy(IntEnum):
@@ -86,8 +96,14 @@ def pinned_to(pin: int, demands: Demands | None) -> Demands | None:
         return Demands(pin=pin) if pin else None
     if demands.pin == pin:
         return demands
-    terms, resources, limits, gang, gang_size, _ = demands
-    found = Demands(terms, resources, limits, gang, gang_size, pin)
+    terms, resources, limits, gang, gang_size, _, rejections = demands
+    found = Demands(terms, resources, limits, gang, gang_size, pin, rejections)
+    return found if any(found) else None
+
+
+def with_demands(needs: Needs | None, demands: Demands) -> Needs | None:
+    """Return the same needs with other demands; None if nothing is left."""
+    found = (needs or Needs())._replace(demands=demands if any(demands) else None)
     return found if any(found) else None
 
 
@@ -146,7 +162,9 @@ def encode_needs(needs: Needs) -> Row:
     row: Row | None = None
     if demands is not None:
         row = (tuple([tuple(term) for term in demands.terms]), demands.resources, demands.limits)
-        if demands.pin:
+        if demands.rejections is not None:
+            row = (*row, demands.gang, demands.gang_size, demands.pin, tuple(demands.rejections))
+        elif demands.pin:
             row = (*row, demands.gang, demands.gang_size, demands.pin)
         elif demands.gang:
             row = (*row, demands.gang, demands.gang_size)
@@ -164,7 +182,11 @@ def decode_needs(row: GivenRow) -> Needs:
     demands = row[0]
     if demands is not None:
         terms = tuple([Term(label, op, tuple(values)) for label, op, values in demands[0]])
-        demands = Demands(terms, _pairs(demands[1]), _pairs(demands[2]), *demands[3:])
+        rest: list[Any] = [
+            *demands[3:6],
+            *[Rejections(one[0], tuple(one[1])) for one in demands[6:]],
+        ]
+        demands = Demands(terms, _pairs(demands[1]), _pairs(demands[2]), *rest)
     return Needs(demands, *row[1:])
 
 
@@ -180,7 +202,7 @@ def needs_text(needs: Needs) -> str:
         f"concurrency_limit={needs.concurrency_limit!a}, fairness_key={needs.fairness_key!a}, "
         f"concurrency_strategy={needs.concurrency_strategy!a})"
     )
-    newer = (*(() if of is None else of[3:]), *needs[5:8])
+    newer = (*(() if of is None else of[3:6]), *needs[5:8])
     if needs.waits_turn or needs.line_owner:
         newer += (needs.waits_turn, needs.line_owner)
     return f"{known}{newer!a}" if any(newer) else known

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from coord.core.scheduling.admission import undeclared_room
+from coord.core.scheduling.admission import rejects, undeclared_room
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.needs import Op, Term, unmet_term
 from coord.core.scheduling.tables import SchedulingTables
@@ -61,7 +61,7 @@ def could_take(tables: SchedulingTables, session_id: int, key: ClassKey) -> bool
     worker = tables.workers.get(session_id)
     if worker is None:
         return undeclared_room(tables, session_id, key[1]) > 0
-    if worker.draining or not suits_class(worker, key):
+    if worker.draining or not suits_class(worker, key) or rejects(tables, worker, key[1]):
         return False
     offered = dict(worker.resources)
     wanted = () if key[1] is None else key[1].resources

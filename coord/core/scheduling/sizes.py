@@ -32,7 +32,7 @@ def tables_size(tables: SchedulingTables) -> int:
 
 def worker_size(worker: Worker) -> int:
     """The bytes of a worker."""
-    size = WORKER_BYTES + labels_size(worker.labels)
+    size = WORKER_BYTES + labels_size(worker.labels) + len(worker.code)
     for kind in worker.types:
         size += ITEM_BYTES + len(kind)
     for name, _ in worker.resources:

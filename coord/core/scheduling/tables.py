@@ -28,6 +28,7 @@ from coord.core.scheduling.tenants import (
     encode_account,
     encode_floor,
 )
+from coord.core.scheduling.versions import Versions
 from coord.core.scheduling.workers import Worker, decode_worker, encode_worker
 from coord.core.sessions.tables import SessionTables
 
@@ -47,6 +48,7 @@ class SchedulingTables:
         "rekeyings",
         "sessions",
         "turns",
+        "versions",
         "workers",
         "workers_size",
     )
@@ -68,6 +70,7 @@ class SchedulingTables:
         self.rekeyings: Table[Name, Rekeying] = Table(
             "rekeyings", encode_rekeying, decode_rekeying, place=210
         )
+        self.versions = Versions()  # `coord.core.deployments` lists its table
         # ---- derived
         self.keyed: dict[Name, None] = {}  # limits that have keys, or had them until now
         self.keys: dict[KeyName, Key] = {}  # those that ready tasks need

@@ -29,6 +29,8 @@ class Worker:
     labels: Labels = ()
     resources: Resources = ()
     draining: bool = False
+    version: str = ""  # of its application; from level 8 on
+    code: str = ""  # its fingerprint, once it has rejected a payload; from level 8 on
     # ---- derived
     free: dict[str, int] = field(default_factory=dict)  # below 0 while less is offered than taken
     suits: dict[ClassKey, bool] = field(default_factory=dict)  # answers of `suits_class`
@@ -36,14 +38,15 @@ class Worker:
 
 def encode_worker(_: int, worker: Worker) -> Row:
     """The row of a worker."""
-    return (worker.session_id, worker.types, worker.labels, worker.resources, worker.draining)
+    row = (worker.session_id, worker.types, worker.labels, worker.resources, worker.draining)
+    return (*row, worker.version, worker.code) if worker.version or worker.code else row
 
 
 def decode_worker(row: GivenRow) -> tuple[int, Worker]:
     """The worker in a row, and its key."""
-    session_id, types, labels, resources, draining = row
+    session_id, types, labels, resources, draining, *rest = row
     offered = tuple([(name, amount) for name, amount in resources])
-    worker = Worker(session_id, tuple(types), labels_in_row(labels), offered, draining)
+    worker = Worker(session_id, tuple(types), labels_in_row(labels), offered, draining, *rest)
     worker.free = dict(offered)
     return session_id, worker
 

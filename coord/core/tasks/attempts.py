@@ -44,6 +44,7 @@ from coord.core.tasks.sizes import task_size
 from coord.core.tasks.states import COMPLETED, DEAD
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, finish, requeue
+from coord.core.tasks.unfit_payloads import clear_rejections, reject_payload
 
 DEFAULT_MAX_LOST_LEASES: Final = 10
 _RETURN_WINDOW_MS: Final = 500
@@ -146,7 +147,12 @@ def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOu
     lease.result = Result.RETURNED
     if item.reason and ctx.level >= 1:
         task.given_back = (lease.worker, item.reason[:_MAX_REASON], ctx.wall_ms)
-    requeue(ctx, tables, tables.queues.edit(task.queue), task, item.delay_ms)
+    delay_ms = item.delay_ms
+    if item.rejected_by:
+        delay_ms = max(delay_ms, reject_payload(ctx, tables, task, lease, item.rejected_by))
+    else:
+        clear_rejections(ctx, tables, task)
+    requeue(ctx, tables, tables.queues.edit(task.queue), task, delay_ms)
     return _done(task)
 
 

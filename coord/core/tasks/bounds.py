@@ -90,6 +90,8 @@ def _submit(command: SubmitTasks, level: int) -> Rejected | None:
         refused = _gang(command.tasks)
     if refused is None and command.parent is not None:
         refused = _held_task(command.parent.task_id, command.parent.fencing_token)
+    if refused is None and command.version:
+        refused = validate_name("version", command.version)
     return refused
 
 
@@ -201,7 +203,11 @@ def _fail(command: FailTasks, level: int) -> Rejected | None:
 
 
 def _release_item(item: ReleaseItem) -> Rejected | None:
-    return _held_task(item.task_id, item.fencing_token) or check_duration("delay_ms", item.delay_ms)
+    return (
+        _held_task(item.task_id, item.fencing_token)
+        or check_duration("delay_ms", item.delay_ms)
+        or validate_name("rejected_by", item.rejected_by, empty_allowed=True)
+    )
 
 
 def _release(command: ReleaseTasks, level: int) -> Rejected | None:

@@ -15,6 +15,7 @@ from coord.core.tasks.ranks import view_for
 from coord.core.tasks.records import Lease, Queue, Task, serial_of_rank, task_id_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import claim, is_overdue
+from coord.core.tasks.versioning import late_version, pin_late, pin_to_holder
 
 _UNBOUNDED: Final = 1 << 62
 
@@ -32,6 +33,7 @@ def claim_tasks(
     claimed: list[HandedOut] = []
     worker = tables.share(command.worker)
     room = ctx.limits.max_claim_bytes if ctx.level >= 1 else _UNBOUNDED
+    has_versions = tables.scheduling.versions.exist
     for queue in command.queues:
         name = ctx.name(queue)
         known = tables.queues.get(name)
@@ -49,8 +51,8 @@ def claim_tasks(
                 if not end_overdue(ctx, tables, task):
                     break
                 continue
-            if is_halted(tables, task):
-                if not halt_at_claim(ctx, tables, task):
+            if is_halted(tables, task) or (has_versions and late_version(tables, task)):
+                if not divert(ctx, tables, task):
                     break
                 continue
             room -= claim_size(ctx.level, tables, task)
@@ -60,6 +62,14 @@ def claim_tasks(
         if picker.is_held:  # slots that a gang waits for do not go to queues that come later
             break
     return Claimed(tuple(claimed))
+
+
+def divert(ctx: Context, tables: TaskTables, task: Task) -> bool:
+    """Have a ready task follow its workflow, which is halted or has been pinned to a version.
+    Return False if this entry has done enough."""
+    if is_halted(tables, task):
+        return halt_at_claim(ctx, tables, task)
+    return pin_late(ctx, tables, task, late_version(tables, task))
 
 
 def end_overdue(ctx: Context, tables: TaskTables, task: Task) -> bool:
@@ -102,4 +112,6 @@ def hand_out(
         now_ms + progress_ms if progress_ms else 0,
     )
     token = claim(ctx, tables, queue, task, lease)
+    if tables.scheduling.versions.exist:
+        pin_to_holder(ctx, tables, task, lease)
     return (task_id_of(task.serial), token, task.attempt, ttl_ms)

@@ -62,6 +62,7 @@ class SubmitTasks:
     refuse_infeasible: bool = False  # see `coord.core.scheduling.feasibility`
     gang: bool = False  # all of them begin at once: see `coord.core.scheduling.gangs`
     parent: Parent | None = None  # from level 8 on
+    version: str = ""  # of the submitter; from level 8 on
 
 
 @dataclass(slots=True)
@@ -139,6 +140,7 @@ class ReleaseItem:
     fencing_token: int
     delay_ms: int = 0
     reason: str = ""
+    rejected_by: str = ""  # see `coord.core.tasks.unfit_payloads`; from level 8 on
 
 
 @dataclass(slots=True)

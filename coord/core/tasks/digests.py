@@ -113,6 +113,8 @@ def _submit(crc: int, m: SubmitTasks) -> int:
         crc = mix_plain(crc, ("refuse_infeasible",))
     if m.parent is not None:
         crc = mix_plain(crc, tuple(m.parent))
+    if m.version:
+        crc = mix_plain(crc, ("version", m.version))
     return mix_plain(crc, ("gang",)) if m.gang else crc
 
 
@@ -182,6 +184,8 @@ def _fail(crc: int, m: FailTasks) -> int:
 def _release(crc: int, m: ReleaseTasks) -> int:
     for item in m.items:
         crc = mix_plain(_held(crc, item.task_id, item.fencing_token), (item.delay_ms, item.reason))
+        if item.rejected_by:
+            crc = mix_plain(crc, (item.rejected_by,))
     return crc
 
 

@@ -8,7 +8,8 @@ from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.children.queries import Relatives, held_by_ancestors, relatives_of
-from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, Blocker, no_workers
+from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
+from coord.core.scheduling.versions import version_in
 from coord.core.state import State
 from coord.core.tasks.attempts import attempts_allowed, lost_leases_allowed
 from coord.core.tasks.blocked import behind, blockers_of, sees, workers_of
@@ -20,6 +21,7 @@ from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.records import Queue, Task, serial_of, task_id_of
 from coord.core.tasks.refusals import task_not_found
 from coord.core.tasks.turns import blocks_key
+from coord.core.tasks.unfit_payloads import rejections_of
 
 _SHOWN_STUCK: Final = 5
 _SAID_APART: Final = frozenset({"QUEUE_PAUSED", BEHIND, NO_WORKERS})  # also without a blocker
@@ -35,7 +37,8 @@ class Explanation(NamedTuple):
     worker has given back with a reason has GIVEN_BACK; where handlers that do not end keep slots of
     its workers, it has STUCK_SLOTS. A child that needs a concurrency key or limit held by its
     parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED. A task with a charge that counted
-    nowhere has UNCOUNTED_CHARGE."""
+    nowhere has UNCOUNTED_CHARGE. A task whose payload a worker has rejected has PARKED, and one
+    that is pinned to a version without workers has VERSION."""
 
     state: TaskState
     summary: str
@@ -82,6 +85,7 @@ def explain_task(
         if not workers:
             found.append((NO_WORKERS, no_workers(queue.name[1])))
         found += _stuck_workers(state, workers, caller)
+        found += _version_without_workers(state, task)
     relatives = relatives_of(state, task.serial, caller)
     found += _blocked_children(state, task, relatives, now_ms, caller)
     found += _uncounted(task) + _blocking(task)
@@ -213,7 +217,10 @@ def _waiting(
     if task.state is TaskState.SCHEDULED:
         found.append(_scheduled(state, task, info))
     if task.given_back is not None:
-        found.append(_given_back(state, task.given_back))
+        if rejections_of(task) is None:
+            found.append(_given_back(state, task.given_back))
+        else:
+            found.append(_rejected(task.given_back, version_in(task.needs)))
     if queue.paused:
         found.append(("QUEUE_PAUSED", _paused(state, queue)))
     if task.state is TaskState.READY:
@@ -253,6 +260,23 @@ def _given_back(state: State, given_back: tuple[str, str, int]) -> tuple[str, st
     worker, reason, at_wall_ms = given_back
     ago_s = max(0, state.wall_ms - at_wall_ms) // 1_000
     return "GIVEN_BACK", f"worker {worker or 'without a name'} gave it back {ago_s} s ago: {reason}"
+
+
+def _rejected(given_back: tuple[str, str, int], version: str) -> tuple[str, str]:
+    worker, reason, _ = given_back
+    remedy = "after a rollback or a fix"
+    if version:
+        remedy = f"once `coord deployment move` takes it off version {version!a}"
+    said = f"it is parked, because on worker {worker or 'without a name'} {reason}"
+    return PARKED, f"{said}; this uses no attempt, and it continues {remedy}"
+
+
+def _version_without_workers(state: State, task: Task) -> list[tuple[str, str]]:
+    version = version_in(task.needs)
+    if not version or state.task_tables.scheduling.versions.use_of(task.queue[0], version).workers:
+        return []
+    said = f"it is pinned to version {version!a}, which has no workers"
+    return [("VERSION", f"{said}: start one, or use `coord deployment move`")]
 
 
 def _scheduled(state: State, task: Task, info: TaskInfo) -> tuple[str, str]:

@@ -11,9 +11,11 @@ from coord.core.scheduling.admission import room_for, worker_room
 from coord.core.scheduling.blockers import (
     AFFINITY,
     MISPLACED,
+    PARKED,
     PLACEMENT,
     Blocker,
     behind_gang,
+    has_rejected,
     held_by_key,
     held_by_limit,
     obstructions,
@@ -149,6 +151,9 @@ def _unsuited(tables: SchedulingTables, one: SchedulingClass, session_id: int) -
     if one.pins is not None and one.pins.owner(one.key) not in {0, session_id}:
         why, when = "other workers have their affinity keys", "the tasks have waited long enough"
         return [Blocker(PLACEMENT, "affinity", AFFINITY, why, when)]
+    if has_rejected(tables, session_id, one.key):
+        why, when = "their payloads do not fit its handler", "a worker with other code takes them"
+        return [Blocker(PLACEMENT, "payload", PARKED, why, when)]
     found = []
     for kind, name, wanted, _, _ in unmet_conditions(one.key, [offer_of(tables, session_id)]):
         why, when = lacks_it(kind, name, wanted), has_it(kind, name, wanted)

@@ -78,6 +78,18 @@ class Flows(Protocol):
         """Return the serial of the task's workflow, or of the outermost workflow around it."""
         ...
 
+    def version_of(self, task: Task) -> str:
+        """Return the version of the task's workflow; "" if it has none."""
+        ...
+
+    def pin(self, task: Task, version: str) -> int:
+        """Pin the workflows around a task unless they have a version. Return their number."""
+        ...
+
+    def unpin(self, task: Task, version: str, count: int) -> None:
+        """Undo a `pin` that has returned `count`."""
+        ...
+
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is handed out with, beside its own payload."""
         ...

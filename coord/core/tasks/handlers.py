@@ -11,6 +11,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done, labels_of
 from coord.core.scheduling.gangs import in_gang
 from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.versions import version_in
 from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands import (
     CancelTask,
@@ -58,6 +59,7 @@ from coord.core.tasks.transitions import (
     wait_or_ready,
 )
 from coord.core.tasks.turns import blocks_key
+from coord.core.tasks.versioning import declare_submitter, pinned_needs, version_of_parent
 
 DEFAULT_OPTIONS: Final = TaskOptions(
     max_attempts=3,
@@ -85,6 +87,8 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
             return checked
         digests = checked
         refused = check_gang(ctx, tables, command) if command.gang else None
+        if refused is None and command.version:
+            refused = declare_submitter(ctx, tables, command)
         if refused is not None:
             return refused
     submitted, parent = [], command.parent
@@ -101,9 +105,12 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
             continue
         digest = digests.get((spec.queue, spec.idempotency_key), 0) if digests else 0
         link = None if parent is None else link_to(tables, parent, is_workflow=False)
-        serial = create_task(
-            ctx, tables, queue, spec, needs or spec.needs, digest, replaced, link=link
-        )
+        own = needs or spec.needs
+        if tables.scheduling.versions.exist:
+            run = version_of_parent(tables, parent)
+            own = pinned_needs(tables, queue.name, spec.type, own, run, command.version)
+            needs = needs and own  # a gang has one version
+        serial = create_task(ctx, tables, queue, spec, own, digest, replaced, link=link)
         submitted.append((task_id_of(serial), serial, False))
     return Submitted(tuple(submitted))
 
@@ -158,6 +165,7 @@ def create_task(
         tables.family.add(serial, link)
     if needs is not None:
         task.needs = tables.share_needs(needs)
+        tables.scheduling.versions.count(queue.name[0], version_in(needs), tasks=1)
     if spec.deadline_ms or spec.weight or spec.size:
         task.hints = tables.share(Hints(spec.deadline_ms, spec.weight, spec.size))
     tables.tasks.insert(serial, task)

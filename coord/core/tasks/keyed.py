@@ -37,6 +37,15 @@ class KeyedTasks:
         if needs.concurrency_key:
             _add(self.running if runs else self.waiting, needs.concurrency_key, serial)
 
+    def change_kind(self, kind: str, before: Needs | None, after: Needs | None) -> None:
+        """Note that a task has other demands. Its keys stay."""
+        for needs, change in ((after, 1), (before, -1)):
+            if needs is not None:
+                at = (kind, pinned_to(0, needs.demands))
+                self.kinds[at] = self.kinds.get(at, 0) + change
+                if not self.kinds[at]:
+                    del self.kinds[at]
+
     def start(self, needs: Needs, serial: int) -> None:
         """Note that a task that waited runs."""
         if needs.concurrency_key:

@@ -11,10 +11,12 @@ from typing import Any, Final
 
 from coord.core.domain import Trim
 from coord.core.scheduling.needs import ORDERED
+from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.commands import (
     CompleteTasks,
     FailTasks,
     OnExhausted,
+    ReleaseTasks,
     SetQueue,
     SubmitTasks,
     TaskSpec,
@@ -27,6 +29,7 @@ WORKFLOW_LEVEL: Final = 6
 CHARGES_LEVEL: Final = 8
 PAYLOAD_FORM_LEVEL: Final = 8
 KEYS_LEVEL: Final = 8  # ordered keys, computed options, and keys of workflows
+PARKING_LEVEL: Final = 8
 CALLER_FIRST_LEVEL: Final = 8  # from here on, a match checks a claim's caller before its session
 
 
@@ -139,13 +142,24 @@ def _without_parent(command: SubmitTasks) -> None:
     command.parent = None
 
 
+def _without_version(command: SubmitTasks) -> None:
+    command.version = ""
+
+
+def _without_rejections(command: ReleaseTasks) -> None:
+    for item in command.items:
+        item.rejected_by = ""
+
+
 TRIMS: Final = {
+    ReleaseTasks: (Trim(PARKING_LEVEL, _without_rejections),),
     SubmitTasks: (
         Trim(SCHEDULING_LEVEL, _submit),
         Trim(PLACEMENT_LEVEL, _place_tasks),
         Trim(WORKFLOW_LEVEL, _without_asking),
         Trim(CHILDREN_LEVEL, _without_parent),
         Trim(KEYS_LEVEL, _without_order),
+        Trim(VERSIONS_LEVEL, _without_version),
         Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
     ),
     CompleteTasks: (

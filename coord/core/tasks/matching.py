@@ -44,6 +44,7 @@ from coord.core.tasks.levels import CALLER_FIRST_LEVEL
 from coord.core.tasks.records import Queue, serial_of_rank
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import is_overdue
+from coord.core.tasks.versioning import late_version, pin_late
 
 _CLAIM_DIGEST: Final = crc32(ClaimTasks.__name__.encode())
 MAX_LOOKS: Final = 12_000  # at claims, of one match: some 10 ms
@@ -227,6 +228,8 @@ class _Match:
             return end_overdue(self._ctx, self._tables, task)
         if is_halted(self._tables, task):
             return halt_at_claim(self._ctx, self._tables, task)
+        if self._tables.scheduling.versions.exist and (version := late_version(self._tables, task)):
+            return pin_late(self._ctx, self._tables, task, version)
         size, guests = claim_size(self._ctx.level, self._tables, task), self._guests
         roomy = [one for one in able if guests[one.position].room >= size or not one.taken]
         if roomy:

@@ -146,7 +146,7 @@ def rekey(queue: Queue, task: Task, before: tuple[Gate, ...], after: tuple[Gate,
         view.rekey(task.type, task.needs, rank, before, after)
 
 
-def change_needs(queue: Queue, task: Task, needs: Needs, gates: tuple[Gate, ...]) -> None:
+def change_needs(queue: Queue, task: Task, needs: Needs | None, gates: tuple[Gate, ...]) -> None:
     """Give a ready task other needs, but for its limits. It comes before it goes, so that its
     tenant does not leave."""
     ranks, views = ranks_of(queue, task), (queue.ready, *queue.ready.views)

@@ -154,6 +154,8 @@ class Lease:
     result: Result = Result.NONE
     charges: Mapping[str, int] | None = None  # what it did cost, where its worker says so
     uses: dict[UseKey, LimitUse] | None = None
+    # What its claim has pinned to a version: 1 for the task, and 1 for each workflow around it.
+    pinned: int = 0
 
 
 @dataclass(slots=True)
@@ -476,9 +478,10 @@ def _lease_row(lease: Lease) -> Row:
         lease.attempt_ends_at_ms,
         lease.progress_due_at_ms,
     )
-    if lease.uses:
-        uses = tuple([(*key, *use) for key, use in sorted(lease.uses.items())])
-        return (*row, lease.charged, uses)
+    if lease.uses or lease.pinned:
+        uses = tuple([(*key, *use) for key, use in sorted((lease.uses or {}).items())])
+        row_with_uses = (*row, lease.charged, uses)
+        return (*row_with_uses, lease.pinned) if lease.pinned else row_with_uses
     return (*row, lease.charged) if lease.charged else row
 
 
@@ -486,7 +489,9 @@ def _lease_in(row: GivenRow) -> Lease:
     lease = Lease(*row[:6])
     if len(row) > 6:
         lease.charged = row[6]
-    if len(row) > 7:
+    if len(row) > 8:
+        lease.pinned = row[8]
+    if len(row) > 7 and row[7]:
         lease.uses = {(name, number): LimitUse(cost, since) for name, number, cost, since in row[7]}
     return lease
 

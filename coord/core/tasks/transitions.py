@@ -22,6 +22,7 @@ from coord.core.scheduling.gates import Gate
 from coord.core.scheduling.keys import look_for
 from coord.core.scheduling.needs import Needs, Strategy, with_costs
 from coord.core.scheduling.pinning import pins_of
+from coord.core.scheduling.versions import version_in
 from coord.core.tasks import estimates, ranks
 from coord.core.tasks.account import leave_journal, resize, take_off
 from coord.core.tasks.commands import TaskState
@@ -160,6 +161,8 @@ def enter_finished(
     ctx: Context, tables: TaskTables, queue: Queue, task: Task, end: TaskState
 ) -> None:
     """Into a final state. The task is in no index: it is new, or `leave` was called."""
+    if task.needs is not None and not task.finished:
+        tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=-1)
     task.state = end
     task.wait = None
     task.mod_revision = ctx.next_revision()
@@ -242,6 +245,7 @@ def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         task.lost_leases = 0
         task.overloads = 0
     task.finished_wall_ms = 0
+    tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=1)
     estimates.end_attempt(ctx, task)
     estimates.carry_over(ctx, tables, queue, task)
     if task.needs is not None and task.needs.affinity_over:

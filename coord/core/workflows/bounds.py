@@ -16,6 +16,7 @@ from coord.core.base.bounds import (
 )
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.scheduling.bounds import check_app_version
 from coord.core.tasks.commands import Parent
 from coord.core.tasks.family import WORKFLOW_SIGNAL
 from coord.core.workflows.checking import (
@@ -59,6 +60,7 @@ def _start(command: StartWorkflow, level: int) -> Rejected | None:
         or check_bytes("input", command.input, LIMITS.max_payload_bytes)
         or check_facts("attributes", command.attributes)
         or check_duration("retention_ms", command.retention_ms)
+        or check_app_version(command.version)
         or (None if command.parent is None else _parent(command.id, command.parent))
     )
 
@@ -113,7 +115,11 @@ def _control_node(command: ControlNode, level: int) -> Rejected | None:
 
 
 def _upgrade(command: UpgradeWorkflow, level: int) -> Rejected | None:
-    return validate_name("id", command.id) or validate_name("definition", command.definition)
+    return (
+        validate_name("id", command.id)
+        or validate_name("definition", command.definition)
+        or check_app_version(command.version)
+    )
 
 
 BOUNDS: Final[dict[type, Check]] = {

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
 
+from coord.core.scheduling.versions import AppVersion
 from coord.core.tasks.commands import Parent
 from coord.core.tasks.commits import CommittedItem
 from coord.core.workflows.definitions import Definition
@@ -42,6 +43,7 @@ class StartWorkflow:
     attributes: Facts = ()
     retention_ms: int = 0
     parent: Parent | None = None  # from level 8 on
+    version: AppVersion | None = None  # of the starter; from level 8 on
 
 
 @dataclass(slots=True)
@@ -108,6 +110,7 @@ class ControlNode:
 class UpgradeWorkflow:
     id: str
     definition: str
+    version: AppVersion | None = None  # for what it starts from now on; from level 8 on
 
 
 class DefinitionPut(NamedTuple):

@@ -30,6 +30,8 @@ def _start(crc: int, m: StartWorkflow) -> int:
     told = (m.id, m.definition, m.attributes, m.retention_ms)
     if m.parent is not None:
         crc = mix_plain(crc, tuple(m.parent))
+    if m.version is not None:
+        crc = mix_plain(crc, tuple(m.version))
     return mix_bytes(mix_plain(crc, told), m.input)
 
 
@@ -51,7 +53,7 @@ def _control_node(crc: int, m: ControlNode) -> int:
 
 
 def _upgrade(crc: int, m: UpgradeWorkflow) -> int:
-    return mix_plain(crc, (m.id, m.definition))
+    return mix_plain(crc, (m.id, m.definition, *(m.version or ())))
 
 
 DIGESTS: Final[dict[type, Mix]] = {

@@ -50,6 +50,7 @@ from coord.core.workflows.states import GOES_ON, TERMINAL, WorkflowState
 from coord.core.workflows.tables import FlowTables, graph_of
 from coord.core.workflows.transitions import By, complete, revoke, stop
 from coord.core.workflows.turns import blocks_key
+from coord.core.workflows.versioning import version_of_start
 
 DEFAULT_GRACE_MS: Final = 10_000
 
@@ -125,11 +126,15 @@ def start_workflow(
     keys = keys_for(ctx, tables, stored, command.input, caller)
     if isinstance(keys, Rejected):
         return keys
+    version = version_of_start(ctx, tables, command)
+    if isinstance(version, Rejected):
+        return version
     wanted = f"w{ctx.revision + 1}"
     name = ctx.name(command.id) if command.id else free_name(tables, ctx.namespace, wanted)
     start = Start(name, command.input, user_of(ctx))
     start.keys = keys
     start.attributes = command.attributes
+    start.version = version
     start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
     workflow = create_workflow(ctx, tables, stored, start)
     if command.parent is not None:

@@ -8,7 +8,7 @@ from coord.core.tasks.commands import TaskState
 from coord.core.tasks.commits import Commit
 from coord.core.tasks.flows import Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
-from coord.core.workflows import exit_handlers
+from coord.core.workflows import exit_handlers, versioning
 from coord.core.workflows.cleanup import is_handler
 from coord.core.workflows.commits import carry_out, check_commit
 from coord.core.workflows.definitions import Child
@@ -139,6 +139,22 @@ class Hooks:
         while (around := self._tables.workflows.get(workflow.parent[0])) is not None:
             workflow = around
         return workflow.serial
+
+    def version_of(self, task: Task) -> str:
+        """Return the version of the task's workflow; "" if it has none."""
+        return versioning.version_of(self._tables, self._workflow_of(task))
+
+    def pin(self, task: Task, version: str) -> int:
+        """Pin the workflows around a task unless they have a version. Return their number."""
+        return versioning.pin(self._tables, self._workflow_of(task), version)
+
+    def unpin(self, task: Task, version: str, count: int) -> None:
+        """Undo a `pin` that has returned `count`."""
+        versioning.unpin(self._tables, self._workflow_of(task), version, count)
+
+    def _workflow_of(self, task: Task) -> Workflow:
+        assert task.flow is not None
+        return self._tables.workflows[task.flow.workflow]
 
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is handed out with."""

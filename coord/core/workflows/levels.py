@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.domain import Trim
+from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.levels import (
     KEYS_LEVEL,
@@ -13,7 +14,7 @@ from coord.core.tasks.levels import (
     nodes_without_keys,
 )
 from coord.core.workflows.cleanup import CLEANUP_LEVEL, without_cleanup
-from coord.core.workflows.commands import ControlNode, PutDefinition, StartWorkflow
+from coord.core.workflows.commands import ControlNode, PutDefinition, StartWorkflow, UpgradeWorkflow
 from coord.core.workflows.definitions import NO_CLEANUP
 
 _OPERATOR_LEVEL: Final = 7
@@ -47,6 +48,10 @@ def _without_parent(command: StartWorkflow) -> None:
     command.parent = None
 
 
+def _without_version(command: StartWorkflow | UpgradeWorkflow) -> None:
+    command.version = None
+
+
 TRIMS: Final[dict[type, tuple[Trim, ...]]] = {
     ControlNode: (Trim(_OPERATOR_LEVEL, _without_items),),
     PutDefinition: (
@@ -55,5 +60,6 @@ TRIMS: Final[dict[type, tuple[Trim, ...]]] = {
         Trim(CLEANUP_LEVEL, _without_cleanup),
         Trim(KEYS_LEVEL, _without_keys),
     ),
-    StartWorkflow: (Trim(CHILDREN_LEVEL, _without_parent),),
+    StartWorkflow: (Trim(CHILDREN_LEVEL, _without_parent), Trim(VERSIONS_LEVEL, _without_version)),
+    UpgradeWorkflow: (Trim(VERSIONS_LEVEL, _without_version),),
 }

@@ -17,6 +17,7 @@ from coord.core.tasks.records import FlowPlace
 from coord.core.workflows.guarding import around
 from coord.core.workflows.records import FlowNode, Workflow
 from coord.core.workflows.tables import FlowTables
+from coord.core.workflows.versioning import needs_with_version
 
 WORKFLOW_LABEL: Final = "workflow"
 """The label with the id of its workflow that a task has if it names limits. With a colon and the
@@ -61,6 +62,8 @@ def make_task(
             node.tasks.append(serial)
     if needs is not None and needs.demands is not None and needs.demands.limits:
         spec = replace(spec, labels={**_labels_of(tables, workflow), **spec.labels})
+    if tables.tasks.scheduling.versions.exist:
+        needs = needs_with_version(tables, workflow, spec, needs)
     queue = queue_for_edit(tables.tasks, (workflow.name[0], spec.queue))
     flow = FlowPlace(workflow.serial, place, unit)
     create_task(ctx, tables.tasks, queue, spec, _with_tenant(workflow, needs), 0, 1, flow)

@@ -24,6 +24,7 @@ from coord.core.workflows.results import Result, result_count, results_of, workf
 from coord.core.workflows.states import TERMINAL, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.turns import blocks_key, is_queued
+from coord.core.workflows.versioning import version_of
 
 SHOWN_TASKS: Final = 100
 _LISTED_AT_ONCE: Final = 2_000
@@ -73,6 +74,7 @@ class WorkflowInfo(NamedTuple):
     fairness_key: str = ""
     queued: bool = False
     blocks_key: bool = False
+    version: str = ""
 
 
 class DefinitionInfo(NamedTuple):
@@ -147,6 +149,7 @@ def workflow_info(state: State, workflow: Workflow, *, bare: bool = False) -> Wo
         fairness_key=workflow.fairness_key,
         queued=is_queued(workflow),
         blocks_key=blocks_key(workflow),
+        version=version_of(tables, workflow),
     )
 
 

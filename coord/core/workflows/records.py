@@ -164,6 +164,7 @@ class Workflow:
     handlers: tuple[HandlerRun, ...] = ()  # of its latest ending, in the order in which they run
     turn: Turn | None = None
     fairness_key: str = ""  # of its tasks that have none of their own
+    version: str = ""  # see `coord.core.workflows.versioning`
     # ---- derived
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes
@@ -349,6 +350,7 @@ def _workflow_row(w: Workflow) -> Row:
         tuple([tuple(run) for run in w.handlers]),
         w.turn and tuple(w.turn),
         w.fairness_key,
+        w.version,
     )
 
 

@@ -18,6 +18,7 @@ from coord.core.workflows.states import WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import arm
 from coord.core.workflows.turns import is_queued
+from coord.core.workflows.versioning import set_version, version_of
 
 DEFAULT_RETENTION_MS: Final = 86_400_000
 
@@ -36,6 +37,7 @@ class Start:
         "parent",
         "parts",
         "retention_ms",
+        "version",
     )
 
     def __init__(self, name: Name, given: bytes, by: str) -> None:
@@ -47,6 +49,7 @@ class Start:
         self.parent = (0, 0, 0)
         self.depth = 1
         self.keys = RunKeys()
+        self.version = ""  # "": that of the workflow around it, if any
         self.parts: Parts = ()
         self.limits: tuple[tuple[str, int], ...] = ()
 
@@ -96,6 +99,8 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
     tables.by_name.put(start.name, serial)
     tables.attributes.add(workflow, definition.name)
     stored.instances += 1
+    if tables.tasks.scheduling.versions.exist:
+        set_version(tables, workflow, start.version or version_of(tables, workflow))
     note(ctx, tables, workflow, EventKind.STARTED, actor=start.by, detail=definition.name)
     arm(ctx, workflow)
     if workflow.turn is not None:

@@ -47,7 +47,7 @@ from coord.core.workflows.records import (
     encode_workflow,
 )
 from coord.core.workflows.sizes import NODE_BYTES
-from coord.core.workflows.states import WorkflowState
+from coord.core.workflows.states import TERMINAL, WorkflowState
 
 DefinitionKey = tuple[str, str]
 """(namespace, digest)"""
@@ -159,6 +159,10 @@ class FlowTables:
 
     def enter_state(self, workflow: Workflow, state: WorkflowState) -> None:
         """Change the state of a workflow, which comes from `edit`."""
+        if workflow.version:
+            change = (workflow.state in TERMINAL) - (state in TERMINAL)
+            versions = self.tasks.scheduling.versions
+            versions.count(workflow.name[0], workflow.version, workflows=change)
         self.attributes.enter_state(workflow, self.stored(workflow).definition.name, state)
 
     def node_for_edit(self, workflow: Workflow, place: int) -> FlowNode:

@@ -11,6 +11,7 @@ from __future__ import annotations
 from itertools import count, filterfalse, islice
 from typing import Final
 
+from coord.core.base.access import Verb
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.workflows.commands import UpgradeWorkflow, WorkflowUpgraded
@@ -37,6 +38,7 @@ from coord.core.workflows.refusals import (
 from coord.core.workflows.states import GOES_ON, NOT_ENDED, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables, graph_of
 from coord.core.workflows.transitions import FAILURES, finish
+from coord.core.workflows.versioning import set_version
 
 _JOBS_LOOKED_AT: Final = 50_000
 
@@ -52,7 +54,8 @@ def upgrade_workflow(
     if isinstance(stored, Rejected):
         return stored
     if found.digest == stored.digest:
-        return WorkflowUpgraded(stored.digest, found.mod_revision)
+        refused = _take_version(ctx, tables, found, command)
+        return refused or WorkflowUpgraded(stored.digest, found.mod_revision)
     refused = _check(tables, found, stored)
     if refused is not None:
         return refused
@@ -68,6 +71,7 @@ def upgrade_workflow(
     refused = _check_failures(tables, found, graph)
     if refused is None and tasks > 0:
         refused = refuse_tasks(tables, found, tasks, stored)
+    refused = refused or _take_version(ctx, tables, found, command)
     if refused is not None:
         return refused
     promise_tasks(tables, found, tasks)
@@ -79,6 +83,22 @@ def upgrade_workflow(
     note(ctx, tables, workflow, EventKind.UPGRADED, actor=user_of(ctx), detail=stored.digest)
     _decide_anew(ctx, tables, workflow)
     return WorkflowUpgraded(stored.digest, workflow.mod_revision)
+
+
+def _take_version(
+    ctx: Context, tables: FlowTables, workflow: Workflow, command: UpgradeWorkflow
+) -> Rejected | None:
+    """Have the nodes that open from now on run on the version that wrote the new definition."""
+    if command.version is None or command.version.name == workflow.version:
+        return None
+    if workflow.state not in GOES_ON:
+        return workflow_ended(workflow)
+    version = tables.tasks.scheduling.versions.declare(ctx, command.version, Verb.SUBMIT)
+    if isinstance(version, Rejected):
+        return version
+    set_version(tables, workflow, command.version.name)
+    workflow.mod_revision = ctx.next_revision()
+    return None
 
 
 def _check(tables: FlowTables, workflow: Workflow, stored: Stored) -> Rejected | None:

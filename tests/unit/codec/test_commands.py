@@ -129,6 +129,8 @@ def test_numbers_are_for_ever() -> None:
         "CONTROL_WORKFLOW": 165,
         "CONTROL_NODE": 166,
         "UPGRADE_WORKFLOW": 167,
+        "SET_DEPLOYMENT": 175,
+        "MOVE_RUNS": 176,
     }
 
 

@@ -24,6 +24,7 @@ from coord.core.kv.commands import KvPut, KvPutReply
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import OpenSession, SessionOpened
 from coord.core.tasks.commands import ClaimTasks, MatchTasks, Parent, SubmitTasks, TaskSpec
 from coord.core.tasks.commits import Commit, CommittedItem
@@ -46,6 +47,7 @@ GIVEN: dict[str, Any] = {
     "report": Charges((("l", 1),)),
     "weights": {"t": 1},
     "slots": 1,
+    "share": 1,
     "only_key": "k",
     "budget": 1,
     "ageing_ms": 1,
@@ -55,6 +57,7 @@ GIVEN: dict[str, Any] = {
     "quota_tasks": 1,
     "quota_bytes": 1,
     "parent": Parent("t1", 2),
+    "version": AppVersion("2"),
     "commit": Commit((("a", 1),)),
 }
 # Fields that may be empty, and something that can be in them.
@@ -70,6 +73,7 @@ def others(value: Any) -> list[Any]:
         return [
             value._replace(**{name: variant})
             for name, part in zip(value._fields, value, strict=True)
+            if name != "rejections"  # only the cluster sets them
             for variant in others(part)
         ]
     if isinstance(value, tuple) and value and isinstance(value[0], tuple):
@@ -138,7 +142,7 @@ def changed(command: Any) -> Iterator[tuple[Any, str, Any]]:
                 variants = [GIVEN[name]]
             else:
                 variants = [FILLED[name]] if value == () and name in FILLED else others(value)
-            if name in GIVEN and value is not None:
+            if name in GIVEN and value is not None and not isinstance(value, str):
                 variants.append(None)
             for variant in variants:
                 with contextlib.suppress(TypeError):  # the compiled core knows what can be absent

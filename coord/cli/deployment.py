@@ -1,0 +1,174 @@
+"""`coord deployment`: the versions of applications, and which of them get new runs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from dataclasses import asdict
+from typing import Annotated, Any, Final
+
+import typer
+
+from coord.cli.exits import USAGE, CommandError
+from coord.cli.output import Column, note
+from coord.cli.remote import Remote, group, remote
+from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.client import Client, Deployment
+from coord.terminal.options import whole
+
+_COLUMNS: Final = (
+    "version",
+    "state",
+    "share",
+    "workers",
+    "workflows",
+    "tasks",
+    Column("queues", rank=1, wraps=True),
+)
+_POLL_S: Final = 0.2
+
+app = group("deployment", "Application versions: see their work, roll out, roll back.")
+
+Version = Annotated[str, typer.Argument(metavar="VERSION", help="As in Agent(version=...).")]
+
+
+@remote(app, "list")
+async def list_deployments(
+    cli: Remote, stale: HoweverOld = False, max_stale_ms: AtMost = None
+) -> None:
+    """List the versions with their share of new runs, their workers and their unfinished work."""
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        found = await client.deployments.list(stale=allowed)
+    _show(cli, found, **age_json(allowed))
+    show_age(allowed)
+
+
+@remote(app, "set")
+async def set_version(
+    cli: Remote,
+    version: Version,
+    share: Annotated[
+        int,
+        whole(
+            "--share",
+            high=100,
+            metavar="PERCENT",
+            help="Its percentage of new runs. The rest goes to the version that had them.",
+        ),
+    ] = 100,
+    move_from: Annotated[
+        str,
+        typer.Option(
+            metavar="VERSION",
+            help="Also move the existing runs of this version.",
+            show_default=False,
+        ),
+    ] = "",
+    wait_ms: Annotated[
+        int,
+        whole(
+            "--wait-ms",
+            high=3_600_000,
+            help="How long to wait for the first worker of a version that is not known yet.",
+        ),
+    ] = 10_000,
+) -> None:
+    """Send new runs to a version. To roll back, set the previous version."""
+    if move_from == version:
+        raise CommandError("--move-from must name another version", USAGE)
+    async with cli.client() as client:
+        await _wait_until_known(client, version, wait_ms)
+        await client.deployments.set(version, share)
+        if move_from:
+            await client.deployments.move(move_from, version)
+        found = await client.deployments.list()
+    _show(cli, found)
+
+
+async def _wait_until_known(client: Client, version: str, wait_ms: int) -> None:
+    """Wait for a version whose workers a deploy script has only just started."""
+    now_s = asyncio.get_running_loop().time
+    ends_s, noted = now_s() + wait_ms / 1_000, False
+    while now_s() < ends_s:
+        if any(one.version == version for one in await client.deployments.list()):
+            return
+        if not noted:
+            note(f"waiting for a worker of version {version!r}")
+            noted = True
+        await asyncio.sleep(_POLL_S)
+
+
+@remote(app, "unset")
+async def unset(cli: Remote, version: Version) -> None:
+    """Remove all shares of a version's application. New runs get their submitter's version."""
+    async with cli.client() as client:
+        await client.deployments.unset(version)
+        found = await client.deployments.list()
+    _show(cli, found)
+
+
+@remote(app, "move")
+async def move(
+    cli: Remote,
+    source: Annotated[str, typer.Argument(metavar="FROM", help="The version that they have.")],
+    target: Annotated[
+        str, typer.Argument(metavar="[TO]", help="Their new version.", show_default=False)
+    ] = "",
+    unpin: Annotated[
+        bool, typer.Option("--unpin", help="Instead of TO: let any worker continue them.")
+    ] = False,
+    workflow_id: Annotated[
+        str,
+        typer.Option(
+            "--workflow",
+            metavar="ID",
+            help="Only this workflow and its descendants.",
+            show_default=False,
+        ),
+    ] = "",
+    task_id: Annotated[
+        str,
+        typer.Option(
+            "--task", metavar="ID", help="Only this task and its descendants.", show_default=False
+        ),
+    ] = "",
+) -> None:
+    """Move existing runs to another version. Running attempts finish where they are."""
+    if bool(target) == unpin:
+        raise CommandError("give either the version to move to, or --unpin", USAGE)
+    async with cli.client() as client:
+        await client.deployments.move(source, target, workflow_id=workflow_id, task_id=task_id)
+        found = await client.deployments.list()
+    _show(cli, found)
+
+
+def state_of(one: Deployment) -> str:
+    """Return what an operator needs to know about a version, in a word or two."""
+    if not (one.share or one.has_work):
+        return "idle"
+    if not one.workers:
+        return "no workers"
+    if one.share:
+        return "current" if one.share == 100 else "shared"
+    return "has work"
+
+
+def _show(cli: Remote, found: Sequence[Deployment], **more: Any) -> None:
+    if cli.out.is_json:
+        shown = [{**asdict(one), "state": state_of(one)} for one in found]
+        cli.out.json({"deployments": shown, **more})
+    else:
+        rows = [_row(one) for one in found]
+        cli.out.table(_COLUMNS, rows, "no versions; workers declare one with Agent(version=...)")
+    for one in found:
+        if not one.workers and (one.share or one.has_work):
+            remedy = "set another version" if one.share else "use 'coord deployment move'"
+            note(
+                f"version {one.version!r} has no workers, so its runs wait: start one, or {remedy}"
+            )
+
+
+def _row(one: Deployment) -> tuple[object, ...]:
+    share, queues = f"{one.share}%" if one.share else "", ",".join(one.queues)
+    return (one.version, state_of(one), share, one.workers, one.workflows, one.tasks, queues)

@@ -1,0 +1,93 @@
+"""Deployments: the versions of applications, and which of them get new runs."""
+
+from __future__ import annotations
+
+import asyncio
+import builtins
+from typing import Final
+
+from coord.client.context import ClientContext
+from coord.client.deployment_types import Deployment
+from coord.client.transport.channel import ClientMethod
+from coord.client.transport.stale import Stale
+from coord.pb import common_pb2
+from coord.pb import deployment_pb2 as pb
+
+_SERVICE = "/coord.v1.Deployments/"
+LIST_DEPLOYMENTS = ClientMethod(
+    _SERVICE + "List", pb.ListDeploymentsRequest, pb.ListDeploymentsResponse, alone=True
+)
+SET_DEPLOYMENT = ClientMethod(_SERVICE + "Set", pb.SetDeploymentRequest, pb.SetDeploymentResponse)
+MOVE_RUNS = ClientMethod(_SERVICE + "Move", pb.MoveRunsRequest, pb.MoveRunsResponse)
+
+_MOVE_POLL_S: Final = 0.1
+
+
+class Deployments:
+    """The versions that workers and submitters have declared, as with `Agent(version=...)`."""
+
+    def __init__(self, core: ClientContext) -> None:
+        self._core = core
+
+    async def list(
+        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+    ) -> builtins.list[Deployment]:
+        """Return the versions with their workers and their unfinished work, oldest first."""
+        request = pb.ListDeploymentsRequest()
+        reply = await self._core.read(LIST_DEPLOYMENTS, request, timeout_ms, stale=stale)
+        return [
+            Deployment(
+                one.version, tuple(one.queues), one.share, one.workers, one.tasks, one.workflows
+            )
+            for one in reply.deployments
+        ]
+
+    async def set(self, version: str, share: int = 100, *, timeout_ms: int | None = None) -> None:
+        """Send `share` percent of its application's new runs to a version, whoever submits them.
+        The rest goes to the version that had them before. Existing runs keep their version. Raises
+        NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the version."""
+
+        def build(header: common_pb2.RequestHeader) -> pb.SetDeploymentRequest:
+            return pb.SetDeploymentRequest(header=header, version=version, share=share)
+
+        await self._core.write(SET_DEPLOYMENT, build, timeout_ms)
+
+    async def unset(self, version: str, *, timeout_ms: int | None = None) -> None:
+        """Remove all shares of a version's application. New runs get their submitter's version
+        again."""
+
+        def build(header: common_pb2.RequestHeader) -> pb.SetDeploymentRequest:
+            return pb.SetDeploymentRequest(header=header, version=version, unset=True)
+
+        await self._core.write(SET_DEPLOYMENT, build, timeout_ms)
+
+    async def move(
+        self,
+        source: str,
+        target: str,
+        *,
+        workflow_id: str = "",
+        task_id: str = "",
+        timeout_ms: int | None = None,
+    ) -> None:
+        """Pin the runs of version `source` to `target`, or unpin them if that is "". With
+        `workflow_id` or `task_id`, only that run and its descendants move. Running attempts finish
+        where they are, and tasks that the target does not handle stay.
+
+        Returns when the move is complete. `timeout_ms` bounds each of the calls that this takes."""
+
+        def build(header: common_pb2.RequestHeader) -> pb.MoveRunsRequest:
+            return pb.MoveRunsRequest(
+                header=header,
+                source=source,
+                target=target,
+                workflow_id=workflow_id,
+                task_id=task_id,
+            )
+
+        move_id = (await self._core.write(MOVE_RUNS, build, timeout_ms)).move_id
+        request = pb.ListDeploymentsRequest()
+        while True:
+            if move_id not in (await self._core.read(LIST_DEPLOYMENTS, request, timeout_ms)).moves:
+                return
+            await asyncio.sleep(_MOVE_POLL_S)

@@ -1,0 +1,57 @@
+"""Deployments: requests to commands, replies to responses."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from google.protobuf.message import Message
+
+from coord.codec.lookup import Lookup, header_only
+from coord.codec.row import Kind, KindRow
+from coord.core.base.request import Done
+from coord.core.deployments.commands import MoveRuns, SetDeployment
+from coord.core.deployments.shares import WHOLE
+from coord.core.scheduling.versions import VERSIONS_LEVEL, AppVersion
+from coord.pb import deployment_pb2 as pb
+
+
+class DeploymentKind(Kind):
+    """The commands about versions."""
+
+    SET_DEPLOYMENT = 175
+    MOVE_RUNS = 176
+
+
+def app_version_in(m: Any) -> AppVersion | None:
+    """Return the field `version` of a request, if it is set."""
+    if not m.HasField("version"):
+        return None
+    return AppVersion(m.version.name, tuple(m.version.queues), tuple(m.version.types))
+
+
+def _set(m: pb.SetDeploymentRequest) -> SetDeployment:
+    share = m.share if m.HasField("share") else WHOLE
+    return SetDeployment(m.version, None if m.unset else share)
+
+
+def _move(m: pb.MoveRunsRequest) -> MoveRuns:
+    return MoveRuns(m.source, m.target, m.workflow_id, m.task_id)
+
+
+def _moving(command: Any, reply: Done, lookup: Lookup) -> Message:
+    return pb.MoveRunsResponse(move_id=reply.revision)
+
+
+K = DeploymentKind
+
+ROWS: Final = (
+    KindRow(
+        K.SET_DEPLOYMENT,
+        pb.SetDeploymentRequest,
+        SetDeployment,
+        _set,
+        header_only(pb.SetDeploymentResponse),
+        VERSIONS_LEVEL,
+    ),
+    KindRow(K.MOVE_RUNS, pb.MoveRunsRequest, MoveRuns, _move, _moving, VERSIONS_LEVEL),
+)

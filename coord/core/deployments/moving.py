@@ -1,0 +1,154 @@
+"""Moves of runs from one version to another.
+
+A move visits tasks and workflows in the order of their serials, a part in each entry, until it has
+caught up with the newest. Whatever a run creates before its turn has a larger serial, so nothing is
+missed. Dead tasks and failed workflows move too, because they can be retried."""
+
+from __future__ import annotations
+
+from heapq import merge
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.request import Done
+from coord.core.deployments.commands import MoveRuns
+from coord.core.deployments.refusals import other_version_of_run, version_not_found
+from coord.core.deployments.tables import DeploymentTables, Move
+from coord.core.scheduling.versions import version_in
+from coord.core.tasks.records import Task
+from coord.core.tasks.refusals import task_not_found
+from coord.core.tasks.states import COMPLETED
+from coord.core.tasks.versioning import repin
+from coord.core.workflows.lookup import workflow_here
+from coord.core.workflows.states import WorkflowState
+from coord.core.workflows.versioning import set_version, version_of
+
+MAX_MOVES: Final = 1_000
+_ROWS_A_STEP: Final = 16  # that are looked at and left alone
+_MAX_ANCESTORS: Final = 64  # between a run and a descendant that moves with it
+
+
+def move_runs(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | Done:
+    """Start a move. The revision in the reply names it until it has finished."""
+    versions, source, target = tables.versions, command.source, command.target
+    if target and ctx.name(target) not in versions.known:
+        return version_not_found(target)
+    root = _root(ctx, tables, command)
+    if isinstance(root, Rejected):
+        return root
+    has_work = source in versions.uses.get(ctx.namespace, ())
+    if not root and not has_work and ctx.name(source) not in versions.known:
+        return version_not_found(source)
+    if len(tables.moves) >= MAX_MOVES:
+        return limit_exceeded("unfinished_moves_between_versions", MAX_MOVES)
+    revision = ctx.next_revision()
+    tables.moves.insert(revision, Move(ctx.namespace, source, target, root, root))
+    ctx.expiries_left -= go_on(ctx, tables, ctx.expiries_left // 2)
+    return Done(revision)
+
+
+def _root(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | int:
+    """Return the serial of the only run that is to move; 0 if all are."""
+    if command.workflow_id:
+        workflow = workflow_here(ctx, tables.flows, command.workflow_id)
+        if isinstance(workflow, Rejected):
+            return workflow
+        serial, actual = workflow.serial, version_of(tables.flows, workflow)
+    elif command.task_id:
+        task = tables.tasks.task_here(ctx, command.task_id)
+        if task is None:
+            return task_not_found(command.task_id)
+        serial, actual = _gang_of(task) or task.serial, version_in(task.needs)
+    else:
+        return 0
+    if actual != command.source:
+        return other_version_of_run(command.workflow_id or command.task_id, actual, command.source)
+    return serial
+
+
+def has_moves(tables: DeploymentTables) -> bool:
+    """Return whether a move is unfinished."""
+    return len(tables.moves) > 0
+
+
+def go_on(ctx: Context, tables: DeploymentTables, max_steps: int) -> int:
+    """Continue the oldest moves, and return the number of steps."""
+    done = 0
+    while len(tables.moves) and done < max_steps:
+        done += _continue(ctx, tables, next(tables.moves.keys_between()), max_steps - done)
+    return min(done, max_steps)
+
+
+def _continue(ctx: Context, tables: DeploymentTables, revision: int, max_steps: int) -> int:
+    move, tasks, rows = tables.moves.edit(revision), tables.tasks.tasks, 0
+    workflows = tables.flows.workflows
+    for serial in merge(tasks.keys_between(move.next), workflows.keys_between(move.next)):
+        task = tasks.get(serial)
+        if rows >= max_steps * _ROWS_A_STEP and not _continues_gang(task):
+            move.next = serial
+            return max_steps
+        rows += 1
+        if task is None:
+            is_pinned = _visit_workflow(tables, move, serial)
+        else:
+            is_pinned = _visit_task(ctx, tables, move, task)
+        rows += _ROWS_A_STEP * is_pinned
+    tables.moves.remove(revision)
+    return max(1, rows // _ROWS_A_STEP)
+
+
+def _gang_of(task: Task | None) -> int:
+    demands = task and task.needs and task.needs.demands
+    return demands.gang if demands else 0
+
+
+def _continues_gang(task: Task | None) -> bool:
+    """A gang moves within one entry: otherwise its halves could start separately."""
+    return task is not None and 0 < _gang_of(task) < task.serial
+
+
+def _visit_task(ctx: Context, tables: DeploymentTables, move: Move, task: Task) -> bool:
+    """Move a task if it belongs to the move. Return whether it was pinned to the source."""
+    if version_in(task.needs) != move.source or task.queue[0] != move.namespace:
+        return False
+    fits = not move.target or tables.versions.handles(move.target, task.queue, task.type)
+    leader = _gang_of(task) or task.serial
+    if fits and task.state is not COMPLETED and _is_in_run(tables, move, leader):
+        repin(ctx, tables.tasks, tables.tasks.tasks.edit(task.serial), move.target)
+    return True
+
+
+def _visit_workflow(tables: DeploymentTables, move: Move, serial: int) -> bool:
+    """Do the same for a workflow."""
+    workflow = tables.flows.workflows[serial]
+    inherits = serial == move.root and not workflow.version
+    if (workflow.version != move.source and not inherits) or workflow.name[0] != move.namespace:
+        return False
+    # A completed child can still be compensated.
+    is_final = workflow.state is WorkflowState.COMPLETED and not workflow.parent[0]
+    if not is_final and _is_in_run(tables, move, serial):
+        set_version(tables.flows, workflow, move.target)
+    return True
+
+
+def _is_in_run(tables: DeploymentTables, move: Move, serial: int) -> bool:
+    if not move.root:
+        return True
+    for _ in range(_MAX_ANCESTORS):
+        if serial <= move.root:
+            break
+        serial = _parent_of(tables, serial)
+    return serial == move.root
+
+
+def _parent_of(tables: DeploymentTables, serial: int) -> int:
+    """Return the task or workflow that has created this one; 0 if none is known."""
+    link = tables.tasks.family.links.get(serial)
+    if link is not None:
+        return link.parent
+    task = tables.tasks.tasks.get(serial)
+    if task is not None:
+        return 0 if task.flow is None else task.flow.workflow
+    workflow = tables.flows.workflows.get(serial)
+    return 0 if workflow is None else workflow.parent[0]

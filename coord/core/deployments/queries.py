@@ -1,0 +1,50 @@
+"""What readers see of versions."""
+
+from __future__ import annotations
+
+from heapq import nsmallest
+from itertools import islice
+from typing import Final, NamedTuple
+
+from coord.core.deployments.tables import DeploymentTables
+from coord.core.scheduling.versions import MAX_VERSIONS
+from coord.core.state import State
+
+_MAX_LOOKED_AT: Final = 10 * MAX_VERSIONS
+
+
+class DeploymentInfo(NamedTuple):
+    """A version as coord.v1.DeploymentInfo shows it."""
+
+    version: str
+    queues: tuple[str, ...]
+    share: int
+    workers: int
+    tasks: int
+    workflows: int
+
+
+def list_deployments(state: State, namespace: str) -> list[DeploymentInfo]:
+    """Return the versions of a namespace, oldest first. Those that only tasks name, because a task
+    requires one explicitly or was retried after its version was evicted, come last."""
+    versions = _tables(state).versions
+    known = sorted(versions.of_namespace(namespace), key=lambda one: one.create_revision)
+    rows = [(one.name[1], tuple(sorted(one.queues)), one.share) for one in known]
+    used = islice(versions.uses.get(namespace, ()), _MAX_LOOKED_AT)
+    others = [name for name in used if (namespace, name) not in versions.known]
+    rows += [(name, (), 0) for name in nsmallest(MAX_VERSIONS, others)]
+    found = []
+    for name, queues, share in rows:
+        use = versions.use_of(namespace, name)
+        found.append(DeploymentInfo(name, queues, share, use.workers, use.tasks, use.workflows))
+    return found
+
+
+def unfinished_moves(state: State, namespace: str) -> list[int]:
+    """Return the revisions of the moves that are still in progress."""
+    return [key for key, move in _tables(state).moves.items() if move.namespace == namespace]
+
+
+def _tables(state: State) -> DeploymentTables:
+    tables: DeploymentTables = state.parts["deployments"]
+    return tables

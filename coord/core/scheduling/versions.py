@@ -1,0 +1,228 @@
+"""Versions of applications: which tasks each one handles, and which one gets new runs.
+
+A worker of a version has the label `VERSION_LABEL`, and a task that is pinned to the version
+requires that label. So admission needs no rule of its own for versions.
+
+The cluster has no names for applications. It learns the queues and task types of a version from
+its workers and submitters. Two versions belong to one application if they handle a common task.
+A version never affects a task that it does not handle, so applications can share a queue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from coord.core.base.access import Thing, Verb
+from coord.core.base.context import Context
+from coord.core.base.names import Name, end_of, name_in_row, name_row
+from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.sizes import ITEM_BYTES
+from coord.core.base.table import GivenRow, Row, Table
+from coord.core.scheduling.needs import Demands, Needs, Op, Term, with_demands
+
+VERSIONS_LEVEL: Final = 8
+VERSION_LABEL: Final = "coord/version"
+MAX_VERSIONS: Final = 100  # of one namespace
+MAX_ALL_VERSIONS: Final = 2_000
+MAX_QUEUES: Final = 128  # of one version
+MAX_TYPES: Final = 2_000  # of one version
+IDLE_VERSIONS_KEPT: Final = 10  # of one namespace
+
+_VERSION_BYTES: Final = 1_000
+_EQUAL: Final = int(Op.EQUAL)
+
+
+class AppVersion(NamedTuple):
+    """A version as a worker or a submitter declares it."""
+
+    name: str
+    queues: tuple[str, ...] = ()
+    types: tuple[str, ...] = ()
+
+
+@dataclass(slots=True)
+class Version:
+    """A known version. `share`: its percentage of new runs. `started`: the runs that it has got
+    since the shares were set. `set_revision`: when an operator last gave it a share."""
+
+    name: Name
+    create_revision: int
+    queues: frozenset[str] = frozenset()
+    types: frozenset[str] = frozenset()
+    share: int = 0
+    started: int = 0
+    set_revision: int = 0
+
+    def handles(self, queue: str, kind: str) -> bool:
+        """Return whether tasks of this queue and type are for this version's application."""
+        return queue in self.queues and kind in self.types
+
+    def overlaps(self, other: Version) -> bool:
+        """Return whether both belong to one application. Every worker with a single handler takes
+        tasks without a type, so those say little."""
+        if self.queues.isdisjoint(other.queues):
+            return False
+        return self.types == other.types or any(self.types & other.types)
+
+    @property
+    def size(self) -> int:
+        """The bytes that it takes."""
+        return _VERSION_BYTES + sum([ITEM_BYTES + len(one) for one in (*self.queues, *self.types)])
+
+
+@dataclass(slots=True)
+class Use:
+    """The connected workers of a version, and its unfinished tasks and workflows."""
+
+    workers: int = 0
+    tasks: int = 0
+    workflows: int = 0
+
+
+class Versions:
+    """The versions of all namespaces. `coord.core.deployments` lists the table."""
+
+    __slots__ = ("exist", "known", "routed", "size", "uses")
+
+    def __init__(self) -> None:
+        self.known: Table[Name, Version] = Table("versions", _encode, _decode, place=700)
+        # ---- derived
+        self.exist = False  # `known` has rows; every submit and claim asks this
+        self.routed: dict[str, list[Version]] = {}  # those with a share, by namespace
+        self.uses: dict[str, dict[str, Use]] = {}  # by namespace and version; none is all zeros
+        self.size = 0
+
+    def of_namespace(self, namespace: str) -> Iterator[Version]:
+        """Yield the versions of a namespace in order of their names."""
+        return self.known.records(self.known.keys_between((namespace, ""), end_of(namespace)))
+
+    def use_of(self, namespace: str, version: str) -> Use:
+        """Return what a version has, for reading."""
+        return self.uses.get(namespace, {}).get(version) or Use()
+
+    def count(
+        self, namespace: str, version: str, *, workers: int = 0, tasks: int = 0, workflows: int = 0
+    ) -> None:
+        """Count what a version gains or loses. The empty version is not counted."""
+        if not version:
+            return
+        uses = self.uses.setdefault(namespace, {})
+        use = uses.setdefault(version, Use())
+        use.workers += workers
+        use.tasks += tasks
+        use.workflows += workflows
+        if not (use.workers or use.tasks or use.workflows):
+            del uses[version]
+            if not uses:
+                del self.uses[namespace]
+
+    def handles(self, version: str, queue: Name, kind: str) -> bool:
+        """Return whether a version handles tasks of a queue and a type."""
+        found = self.known.get((queue[0], version))
+        return found is not None and found.handles(queue[1], kind)
+
+    def route_task(self, queue: Name, kind: str) -> str:
+        """Return the version that the shares give a new task; "" if none applies."""
+        routed = self.routed.get(queue[0], ())
+        return self._next_of([one for one in routed if one.handles(queue[1], kind)])
+
+    def route_like(self, version: Version) -> str:
+        """Return the version that the shares give a new run of this version's application."""
+        routed = self.routed.get(version.name[0], ())
+        return self._next_of([one for one in routed if one.overlaps(version)])
+
+    def _next_of(self, versions: list[Version]) -> str:
+        """Choose by weighted turns, so that shares are exact even for a few runs."""
+        if len(versions) < 2:
+            return versions[0].name[1] if versions else ""
+        best = versions[0]
+        for one in versions[1:]:
+            if (2 * one.started + 1) * best.share < (2 * best.started + 1) * one.share:
+                best = one
+        self.known.edit(best.name).started += 1
+        return best.name[1]
+
+    def index_shares(self, namespace: str) -> None:
+        """Derive which versions of a namespace have a share."""
+        self.routed[namespace] = [one for one in self.of_namespace(namespace) if one.share]
+
+    def declare(self, ctx: Context, declared: AppVersion, verb: Verb) -> Rejected | Version:
+        """Record a version, or what more it handles. Only queues on which the caller may do `verb`
+        count: otherwise it could have the tasks of others pinned."""
+        name, caller = ctx.name(declared.name), ctx.caller
+        known = self.known.get(name)
+        queues = frozenset() if known is None else known.queues
+        added = [
+            queue
+            for queue in declared.queues
+            if queue not in queues
+            and (caller is None or caller.may(verb, Thing.QUEUE, ctx.name(queue)))
+        ]
+        if known is not None and not added and known.types.issuperset(declared.types):
+            return known
+        version = known or Version(name, ctx.revision + 1)
+        queues, types = queues.union(added), version.types.union(declared.types)
+        if len(queues) > MAX_QUEUES:
+            return limit_exceeded("queues_of_one_version", MAX_QUEUES)
+        if len(types) > MAX_TYPES:
+            return limit_exceeded("task_types_of_one_version", MAX_TYPES)
+        if known is None:
+            refused = self._make_room(name[0])
+            if refused is not None:
+                return refused
+            self.known.insert(name, version)
+            self.exist = True
+        else:
+            self.size -= self.known.edit(name).size
+        version.queues, version.types = queues, types
+        self.size += version.size
+        ctx.next_revision()
+        return version
+
+    def _make_room(self, namespace: str) -> Rejected | None:
+        """Evict the oldest versions that have no workers, no work and no share."""
+        versions, uses = list(self.of_namespace(namespace)), self.uses.get(namespace, {})
+        idle = [one for one in versions if not one.share and one.name[1] not in uses]
+        idle.sort(key=lambda one: one.create_revision)
+        over = max(len(versions) + 1 - MAX_VERSIONS, len(self.known) + 1 - MAX_ALL_VERSIONS)
+        if over > len(idle):
+            if len(versions) >= MAX_VERSIONS:
+                return limit_exceeded("versions_in_use_in_one_namespace", MAX_VERSIONS)
+            return limit_exceeded("versions", MAX_ALL_VERSIONS)
+        for one in idle[: max(0, over, len(idle) - IDLE_VERSIONS_KEPT)]:
+            self.size -= self.known.remove(one.name).size
+        return None
+
+
+def version_in(needs: Needs | None) -> str:
+    """Return the version to which a task with these needs is pinned; "" if there is none."""
+    if needs is not None and needs.demands is not None:
+        for term in needs.demands.terms:
+            if _is_pin(term):
+                return term.values[0]
+    return ""
+
+
+def with_version(needs: Needs | None, version: str) -> Needs | None:
+    """Return the same needs, pinned to another version or, with "", to none."""
+    demands = (needs and needs.demands) or Demands()
+    terms: Iterable[Term] = [term for term in demands.terms if not _is_pin(term)]
+    if version:
+        terms = [*terms, Term(VERSION_LABEL, _EQUAL, (version,))]
+    return with_demands(needs, demands._replace(terms=tuple(terms)))
+
+
+def _is_pin(term: Term) -> bool:
+    return term.label == VERSION_LABEL and term.op == _EQUAL
+
+
+def _encode(_: Name, one: Version) -> Row:
+    handles = (tuple(sorted(one.queues)), tuple(sorted(one.types)))
+    shares = (one.share, one.started, one.set_revision)
+    return (name_row(one.name), one.create_revision, *handles, *shares)
+
+
+def _decode(row: GivenRow) -> tuple[Name, Version]:
+    name = name_in_row(row[0])
+    return name, Version(name, row[1], frozenset(row[2]), frozenset(row[3]), *row[4:])
