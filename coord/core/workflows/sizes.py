@@ -12,7 +12,7 @@ WORKFLOW_BYTES: Final = 1_000
 NODE_BYTES: Final = 600
 SIGNAL_BYTES: Final = 500
 EVENT_BYTES: Final = 300
-_TURN_BYTES: Final = 600  # with a line of its own
+_TURN_BYTES: Final = 1_000  # with a line of its own
 _DEFINITION_BYTES: Final = 1_000
 _DEFINITION_PARTS: Final = 8  # of its source, as objects
 
