@@ -39,6 +39,8 @@ from agentnode.sdk.workflow_handle import WorkflowHandle
 from agentnode.subprocess_runner import ExecRunner
 from agentnode.worker import Worker
 from coord.client import Rate
+from coord.workflow.builder import each
+from coord.workflow.problems import DefinitionWarning
 
 __all__ = [
     "Agent",
@@ -48,6 +50,7 @@ __all__ = [
     "ChildHandle",
     "Concurrency",
     "Context",
+    "DefinitionWarning",
     "Event",
     "ExecRunner",
     "FunctionOptions",
@@ -84,6 +87,7 @@ __all__ = [
     "as_completed",
     "days",
     "delay",
+    "each",
     "gather",
     "hours",
     "key",

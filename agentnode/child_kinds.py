@@ -4,7 +4,7 @@ cluster. `agentnode.child_calls` makes them durable."""
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
@@ -20,12 +20,15 @@ from coord.client import (
     Workflow,
     WorkflowFailedError,
 )
-from coord.client.workflows.ending import check_completed
+from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.workflows import Workflows
+from coord.workflow.arguments import json_list
 from coord.workflow.bundle import Bundle
 
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
+
+Pack = Callable[[Sequence[bytes | None]], bytes]
 
 FAILURES: Final = (TaskFailedError, WorkflowFailedError)
 _MAX_ERROR_BYTES: Final = 12_000  # as JSON, so that the failure can be recorded whole
@@ -161,6 +164,7 @@ class ChildWorkflow(Generic[R]):
     hedge_after_ms: int = 0
     aliases: tuple[str, ...] = ()
     version: AppVersion | None = None
+    pack: Pack = json_list
 
     def signal(self, child_id: str) -> str:
         return f"$workflow:{child_id}"
@@ -186,7 +190,7 @@ class ChildWorkflow(Generic[R]):
         if not workflow.state.finished:
             return Status()
         try:
-            return Status(await result_data(client.workflows, workflow))
+            return Status(await result_data(client.workflows, workflow, self.pack))
         except WorkflowFailedError as failure:
             state, error = failure.state, _shortened(failure.last_error)
             message = _shortened(failure.message)
@@ -208,13 +212,13 @@ class ChildWorkflow(Generic[R]):
         )
 
 
-async def result_data(workflows: Workflows, end: Workflow) -> bytes:
-    """Return the result of a workflow that has ended. Raises WorkflowFailedError if it has none."""
-    check_completed(end)
+async def result_data(workflows: Workflows, end: Workflow, pack: Pack) -> bytes:
+    """Return the result of a workflow that has ended. Raises WorkflowFailedError if it has none.
+    `pack` turns a list of results into one."""
+    check_has_result(end)
     if not end.has_results:
         return end.result
-    found = await workflows.results(end.workflow_id)
-    return b"[%b]" % b",".join(one or b"null" for one in found)
+    return pack(await workflows.results(end.workflow_id))
 
 
 def _shortened(text: str) -> str:

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from pydantic import BaseModel, RootModel
+
 from agentnode.draft import Draft, drawing
+from agentnode.errors import PermanentError
 from agentnode.flow_commit import commit_of
 from agentnode.prerequisites import NOTHING, Prerequisites
-from agentnode.results import Result
+from agentnode.results import Item, Result
 from coord.pb.workflow_pb2 import Commit, WorkflowPart
 
 
@@ -47,13 +50,38 @@ class Children:
         with drawing(self._draft):
             return getattr(function, "node", function)(*args, **kwargs)
 
+    def _with_items(self, given: Result[Any], *, is_bare: bool) -> Result[Any]:
+        """Return the result of a task that names no items although a map wants them. The cluster
+        then takes the elements of the value. Raises PermanentError for a plain value that has none.
+        """
+        assert self._place is not None
+        value = given.value
+        if self._draft.nodes or value is None:
+            return given
+        if isinstance(value, list | tuple) and any(isinstance(one, bytes | Item) for one in value):
+            return replace(given, items=value)  # JSON would change these
+        if isinstance(value, Iterable) and not isinstance(value, str | bytes | Mapping | BaseModel):
+            return given
+        if isinstance(value, RootModel) or self._place.iteration:
+            return given
+        if is_bare:
+            raise PermanentError(
+                f"a map works on the items of {self._place.node!r}, but its task returned a"
+                f" {type(value).__name__}: return a list, or Result(value, items=[...])"
+            )
+        return replace(given, items=()) if self._place.HasField("index") else given
+
     def committed(self, result: object) -> tuple[object, Commit | None]:
         """Return the value of a result, and what goes to other tasks of the workflow."""
         given = result if isinstance(result, Result) else Result(result)
         if self._place is None:
             given = Result(given.value)
         elif not self._speaks_for_node:
-            given = replace(given, items=None, facts={})
+            given = replace(
+                given, items=given.items if self._place.items_wanted else None, facts={}
+            )
+        if self._place is not None and self._place.items_wanted and given.items is None:
+            given = self._with_items(given, is_bare=given.value is result)
         more = given.facts or given.signals or given.releases or self._draft.nodes
         if given.items is None and not more:
             return given.value, None

@@ -53,6 +53,11 @@ def drawing(draft: Draft) -> Iterator[None]:
         _current.reset(token)
 
 
+def is_drawing() -> bool:
+    """Return whether the caller is describing a workflow."""
+    return _current.get() is not None
+
+
 def current() -> Draft:
     """Return the draft to add nodes to. Raises RuntimeError outside of a workflow's function."""
     draft = _current.get()

@@ -21,10 +21,15 @@ MAX_FACTS: Final = 32
 def commit_of(result: Result[Any], children: Sequence[pb.NodeSpec] = ()) -> pb.Commit:
     """Return what is committed beside the value of a result. Raises PermanentError for what cannot
     be."""
-    found = pb.Commit(children=children)
+    if isinstance(result.items, str | bytes | bytearray):
+        raise PermanentError(
+            f"items is one {type(result.items).__name__}, which would become a task for each"
+            " character: pass a list, such as items=[value]"
+        )
+    found = pb.Commit(children=children, items_in_result=result.items is None)
     for name, value in _checked_facts(result.facts).items():
         found.facts[name].CopyFrom(value)
-    found.items.extend(_items(result.items or ()))
+    found.items.extend(_items(() if result.items is None else result.items))
     for name, signal in result.signals.items():
         found.signals.add(name=name, value=_data(f"signal {name!r}", signal), id=uuid.uuid4().hex)
     for grant in result.releases:
@@ -48,7 +53,7 @@ def _checked_facts(facts: Mapping[str, Any]) -> dict[str, pb.FactValue]:
         if fact is None:
             raise PermanentError(
                 f"the fact {name!r} is {shown(value)}: facts are texts of up to {MAX_FACT_BYTES}"
-                " bytes, whole numbers, true or false; return anything else as the value"
+                " bytes, finite numbers, true or false; return anything else as the value"
             )
         found[name] = fact
     return found

@@ -54,6 +54,13 @@ class Given:
 
 
 @dataclass(frozen=True, slots=True)
+class Blobs:
+    """Results for a parameter that takes a list of bytes, which JSON cannot carry."""
+
+    values: list[bytes | None]
+
+
+@dataclass(frozen=True, slots=True)
 class Picked:
     """A field of the result of a node."""
 
@@ -85,7 +92,7 @@ class Part(NamedTuple):
     node has failed or was skipped."""
 
     name: str
-    value: bytes | Given | Picked | Listed | None
+    value: bytes | Given | Picked | Listed | Blobs | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,9 +139,20 @@ def parts_of(claim: ClaimedTask, flows: FlowsApi) -> list[Part]:
 async def fetched(part: Part) -> Part:
     """Return a part with its value."""
     value = part.value
-    if value is None or isinstance(value, bytes):
+    if value is None or isinstance(value, bytes | Blobs):
         return part
     return Part(part.name, await value.as_value())
+
+
+async def as_blobs(part: Part) -> Part:
+    """Return a part with each of its results as it is, if it is a list of results."""
+    value = part.value
+    if isinstance(value, Given) and value.is_list:
+        return Part(part.name, Blobs([data async for data in value.all()]))
+    if isinstance(value, Listed) and all(isinstance(one, Given) for one in value.parts):
+        found = [await one.as_value() for one in value.parts if isinstance(one, Given)]
+        return Part(part.name, Blobs(found))
+    return await fetched(part)
 
 
 async def composed(parts: Sequence[Part]) -> bytes:

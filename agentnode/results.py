@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import base64
+import json
+import types
 import typing
 from collections.abc import (
     AsyncIterator,
@@ -13,7 +16,7 @@ from collections.abc import (
     Sequence,
 )
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from pydantic import GetCoreSchemaHandler
 from pydantic_core import CoreSchema, core_schema
@@ -22,11 +25,14 @@ from agentnode.flow_input import Given
 from agentnode.values import ValueType
 from coord.client import LockGrant
 from coord.client.serializer.schemas import VIEW
+from coord.workflow.arguments import json_list
 
 if TYPE_CHECKING:
     from coord.client.sync.by_hand.locks import LockGrant as BlockingGrant
 
 T = TypeVar("T")
+
+_MISSING: Final[Any] = object()  # in place of the result of an item that has failed
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,14 +50,15 @@ class Result(Generic[T]):
 
         return Result(plan, items=plan.urls, facts={"pages": len(plan.urls)})
 
-    Each item is the first argument of a task. Facts are texts, whole numbers, true or false.
+    Each item is the first argument of a task. Without `items`, maps work on the value, if that
+    is a list. Facts are texts, numbers, true or false.
 
     `signals` are values by name for the workflow of the task, and `releases` locks that the handler
     has acquired. All of it takes effect together with the result, or nothing does."""
 
     value: T
     items: Iterable[Any] | None = None
-    facts: Mapping[str, str | int | bool] = field(default_factory=dict)
+    facts: Mapping[str, str | int | float | bool] = field(default_factory=dict)
     signals: Mapping[str, Any] = field(default_factory=dict)
     releases: Sequence[LockGrant | BlockingGrant] = ()
 
@@ -63,22 +70,33 @@ class Results(Generic[T]):
 
     If they are too many to come with the task, they are fetched meanwhile. Items that have failed
     and were tolerated are left out; see `indexed` and `missing`. A plain `for` works as well, but
-    not in a coroutine that has to wait for results (`is_here`)."""
+    not in a coroutine that has to wait for results (`is_here`).
+
+    A task that returns None has a result like any other. Only in the `values` of the constructor,
+    which is for tests, None stands for a missing result."""
 
     def __init__(self, values: Iterable[T | None]) -> None:
-        self._here: Sequence[T | None] | None = [*values]
+        self._here: Sequence[T] | None = [_MISSING if one is None else one for one in values]
         self._count = len(self._here)
-        self._fetch: Callable[[], AsyncIterator[T | None]] | None = None
+        self._fetch: Callable[[], AsyncIterator[T]] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
+
+    @classmethod
+    def _of(cls, values: Iterable[T]) -> Results[T]:
+        """Return results among which None is a value."""
+        found = cls(())
+        found._here = [*values]
+        found._count = len(found._here)
+        return found
 
     @classmethod
     def given(cls, many: Given, kind: ValueType) -> Results[T]:
         """Return results that are read when they are asked for, if they are not here."""
 
-        def value(data: bytes | None) -> T | None:
-            return None if data is None else kind.receive(data)
+        def value(data: bytes | None) -> Any:
+            return _MISSING if data is None else kind.receive(data)
 
-        async def fetch() -> AsyncIterator[T | None]:
+        async def fetch() -> AsyncIterator[T]:
             async for data in many.all():
                 yield value(data)
 
@@ -113,16 +131,16 @@ class Results(Generic[T]):
         """Yield the results with their places, which are those of the items."""
         index = 0
         async for value in self._all():
-            if value is not None:
+            if value is not _MISSING:
                 yield index, value
             index += 1
 
     async def missing(self) -> list[int]:
         """Return the places of the results that are missing."""
         values = [value async for value in self._all()]
-        return [index for index, value in enumerate(values) if value is None]
+        return [index for index, value in enumerate(values) if value is _MISSING]
 
-    async def _all(self) -> AsyncIterator[T | None]:
+    async def _all(self) -> AsyncIterator[T]:
         if self._here is None:
             assert self._fetch is not None
             async for one in self._fetch():
@@ -132,7 +150,7 @@ class Results(Generic[T]):
 
     def __iter__(self) -> Iterator[T]:
         if self._here is not None:
-            return iter([value for value in self._here if value is not None])
+            return iter([value for value in self._here if value is not _MISSING])
         if _is_on_a_loop():
             raise RuntimeError(
                 f"these {self._count} results have to be fetched: write `async for`, or"
@@ -146,7 +164,11 @@ class Results(Generic[T]):
         """Read a list as results, so that they can be sent and given by hand."""
         (kind,) = typing.get_args(source) or (Any,)
         values = core_schema.list_schema(core_schema.nullable_schema(handler(kind)))
-        of_list = core_schema.no_info_after_validator_function(cls, values)
+        # JSON has null for both None and a missing result, so the annotation decides.
+        is_optional = kind in (None, type(None)) or type(None) in typing.get_args(kind)
+        is_union = typing.get_origin(kind) in (None, typing.Union, types.UnionType)
+        make = cls._of if is_optional and is_union else cls
+        of_list = core_schema.no_info_after_validator_function(make, values)
         return core_schema.json_or_python_schema(
             of_list,
             core_schema.union_schema([core_schema.is_instance_schema(cls), of_list]),
@@ -162,12 +184,43 @@ def value_type(returns: Any) -> ValueType:
     return ValueType(returns)
 
 
+def element_type(annotation: Any) -> ValueType | None:
+    """Return the type of each result, if an annotation is `Results`."""
+    if annotation is not Results and typing.get_origin(annotation) is not Results:
+        return None
+    (kind,) = typing.get_args(annotation) or (Any,)
+    return ValueType(kind)
+
+
+def packed(kind: ValueType, results: Sequence[bytes | None]) -> bytes:
+    """Return a list of results as one value, which `unpacked` reads as this type. It is a JSON
+    list if that can hold them: bytes are not JSON, and null would also mean a missing result."""
+    each = element_type(kind.annotation)
+    if each is None or not (each.is_raw or b"null" in results or b"" in results):
+        return json_list(results)
+    encoded = [None if one is None else base64.b64encode(one).decode() for one in results]
+    return json.dumps({"results": encoded}).encode()
+
+
+def unpacked(kind: ValueType, data: bytes) -> Any:
+    """Return the result of a workflow as this type. Raises ValueError if it does not match."""
+    each = element_type(kind.annotation)
+    if each is None or not data.startswith((b'{"results"', b"[")):
+        return kind.read(data)
+    if data.startswith(b"["):
+        return Results(kind.read(data)._here)
+    found = json.loads(data)["results"]
+    return Results._of(
+        _MISSING if one is None else each.read(base64.b64decode(one)) for one in found
+    )
+
+
 def _as_list(results: object) -> object:
     if not isinstance(results, Results):
         return results
     if results._here is None:
         raise ValueError("results that have to be fetched cannot be sent: send what you need")
-    return [*results._here]
+    return [None if one is _MISSING else one for one in results._here]
 
 
 def _is_on_a_loop() -> bool:

@@ -233,10 +233,10 @@ class _Output(asyncio.SubprocessProtocol):
             return self._failure(returncode)
         result = bytes(self._stdout).strip() or b"null"
         try:
-            json.loads(result, parse_constant=no_constant)
+            value = json.loads(result, parse_constant=no_constant)
         except (ValueError, RecursionError) as error:
             return Failed(f"the command's output is not JSON: {error}", retryable=False)
-        left = Result(None, items=self._stderr.items or None, facts=self._stderr.facts)
+        left = Result(value, items=self._stderr.items, facts=self._stderr.facts)
         try:
             return Done(result, self._context.committed(left)[1])
         except PermanentError as error:
@@ -260,7 +260,7 @@ class _StderrLines:
         self.tail: list[str] = []
         self.dialogue: Dialogue | None = None
         self.facts: dict[str, Any] = {}
-        self.items: list[Any] = []
+        self.items: list[Any] | str | None = None  # text is a mistake, which fails the task
         self.overload: Overloaded | None = None
         self._context = context
         self._rest = bytearray()
@@ -317,7 +317,9 @@ class _StderrLines:
             if "overloaded" in report:
                 self.overload = _overload_of(report["overloaded"])
             self.facts |= dict(report.get("facts", {}))
-            self.items += list(report.get("items", []))
+            if "items" in report and not isinstance(self.items, str):
+                more = report["items"]
+                self.items = more if isinstance(more, str) else [*(self.items or ()), *more]
         except (ValueError, TypeError, TaskCancelledError) as error:
             self._context.logger.warning("bad @agentnode line", error=str(error))
 

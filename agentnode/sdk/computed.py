@@ -85,7 +85,7 @@ def _annotation(value: Placeholder, of_parameter: Any) -> Any:
 def _below(value: Placeholder, path: str) -> Placeholder:
     """Return the placeholder for a dotted path within another one."""
     if isinstance(value, Items | Item):
-        return Item(path)
+        return Item(path, value if isinstance(value, Items) else value.of)
     if not path:
         return value
     if isinstance(value, Input):

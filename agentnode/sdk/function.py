@@ -8,6 +8,7 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
 from agentnode.child_kinds import ChildKind, ChildTask
+from agentnode.draft import is_drawing
 from agentnode.durations import Share
 from agentnode.parenthood import in_handler, submit_as_child
 from agentnode.prerequisites import Prerequisites, limits_defined
@@ -20,7 +21,7 @@ from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, sp
 from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import groups, spec_message
-from coord.workflow.expressions import Item, Items, Placeholder
+from coord.workflow.expressions import Field, Item, Items, Placeholder
 
 P = ParamSpec("P")
 Others = ParamSpec("Others")
@@ -81,7 +82,7 @@ class TaskFunction(Generic[P, R]):
     @overload
     def map(
         self,
-        items: Items,
+        items: Items | Node[Any] | Field,
         /,
         *args: Any,
         window: int = 100,
@@ -105,11 +106,12 @@ class TaskFunction(Generic[P, R]):
         Up to 1000 tasks of 4 MiB together are accepted as a whole or not at all; after an error,
         the tasks before them stay accepted.
 
-        In the function of a workflow, `f.map(plan.items)` adds such tasks to the workflow. Up to
+        In the function of a workflow, `f.map(plan.items)` adds such tasks to the workflow. The
+        items can also be a list, a parameter, or the result of a node; see `each`. Up to
         `window` run at a time, the share `tolerate` may fail (0.05, or 50 in 1,000), and each gets
         `batch` items. With `finish_all=True`, too many failures do not cancel the other items: the
         node fails after the last one."""
-        if isinstance(items, Placeholder):
+        if isinstance(items, Placeholder) or is_drawing():
             return map_node(self.name, self._signature, self._options, (items, *args), kwargs)
         return self._submit_for_each(items, args, kwargs)
 

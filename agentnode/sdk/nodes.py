@@ -20,12 +20,13 @@ import pydantic
 from agentnode.draft import current
 from agentnode.durations import Duration, Share, to_ms, to_permille
 from agentnode.sdk.computed import split_computed
+from agentnode.sdk.maps import with_lists
 from agentnode.sdk.options import rates_of, spec_of
 from agentnode.sdk.signature import TaskSignature
 from agentnode.values import ValueType
 from coord.client.durations import option_value
 from coord.client.tasks.convert import spec_message
-from coord.workflow.builder import HasOptions, NodeBuilder
+from coord.workflow.builder import HasOptions, Mappable, NodeBuilder
 from coord.workflow.describing import task_data
 from coord.workflow.expressions import Condition, Fact, Input, Items, Placeholder, path_of
 
@@ -34,6 +35,10 @@ R = TypeVar("R")
 # Of tasks outside of workflows only.
 _RULES: Final = ("window", "tolerate", "batch", "finish_all")
 _NOT_OF_NODES: Final = ("idempotency_key", "retention_ms", "not_before_unix_ms")
+_IGNORED: Final = {
+    "idempotency_key": "every run creates its own task, so start the workflow with an id instead",
+    "not_before_unix_ms": "put a delay() before the node",
+}
 
 
 class Node(NodeBuilder, Generic[R]):
@@ -53,7 +58,7 @@ class Node(NodeBuilder, Generic[R]):
 
     def map(
         self,
-        items: Items,
+        items: Mappable,
         *,
         window: int = 100,
         tolerate: Share = 0,
@@ -75,6 +80,7 @@ class Node(NodeBuilder, Generic[R]):
         """Repeat it until a condition on its facts holds. From the second time on, its result takes
         the place of the first argument, and the others stay."""
         if self._by_name is not None:
+            self.input_is_default()
             self.input(**self._by_name())
         return super().loop(until=until, max_iterations=max_iterations)
 
@@ -113,12 +119,14 @@ def approve(
     meanwhile."""
     options: dict[str, Any] = {
         "question": question,
-        "roles": [*roles],
+        "roles": [roles] if isinstance(roles, str) else [*roles],
         "quorum": quorum,
         "starter_may_decide": starter_may_decide,
     }
     if timeout is not None:
         options |= {"timeout_ms": to_ms(timeout), "on_timeout": on_timeout}
+    elif on_timeout != "fail":
+        current().warn(f"{name!r} has on_timeout but no timeout, so it waits forever: add timeout=")
     if answer is not None:
         options["answer_schema"] = pydantic.TypeAdapter(answer).json_schema()
     kind = ValueType(Any if answer is None else answer)
@@ -137,6 +145,8 @@ def wait_for(
     if timeout is not None:
         options |= {"timeout_ms": to_ms(timeout), "on_timeout": on_timeout}
     name = f"wait_for_{signals[0]}" if signals else "wait_for"
+    if timeout is None and on_timeout != "fail":
+        current().warn(f"{name!r} has on_timeout but no timeout, so it waits forever: add timeout=")
     return _added(Node(current().free_name(name), {"wait": options}))
 
 
@@ -167,10 +177,14 @@ def task_node(
     except TypeError as error:
         raise TypeError(f"{name}: {error}") from None
     does = node_options(name, signature, options, given)
+    for option, remedy in _IGNORED.items():
+        if options.get(option):
+            draft.warn(f"{option} of {name!r} has no effect in a workflow: {remedy}")
     if draft.budget:
         does["limits"] = {draft.budget: 1, **does.get("limits", {})}
     node: Node[Any] = Node(draft.free_name(name), does, signature.result_type)
     give_input(node, signature, args, kwargs)
+    node.input_is_default()
     draft.rates |= rates_of(options)
     return draft.add(node)
 
@@ -208,6 +222,12 @@ def map_node(
     if "finish_all" in signature.names:  # the function's own parameter keeps its name
         rules.pop("finish_all", None)
     others = {name: value for name, value in kwargs.items() if name not in rules}
+    for rule in rules.keys() & signature.names[len(args) :]:
+        current().warn(
+            f"{rule}= is an option of the map, so the parameter {rule!r} of {name!r} does not get"
+            " it: rename the parameter, or pass it by position"
+        )
+    args, others = with_lists(name, signature, args, others, batched=rules.get("batch", 1) != 1)
     node = task_node(name, signature, options, args, others)
     node.result_type = signature.type_of_results
     return node.map(args[0], **rules)

@@ -20,7 +20,18 @@ from types import SimpleNamespace
 from typing import Any, Final
 
 from agentnode.context import AsyncTaskContext, BaseContext, TaskContext
-from agentnode.flow_input import Given, Input, Listed, Part, Payload, Picked, composed, fetched
+from agentnode.flow_input import (
+    Blobs,
+    Given,
+    Input,
+    Listed,
+    Part,
+    Payload,
+    Picked,
+    as_blobs,
+    composed,
+    fetched,
+)
 from agentnode.outcome import text_of
 from agentnode.registry import Arguments, is_async
 from agentnode.results import Results, value_type
@@ -130,11 +141,18 @@ class TaskSignature:
     async def gathered(self, parts: Sequence[Part]) -> Input:
         """Fetch what came without its value, except for `Results`, which the function reads."""
         if self._single is not None and len(parts) > 1 and not any(part.name for part in parts):
-            return await composed(parts)
-        return [
-            part if self._reads(number, part) else await fetched(part)
-            for number, part in enumerate(parts)
-        ]
+            nodes = [part.value for part in parts if isinstance(part.value, Given)]
+            if len(nodes) < len(parts) or not _is_list_of_bytes(self._hints.get(self._single.name)):
+                return await composed(parts)
+            parts = [Part("", Listed([*nodes]))]
+        return [await self._fetched(number, part) for number, part in enumerate(parts)]
+
+    async def _fetched(self, position: int, part: Part) -> Part:
+        if self._reads(position, part):
+            return part
+        names = [part.name] if part.name else self.names[position : position + 1]
+        takes_blobs = any(_is_list_of_bytes(self._hints.get(one)) for one in names)
+        return await (as_blobs(part) if takes_blobs else fetched(part))
 
     def arguments(self, given: Input, context: object) -> Arguments:
         if isinstance(given, Payload):
@@ -170,8 +188,14 @@ class TaskSignature:
         is_list = isinstance(part.value, Given) and part.value.is_list
         return is_list and any(_is_results(self._hints.get(one)) for one in names)
 
-    def _value(self, name: str, value: bytes | Given | None) -> Any:
+    def _value(self, name: str, value: bytes | Given | Blobs | None) -> Any:
         """Return an argument as the annotation says; none if there is a default for no value."""
+        if isinstance(value, Blobs):
+            if _is_results(self._hints[name]):
+                return Results(value.values)
+            if None in value.values and typing.get_args(self._hints[name]) == (bytes,):
+                raise ValueError(f"a result for {name!r} is missing: take Results[bytes]")
+            return value.values
         if isinstance(value, Given):
             (kind,) = typing.get_args(self._hints[name]) or (Any,)
             return Results.given(value, ValueType(kind))
@@ -221,6 +245,11 @@ class TaskSignature:
 
 def _is_results(annotation: object) -> bool:
     return annotation is Results or typing.get_origin(annotation) is Results
+
+
+def _is_list_of_bytes(annotation: object) -> bool:
+    is_list = typing.get_origin(annotation) in (list, Sequence, Results)
+    return is_list and typing.get_args(annotation) in ((bytes,), (bytes | None,))
 
 
 def _takes_context(function: Callable[..., Any], parameters: Sequence[Parameter]) -> bool:

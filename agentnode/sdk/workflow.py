@@ -12,21 +12,22 @@ from agentnode.durations import Duration, Share, to_ms
 from agentnode.parenthood import submit_as_child
 from agentnode.prerequisites import limits_defined
 from agentnode.registry import Registry
-from agentnode.results import Results
+from agentnode.results import Results, packed
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.computed import workflow_keys
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.fields import TypedInput
 from agentnode.sdk.function import TaskFunction
 from agentnode.sdk.keys import Key
+from agentnode.sdk.maps import with_lists
 from agentnode.sdk.nodes import Node, give_input
 from agentnode.sdk.options import Concurrency, keys_of_workflow
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
 from agentnode.values import ValueType
 from coord.client import AppVersion, Between, Client, UpgradeResult, WorkflowState
+from coord.workflow.builder import Mappable
 from coord.workflow.bundle import Bundle
-from coord.workflow.expressions import Items
 from coord.workflow.problems import did_you_mean
 
 P = ParamSpec("P")
@@ -156,6 +157,7 @@ class WorkflowFunction(Generic[P, R]):
             functools.partial(workflow_result, self.result_type),
             self._drawn[0].prerequisites,
             version=self.app_version,
+            pack=functools.partial(packed, self.result_type),
         )
 
     async def upgrade(self, workflow_id: str) -> str:
@@ -200,7 +202,7 @@ class WorkflowFunction(Generic[P, R]):
 
     def map(
         self,
-        items: Items,
+        items: Mappable,
         /,
         *args: Any,
         window: int = 100,
@@ -212,14 +214,13 @@ class WorkflowFunction(Generic[P, R]):
         The item is the first argument. Up to `window` run at a time, and the share `tolerate`
         may fail (0.05, or 50 in 1,000). With `finish_all=True`, too many failures do not cancel
         the other items: the node fails after the last one."""
-        if not isinstance(items, Items):
-            raise TypeError(f"map takes the items of a node, as plan.items, not {items!r}")
         is_option = "finish_all" not in self._signature.names  # a parameter keeps its name
         finish_all = is_option and kwargs.pop("finish_all", False)
+        given, kwargs = with_lists(self.name, self._signature, (items, *args), kwargs)
         kind: Any = Results
         results = ValueType(kind[self.result_type.annotation])
-        node = self._added(results, abandon, (items, *args), kwargs)
-        return node.map(items, window=window, tolerate=tolerate, finish_all=finish_all)
+        node = self._added(results, abandon, given, kwargs)
+        return node.map(given[0], window=window, tolerate=tolerate, finish_all=finish_all)
 
     def _added(
         self, kind: ValueType, abandon: bool, args: Sequence[Any], kwargs: Mapping[str, Any]
@@ -237,6 +238,7 @@ class WorkflowFunction(Generic[P, R]):
             give_input(node, self._signature, (), given)
         else:
             give_input(node, self._signature, [*given.values()], {})
+        node.input_is_default()
         draft.need(child)
         draft.rates |= self._drawn[0].rates
         draft.budgets |= self._drawn[0].budgets
@@ -257,6 +259,8 @@ class WorkflowFunction(Generic[P, R]):
         draft = Draft(
             self.name, budget=budget, **self._options, **workflow_keys(self._keys, inputs)
         )
+        if (code := getattr(self.function, "__code__", None)) is not None:
+            draft.origin = (code.co_filename, code.co_firstlineno)
         with drawing(draft):
             output = self.function(**inputs)
         if output is not None and not isinstance(output, Node):

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from agentnode.child_kinds import result_data
 from agentnode.durations import Duration, to_ms
 from agentnode.parenthood import slot_lent
+from agentnode.results import packed, unpacked
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.progress import progress_shown
 from agentnode.values import ValueType, to_message
@@ -51,7 +53,8 @@ class WorkflowHandle(Generic[R]):
     async def result(self, *, timeout_ms: Duration | None = None, progress: str = "") -> R:
         """Wait for the result, and return it as the annotation of its task says. Raises
         WorkflowFailedError when the workflow ends without a result, also if it is completed but the
-        node that gives the result was skipped. Raises DeadlineError when it has not ended within
+        node that gives the result has failed or was skipped. Raises
+        DeadlineError when it has not ended within
         `timeout_ms` (default: any time), and another CoordError when the cluster has not answered
         for the time limit of the client; the workflow goes on, so call again. `progress` is the
         text of a progress bar, which is shown on a terminal."""
@@ -59,7 +62,7 @@ class WorkflowHandle(Generic[R]):
         async with progress_shown(progress, workflows.watch(self.workflow_id)):
             with slot_lent():
                 end = await workflows.wait(self.workflow_id, wait_ms=to_ms(timeout_ms))
-        data = await result_data(workflows, end)
+        data = await result_data(workflows, end, partial(packed, self._result_type))
         result: R = workflow_result(self._result_type, self.workflow_id, data)
         return result
 
@@ -141,12 +144,25 @@ class WorkflowHandle(Generic[R]):
             self.workflow_id, name, to_message(value), signal_id=signal_id
         )
 
+    async def wait_for_approval(
+        self, node: str, *, timeout_ms: Duration | None = None
+    ) -> WorkflowNode:
+        """Wait until an approval is open, so that `decide` is accepted, and return it with its
+        question. Raises FailedPreconditionError when it has ended or was skipped, NotFoundError
+        when there is no such node, and DeadlineError after `timeout_ms` (default: any time)."""
+        workflows = await self._workflows()
+        with slot_lent():
+            return await workflows.wait_for_approval(
+                self.workflow_id, node, wait_ms=to_ms(timeout_ms)
+            )
+
     async def decide(
         self, node: str, approve: bool = True, *, answer: Any = None, by: str = ""
     ) -> NodeState:
         """Answer what `approve(node)` has asked, and return the state of that node: it is open as
         long as others have to decide, too. `by` says who decides; in a cluster with users, it is
-        the one who calls this."""
+        the one who calls this. A decision is rejected until the approval is open: see
+        `wait_for_approval`."""
         workflows = await self._workflows()
         data = b"" if answer is None else to_message(answer)
         return await workflows.decide(self.workflow_id, node, approve=approve, answer=data, by=by)
@@ -201,7 +217,7 @@ def _node_or_adder(workflow: Workflow, name: str) -> WorkflowNode:
 def workflow_result(kind: ValueType, workflow_id: str, data: bytes) -> Any:
     """Return the result of a completed workflow as its annotation says."""
     try:
-        return kind.read(data)
+        return unpacked(kind, data)
     except ValueError as error:
         if data:
             raise ValueError(

@@ -108,6 +108,7 @@ def errand(number: int) -> Node[int]:
     reserved = pick.node(number).named("reserved").compensate(forget)
     boss = approve("boss", starter_may_decide=True)
     shared = share.node(wait_for("go"), wait_for("go")).after(reserved, boss, delay(REST_MS))
+    shared.when(boss.approved.present)  # it runs after a rejection too
     inner = total.node(shared).named("inner").when(boss.approved)
     refused = pick.node(shared).named("refused").when(~boss.approved)
     return join.node([inner, refused]).join("any")

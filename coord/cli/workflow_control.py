@@ -12,7 +12,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import json_argument, json_list_argument, note
 from coord.cli.remote import Remote
 from coord.cli.task_wait import LONGEST_WAIT_MS
-from coord.cli.workflow_facts import facts_argument
+from coord.cli.workflow_facts import facts_with_floats
 from coord.cli.workflow_options import NodeName, Reason, WorkflowId
 from coord.cli.workflow_upgrade import upgrade
 from coord.cli.workflow_views import decision_text
@@ -100,12 +100,17 @@ async def decide(
             show_default="the name of who is logged in",
         ),
     ] = "",
+    wait: Annotated[
+        bool, typer.Option("--wait", help="If the approval is not open yet, wait until it is.")
+    ] = False,
 ) -> None:
     """Approve or reject what a workflow asks."""
     if approve is None:
         raise CommandError("say --approve or --reject", USAGE)
     data = json_argument(answer, "--answer")
     async with cli.client() as client:
+        if wait:
+            await client.workflows.wait_for_approval(workflow_id, node)
         await client.workflows.decide(
             workflow_id, node, approve=approve, answer=data, by=by or _who_is_logged_in()
         )
@@ -150,7 +155,9 @@ async def complete(
     fact: Annotated[
         list[str] | None,
         typer.Option(
-            "--fact", metavar="NAME=VALUE", help="For the conditions after it; may be repeated."
+            "--fact",
+            metavar="NAME=VALUE",
+            help="For the conditions after it; may be repeated. Write a float as NAME:=0.5.",
         ),
     ] = None,
     items: Annotated[
@@ -160,7 +167,7 @@ async def complete(
     reason: Reason = "",
 ) -> None:
     """Complete a node that has not ended, in the place of its worker."""
-    data, facts = json_argument(result, "--result"), facts_argument(fact or (), "--fact")
+    data, facts = json_argument(result, "--result"), facts_with_floats(fact or (), "--fact")
     given = json_list_argument(items, "--items")
     async with cli.client() as client:
         state = await client.workflows.complete(

@@ -22,6 +22,20 @@ def facts_argument(arguments: Iterable[str], what: str) -> Mapping[str, FactValu
     return {name: _fact(text, f"{what} {name}") for name, text in pairs(arguments, what).items()}
 
 
+def facts_with_floats(arguments: Iterable[str], what: str) -> Mapping[str, FactValue]:
+    """Do the same as `facts_argument`, and read NAME:=VALUE as a float."""
+    found: dict[str, FactValue] = {}
+    for name, text in pairs(arguments, what).items():
+        if not name.endswith(":"):
+            found[name] = _fact(text, f"{what} {name}")
+            continue
+        try:
+            found[name.removesuffix(":")] = float(text)
+        except ValueError:
+            raise CommandError(f"{what} {name}= takes a number, not {text!r}", USAGE) from None
+    return found
+
+
 def search_argument(arguments: Iterable[str], what: str) -> Mapping[str, FactValue | Between]:
     """Return conditions on attributes: NAME=VALUE, or one or two ends of a range, such as
     cost>=100."""
@@ -41,7 +55,7 @@ def search_argument(arguments: Iterable[str], what: str) -> Mapping[str, FactVal
 def _narrowed(known: Between, sign: str, value: FactValue, what: str) -> Between:
     """Return a range with one more end. It begins with its low end, and ends before its high
     one."""
-    if isinstance(value, bool):
+    if isinstance(value, bool | float):
         raise CommandError(f"{what}: a range has whole numbers or texts", USAGE)
     if sign in {">", "<="}:
         value = f"{value}\0" if isinstance(value, str) else _within_bounds(value + 1, what)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -35,11 +36,18 @@ def definition_argument(text: str) -> Bundle | str:
     if not is_file(text):
         return text
     try:
-        return read_file(text)
+        found = read_file(text)
     except DefinitionError as error:
         for problem in error.problems:
             note(str(problem))
         raise _has_mistakes(text, error) from None
+    for problem in found.all_warnings:
+        note(_warning(problem))
+    return found
+
+
+def _warning(problem: Problem) -> str:
+    return str(replace(problem, message=f"warning: {problem.message}"))
 
 
 def _has_mistakes(name: str, error: DefinitionError) -> CommandError:
@@ -55,7 +63,7 @@ async def validate(
     """Check files of workflows, and print every mistake with its line and column. This needs no
     cluster.
 
-    Exit 1 if there are any."""
+    Exit 1 if there are any. Warnings do not change the exit code."""
     problems: list[Problem] = []
     found: list[tuple[str, Bundle]] = []
     for name in names:
@@ -63,14 +71,18 @@ async def validate(
             found.append((name, read_file(name)))
         except DefinitionError as error:
             problems += error.problems
+    warnings = [problem for _, one in found for problem in one.all_warnings]
     if cli.out.is_json:
         valid = [{"file": name, "name": one.name, "digest": one.digest} for name, one in found]
         shown = [problem_json(problem) for problem in problems]
-        cli.out.json({"valid": not problems, "problems": shown, "definitions": valid})
+        found_json = {"problems": shown, "warnings": [problem_json(one) for one in warnings]}
+        cli.out.json({"valid": not problems, **found_json, "definitions": valid})
     else:
         for name, one in found:
             nodes = counted(len(one.definition.nodes), "node")
             cli.out.line(f"{name}: workflow {one.name} with {nodes} is valid")
+        for problem in warnings:
+            cli.out.line(_warning(problem))
         for problem in problems:
             cli.out.line(str(problem))
     if problems:

@@ -59,6 +59,7 @@ def whole_json(workflow: Workflow) -> dict[str, Any]:
         "nodes": {node.name: node_json(node) for node in workflow.nodes},
         "output": workflow.output,
         "has_results": workflow.has_results,
+        "no_result": workflow.no_result,
         **bytes_json("result", workflow.result),
     }
 
@@ -103,6 +104,8 @@ def workflow_facts(workflow: Workflow) -> dict[str, object]:
     result = bytes_cell(workflow.result)
     if workflow.has_results:
         result = f"a list: see 'coord workflow results {workflow.workflow_id}'"
+    if workflow.no_result:
+        result = f"none: {workflow.no_result}"
     return {
         "workflow": workflow.workflow_id,
         "definition": f"{workflow.name} ({workflow.digest[:12]})",

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from coord.pb import workflow_pb2 as pb
 
-FactValue = str | int | bool
+FactValue = str | int | float | bool  # attributes cannot be floats
 """The value of a fact or an attribute."""
 
 
@@ -145,6 +145,7 @@ class Workflow:
     queued: bool = False  # it waits for its turn at the concurrency key
     blocks_key: bool = False  # it has failed, and keeps the workflows with its key waiting
     version: str = ""  # of the application, if it is pinned to one
+    no_result: str = ""  # why it has none although it is completed: its output did not succeed
 
     @property
     def finished(self) -> bool:

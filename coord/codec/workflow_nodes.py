@@ -23,7 +23,9 @@ from coord.core.workflows.definitions import (
     FactValue,
     Guards,
     Keys,
+    ListKind,
     Loop,
+    MapList,
     MapOver,
     Node,
     Wait,
@@ -41,6 +43,13 @@ _ARGUMENTS: Final = {
     "value": ArgumentKind.VALUE,
     "item": ArgumentKind.ITEM,
     "fact_of": ArgumentKind.FACT,
+}
+_LISTS: Final = {
+    "items_of": ListKind.ITEMS,
+    "node": ListKind.RESULT,
+    "input": ListKind.INPUT,
+    "value": ListKind.VALUE,
+    "flatten": ListKind.FLATTENED,
 }
 _COMBINED: Final = {"all": Combine.ALL, "any": Combine.ANY}
 
@@ -102,7 +111,14 @@ def node_in(m: pb.NodeSpec) -> Node:
         m.join,
         _condition_in(m.when, 0) if m.HasField("when") else None,
         m.args if m.HasField("args") else None,
-        MapOver(over.over, over.window, over.tolerate_permille, over.batch, over.finish_all)
+        MapOver(
+            over.over,
+            over.window,
+            over.tolerate_permille,
+            over.batch,
+            over.finish_all,
+            _lists_in(over),
+        )
         if m.HasField("map")
         else None,
         Loop(_condition_in(loop.until, 0), loop.max_iterations) if m.HasField("loop") else None,
@@ -112,11 +128,24 @@ def node_in(m: pb.NodeSpec) -> Node:
     )
 
 
+def _lists_in(over: pb.MapSpec) -> tuple[MapList, ...]:
+    found = []
+    for m in over.lists:
+        kind = m.WhichOneof("is")
+        if kind is None:
+            raise DecodeError(
+                "a list of a map is empty: set items_of, node, input, value or flatten"
+            )
+        of = m.items_of or m.node or m.flatten
+        found.append(MapList(int(_LISTS[kind]), of, m.input or m.field, m.value))
+    return tuple(found)
+
+
 def _argument_in(m: pb.Argument) -> Argument:
     kind = m.WhichOneof("is")
     if kind is None:
         raise DecodeError("an argument is empty: set node, input, value, item or fact_of")
-    of = m.node or m.fact_of or m.input
+    of = str(m.list_index or "") if kind == "item" else m.node or m.fact_of or m.input
     return Argument(_ARGUMENTS[kind], m.name, of, m.value, m.in_list, m.field)
 
 
@@ -200,6 +229,8 @@ def put_facts(facts: Facts, m: Any) -> None:
             m[name].flag = value
         elif isinstance(value, int):
             m[name].number = value
+        elif isinstance(value, float):
+            m[name].real = value
         else:
             m[name].text = value
 
@@ -222,4 +253,5 @@ def commit_in(m: pb.Commit) -> Commit:
         tuple([node_in(node) for node in m.children]),
         tuple([CommittedSignal(one.name, one.value, one.id) for one in m.signals]),
         tuple([(one.name, one.fencing_token) for one in m.releases]),
+        items_in_result=m.items_in_result,
     )

@@ -11,6 +11,7 @@ from coord.core.state import State
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.workflows.inputs import input_of_task, results_handed_out
+from coord.core.workflows.items import items_wanted
 from coord.core.workflows.tables import FlowTables
 from coord.pb import workflow_pb2 as pb
 
@@ -41,6 +42,7 @@ def part_of(state: State, task: Task, message: pb.WorkflowPart) -> tuple[bytes, 
         return payload, len(payload) // _JSON_BYTES_A_RESULT
     if task.flow.unit >= 0:
         message.limits_around.extend([name for name, _ in workflow.limits])
+        message.items_wanted = items_wanted(tables, workflow, task.flow.node)
     found = input_of_task(tables, task, state.level)
     message.items.extend(found.items)
     graph, work = tables.graph(workflow), 0

@@ -117,14 +117,16 @@ NODE_CONTROL_SKIP: NodeControl
 NODE_CONTROL_COMPLETE: NodeControl
 
 class FactValue(_message.Message):
-    __slots__ = ("text", "number", "flag")
+    __slots__ = ("text", "number", "flag", "real")
     TEXT_FIELD_NUMBER: _ClassVar[int]
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     FLAG_FIELD_NUMBER: _ClassVar[int]
+    REAL_FIELD_NUMBER: _ClassVar[int]
     text: str
     number: int
     flag: bool
-    def __init__(self, text: _Optional[str] = ..., number: _Optional[int] = ..., flag: _Optional[bool] = ...) -> None: ...
+    real: float
+    def __init__(self, text: _Optional[str] = ..., number: _Optional[int] = ..., flag: _Optional[bool] = ..., real: _Optional[float] = ...) -> None: ...
 
 class Edge(_message.Message):
     __slots__ = ("node", "on")
@@ -214,19 +216,37 @@ class ChildNode(_message.Message):
     limits: _containers.ScalarMap[str, int]
     def __init__(self, digest: _Optional[str] = ..., abandon: _Optional[bool] = ..., limits: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
+class MapList(_message.Message):
+    __slots__ = ("items_of", "node", "input", "value", "flatten", "field")
+    ITEMS_OF_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    FLATTEN_FIELD_NUMBER: _ClassVar[int]
+    FIELD_FIELD_NUMBER: _ClassVar[int]
+    items_of: str
+    node: str
+    input: str
+    value: bytes
+    flatten: str
+    field: str
+    def __init__(self, items_of: _Optional[str] = ..., node: _Optional[str] = ..., input: _Optional[str] = ..., value: _Optional[bytes] = ..., flatten: _Optional[str] = ..., field: _Optional[str] = ...) -> None: ...
+
 class MapSpec(_message.Message):
-    __slots__ = ("over", "window", "tolerate_permille", "batch", "finish_all")
+    __slots__ = ("over", "lists", "window", "tolerate_permille", "batch", "finish_all")
     OVER_FIELD_NUMBER: _ClassVar[int]
+    LISTS_FIELD_NUMBER: _ClassVar[int]
     WINDOW_FIELD_NUMBER: _ClassVar[int]
     TOLERATE_PERMILLE_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
     FINISH_ALL_FIELD_NUMBER: _ClassVar[int]
     over: str
+    lists: _containers.RepeatedCompositeFieldContainer[MapList]
     window: int
     tolerate_permille: int
     batch: int
     finish_all: bool
-    def __init__(self, over: _Optional[str] = ..., window: _Optional[int] = ..., tolerate_permille: _Optional[int] = ..., batch: _Optional[int] = ..., finish_all: _Optional[bool] = ...) -> None: ...
+    def __init__(self, over: _Optional[str] = ..., lists: _Optional[_Iterable[_Union[MapList, _Mapping]]] = ..., window: _Optional[int] = ..., tolerate_permille: _Optional[int] = ..., batch: _Optional[int] = ..., finish_all: _Optional[bool] = ...) -> None: ...
 
 class LoopSpec(_message.Message):
     __slots__ = ("until", "max_iterations")
@@ -237,7 +257,7 @@ class LoopSpec(_message.Message):
     def __init__(self, until: _Optional[_Union[Condition, _Mapping]] = ..., max_iterations: _Optional[int] = ...) -> None: ...
 
 class Argument(_message.Message):
-    __slots__ = ("name", "node", "input", "value", "item", "fact_of", "field", "in_list")
+    __slots__ = ("name", "node", "input", "value", "item", "fact_of", "field", "in_list", "list_index")
     NAME_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     INPUT_FIELD_NUMBER: _ClassVar[int]
@@ -246,6 +266,7 @@ class Argument(_message.Message):
     FACT_OF_FIELD_NUMBER: _ClassVar[int]
     FIELD_FIELD_NUMBER: _ClassVar[int]
     IN_LIST_FIELD_NUMBER: _ClassVar[int]
+    LIST_INDEX_FIELD_NUMBER: _ClassVar[int]
     name: str
     node: str
     input: str
@@ -254,7 +275,8 @@ class Argument(_message.Message):
     fact_of: str
     field: str
     in_list: bool
-    def __init__(self, name: _Optional[str] = ..., node: _Optional[str] = ..., input: _Optional[str] = ..., value: _Optional[bytes] = ..., item: _Optional[bool] = ..., fact_of: _Optional[str] = ..., field: _Optional[str] = ..., in_list: _Optional[bool] = ...) -> None: ...
+    list_index: int
+    def __init__(self, name: _Optional[str] = ..., node: _Optional[str] = ..., input: _Optional[str] = ..., value: _Optional[bytes] = ..., item: _Optional[bool] = ..., fact_of: _Optional[str] = ..., field: _Optional[str] = ..., in_list: _Optional[bool] = ..., list_index: _Optional[int] = ...) -> None: ...
 
 class NodeSpec(_message.Message):
     __slots__ = ("name", "after", "join", "when", "args", "input", "task", "approve", "wait", "workflow", "map", "loop", "compensate", "computed")
@@ -368,7 +390,7 @@ class HeldLock(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class Commit(_message.Message):
-    __slots__ = ("facts", "items", "children", "signals", "releases")
+    __slots__ = ("facts", "items", "children", "signals", "releases", "items_in_result")
     class FactsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -381,12 +403,14 @@ class Commit(_message.Message):
     CHILDREN_FIELD_NUMBER: _ClassVar[int]
     SIGNALS_FIELD_NUMBER: _ClassVar[int]
     RELEASES_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_IN_RESULT_FIELD_NUMBER: _ClassVar[int]
     facts: _containers.MessageMap[str, FactValue]
     items: _containers.RepeatedCompositeFieldContainer[MapItem]
     children: _containers.RepeatedCompositeFieldContainer[NodeSpec]
     signals: _containers.RepeatedCompositeFieldContainer[WorkflowSignal]
     releases: _containers.RepeatedCompositeFieldContainer[HeldLock]
-    def __init__(self, facts: _Optional[_Mapping[str, FactValue]] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., children: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., signals: _Optional[_Iterable[_Union[WorkflowSignal, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ...) -> None: ...
+    items_in_result: bool
+    def __init__(self, facts: _Optional[_Mapping[str, FactValue]] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., children: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., signals: _Optional[_Iterable[_Union[WorkflowSignal, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., items_in_result: _Optional[bool] = ...) -> None: ...
 
 class NodeInput(_message.Message):
     __slots__ = ("node", "count", "results", "left_out", "is_list")
@@ -403,7 +427,7 @@ class NodeInput(_message.Message):
     def __init__(self, node: _Optional[str] = ..., count: _Optional[int] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., left_out: _Optional[bool] = ..., is_list: _Optional[bool] = ...) -> None: ...
 
 class WorkflowPart(_message.Message):
-    __slots__ = ("workflow_id", "node", "index", "iteration", "items", "inputs", "compensates", "arguments", "workflow_input", "is_value", "limits_around", "is_handler")
+    __slots__ = ("workflow_id", "node", "index", "iteration", "items", "inputs", "compensates", "arguments", "workflow_input", "is_value", "limits_around", "is_handler", "items_wanted")
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -416,6 +440,7 @@ class WorkflowPart(_message.Message):
     IS_VALUE_FIELD_NUMBER: _ClassVar[int]
     LIMITS_AROUND_FIELD_NUMBER: _ClassVar[int]
     IS_HANDLER_FIELD_NUMBER: _ClassVar[int]
+    ITEMS_WANTED_FIELD_NUMBER: _ClassVar[int]
     workflow_id: str
     node: str
     index: int
@@ -428,7 +453,8 @@ class WorkflowPart(_message.Message):
     is_value: bool
     limits_around: _containers.RepeatedScalarFieldContainer[str]
     is_handler: bool
-    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: _Optional[bool] = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: _Optional[bool] = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: _Optional[bool] = ...) -> None: ...
+    items_wanted: bool
+    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: _Optional[bool] = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: _Optional[bool] = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: _Optional[bool] = ..., items_wanted: _Optional[bool] = ...) -> None: ...
 
 class WorkflowNode(_message.Message):
     __slots__ = ("name", "state", "task_ids", "attempts", "facts", "error", "total", "done", "failed", "live", "workflow_id", "iteration", "after", "join", "kind", "added_by", "asks", "decisions", "quorum", "question")
@@ -489,7 +515,7 @@ class WorkflowNode(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., attempts: _Optional[int] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., error: _Optional[str] = ..., total: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., live: _Optional[int] = ..., workflow_id: _Optional[str] = ..., iteration: _Optional[int] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., kind: _Optional[str] = ..., added_by: _Optional[str] = ..., asks: _Optional[int] = ..., decisions: _Optional[_Mapping[str, bool]] = ..., quorum: _Optional[int] = ..., question: _Optional[str] = ...) -> None: ...
 
 class WorkflowInfo(_message.Message):
-    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "version", "node_count", "nodes_ended", "handlers", "concurrency_key", "fairness_key", "queued", "blocks_key")
+    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "version", "no_result", "node_count", "nodes_ended", "handlers", "concurrency_key", "fairness_key", "queued", "blocks_key")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -515,6 +541,7 @@ class WorkflowInfo(_message.Message):
     OUTPUT_FIELD_NUMBER: _ClassVar[int]
     HAS_RESULTS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    NO_RESULT_FIELD_NUMBER: _ClassVar[int]
     NODE_COUNT_FIELD_NUMBER: _ClassVar[int]
     NODES_ENDED_FIELD_NUMBER: _ClassVar[int]
     HANDLERS_FIELD_NUMBER: _ClassVar[int]
@@ -540,6 +567,7 @@ class WorkflowInfo(_message.Message):
     output: str
     has_results: bool
     version: str
+    no_result: str
     node_count: int
     nodes_ended: int
     handlers: _containers.RepeatedCompositeFieldContainer[WorkflowNode]
@@ -547,7 +575,7 @@ class WorkflowInfo(_message.Message):
     fairness_key: str
     queued: bool
     blocks_key: bool
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., version: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: _Optional[bool] = ..., blocks_key: _Optional[bool] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: _Optional[bool] = ..., blocks_key: _Optional[bool] = ...) -> None: ...
 
 class PutDefinitionRequest(_message.Message):
     __slots__ = ("header", "definition")

@@ -14,7 +14,10 @@ Options have the names that they have in files. All that is wrong is told by `bu
 from __future__ import annotations
 
 import base64
-from collections.abc import Mapping, Sequence
+import sys
+import warnings
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import replace
 from typing import Any, Literal, Protocol, Self, TypeVar
 
 from coord.pb import workflow_pb2 as pb
@@ -34,9 +37,13 @@ from coord.workflow.expressions import (
     Placeholder,
     path_of,
 )
+from coord.workflow.pitfalls import pitfalls_of
+from coord.workflow.problems import DefinitionWarning, Problem
 from coord.workflow.schemas import json_bytes
 
 N = TypeVar("N", bound="NodeBuilder")
+
+_WARNED: dict[Any, Any] = {}  # in which `warnings` notes what it has shown already
 
 
 class HasOptions(Protocol):
@@ -56,6 +63,7 @@ class NodeBuilder(Placeholder):
         self._given: list[Edge] = []  # the successes of nodes whose results it works on
         self._is_referred = False
         self._needed: list[str] = []  # that have to come before it, whether or not `after` says so
+        self._calls: dict[str, str] = {}  # the arguments of the methods that apply only once
         self._data: dict[str, Any] = replace_options(does, self._source)
 
     def __repr__(self) -> str:
@@ -90,7 +98,8 @@ class NodeBuilder(Placeholder):
 
     @property
     def items(self) -> Items:
-        """The items that it will commit, for `map`; or its results, if it has a list of them."""
+        """For `map`: the items that it commits, or else the list that it returns; or its results,
+        if it has a list of them."""
         return Items(self._referred())
 
     def __getitem__(self, name: str) -> Field:
@@ -113,15 +122,15 @@ class NodeBuilder(Placeholder):
     def join(self, count: int | Literal["all", "any"]) -> Self:
         """Let it begin when so many of the ends in `after` have happened, not all. Without `after`,
         the results that it works on count. Otherwise it waits for these in any case."""
+        self._once("join", count, "keep the one that you mean")
         self._data["join"] = count
         return self
 
     def when(self, condition: Condition) -> Self:
-        """Skip it unless a condition on facts holds."""
-        if not isinstance(condition, Condition):
-            raise TypeError(
-                f'a condition is made of facts, as node.facts["pages"] > 3, not {condition!r}'
-            )
+        """Skip it unless a condition on facts holds. After several calls, all have to hold."""
+        _check_condition(condition)
+        if "when" in self._data:
+            condition = Condition(self._data["when"]) & condition
         self._data["when"] = condition.data
         self._needed += _nodes_in(condition.data)
         return self
@@ -130,6 +139,7 @@ class NodeBuilder(Placeholder):
 
     def args(self, value: Any) -> Self:
         """Give it this input: bytes as they are, anything else as JSON."""
+        self._once("args", value, "pass all arguments in one call")
         if isinstance(value, bytes):
             self._data["args_base64"] = base64.b64encode(value).decode()
         else:
@@ -143,13 +153,22 @@ class NodeBuilder(Placeholder):
         if parts and named:
             raise TypeError("name all parts of an input, or none")
         found: Any = {name: self._part(one) for name, one in named.items()}
+        found = found or [self._part(one) for one in parts]
+        self._once("input", found, "pass all arguments in one call")
+        if "args" in self._calls:
+            raise ValueError(f"{self.name!r} has args already: call either args() or input()")
         self._data.pop("args", None)
-        self._data["input"] = found or [self._part(one) for one in parts]
+        self._data["input"] = found
         return self
+
+    def input_is_default(self) -> None:
+        """Let a later call of `args` or `input` replace the input that it has now."""
+        self._calls.pop("args", None)
+        self._calls.pop("input", None)
 
     def map(
         self,
-        items: Items,
+        items: Mappable,
         *,
         window: int = 100,
         tolerate: int = 0,
@@ -158,23 +177,28 @@ class NodeBuilder(Placeholder):
     ) -> Self:
         """Do it once for each item of another node: up to `window` at a time, of which `tolerate`
         in 1,000 may fail. `batch` is the number of items of one task. With `finish_all`, too many
-        failures do not cancel the other items: the node fails after the last one."""
-        if not isinstance(items, Items):
-            raise TypeError(f"map takes the items of a node, as plan.items, not {items!r}")
+        failures do not cancel the other items: the node fails after the last one.
+
+        `items` can be anything that `each` takes. Further items among the parts of its `input` are
+        lists that are mapped side by side with this one."""
+        items = each(items)
         self._data["map"] = {
-            "over": items.node,
+            "over": items.over,
             "window": window,
             "tolerate_permille": tolerate,
             "batch": batch,
             "finish_all": finish_all,
         }
-        self._needed.append(items.node)
+        self._once("map", self._data["map"], "add another node for the second map")
+        self._needed += [items.node] if items.node else []
         return self
 
     def loop(self, *, until: Condition, max_iterations: int) -> Self:
         """Repeat it until a condition on its facts holds. From the second time on, its result takes
         the place of the first part of its input, and the others stay."""
+        _check_condition(until)
         self._data["loop"] = {"until": until.data, "max_iterations": max_iterations}
+        self._once("loop", self._data["loop"], "combine the conditions with & or |")
         self._needed += [name for name in _nodes_in(until.data) if name != self.name]
         return self
 
@@ -183,6 +207,7 @@ class NodeBuilder(Placeholder):
         result. It is a function with `@agent.task()`, or has these options."""
         given = {**(task.node_options() if task else {}), **options}
         self._data["compensate"] = replace_options(given, self._source)
+        self._once("compensate", self._data["compensate"], "let one task undo all of it")
         return self
 
     @property
@@ -198,7 +223,8 @@ class NodeBuilder(Placeholder):
         edges = [{"node": one.node, "on": one.on} for one in counted]
         if needs_all or not edges:
             edges += self._others_needed(above, [edge["node"] for edge in edges])
-        return {**self._data, "after": edges} if edges or "map" in self._data else self._data
+        found = _with_lists(self._data)
+        return {**found, "after": edges} if edges or "map" in found else found
 
     def _others_needed(
         self, above: Mapping[str, frozenset[str]], named: Sequence[str]
@@ -217,6 +243,13 @@ class NodeBuilder(Placeholder):
             raise ValueError(f"{self.name!r} is named by others already: give it its name first")
         self.name, self.what = name, f"the result of {name!r}"
 
+    def _once(self, method: str, given: object, remedy: str) -> None:
+        """Raise ValueError if a call would replace what an earlier one has set."""
+        if self._calls.setdefault(method, repr(given)) != repr(given):
+            raise ValueError(
+                f"{method}() is called twice on {self.name!r}, but only one can apply: {remedy}"
+            )
+
     def _referred(self) -> str:
         self._is_referred = True
         return self.name
@@ -229,7 +262,8 @@ class NodeBuilder(Placeholder):
         if isinstance(value, Input):
             return {"input": path_of(value)}
         if isinstance(value, Items):
-            return {"item": True}
+            self._needed += [value.node] if value.node else []
+            return {"item": value.over}  # until `_with_lists` knows its index
         if isinstance(value, Placeholder):
             raise TypeError(f"{value.what} cannot be a part of an input: pass the node itself")
         json_bytes(value)
@@ -242,7 +276,11 @@ class NodeBuilder(Placeholder):
         if isinstance(value, Input):
             return {"input": path_of(value)}
         if isinstance(value, Item | Items):
-            return {"item": value.path or True if isinstance(value, Item) else True}
+            item = value if isinstance(value, Item) else Item("", value)
+            if item.of is None or place[0] == "compensate":
+                return {"item": item.path or True}
+            self._needed += [item.of.node] if item.of.node else []
+            return {"item": item.path or True, "list": item.of.over}  # as in `_part`
         if not isinstance(value, NodeBuilder | Field | Fact):
             raise TypeError(f"{value.what} cannot be the value of {'.'.join(place)}")
         node = value._referred() if isinstance(value, NodeBuilder) else value.node
@@ -260,6 +298,71 @@ class NodeBuilder(Placeholder):
         return {"node": node, "field": value.name} if isinstance(value, Field) else {"node": node}
 
 
+Mappable = Items | NodeBuilder | Field | Input | Iterable[Any]
+
+
+def each(values: Mappable) -> Items:
+    """Return a list as the items of a map: a literal, a parameter of the workflow, the result of a
+    node, or a field of one of these. The first argument of `map` needs no `each`. Other arguments
+    do, to be mapped side by side with it: `add.map([1, 2], each([10, 20]))`."""
+    if isinstance(values, Items):
+        return values
+    if isinstance(values, NodeBuilder):
+        name = values._referred()
+        return Items(name, None if "map" in values._data else {"node": name})
+    if isinstance(values, Field):
+        return Items(values.node, {"node": values.node, "field": values.name})
+    if isinstance(values, Input):
+        return Items("", {"input": path_of(values)})
+    if isinstance(values, Placeholder):
+        raise TypeError(f"a map works on a list, and {values.what} is not one")
+    if isinstance(values, str | bytes | Mapping | Set) or not isinstance(values, Iterable):
+        raise TypeError(f"a map works on a list, not on a {type(values).__name__}: pass a list")
+    found = [*values]
+    if any(isinstance(one, Placeholder) for one in found):
+        raise TypeError(
+            "a literal list of a map holds plain values: for a list of nodes or parameters, write"
+            " [task.node(one) for one in ...]"
+        )
+    return Items("", {"value": found})
+
+
+def _with_lists(data: dict[str, Any]) -> dict[str, Any]:
+    """Return a node whose map has all lists that its input takes items from."""
+    lists = [data["map"]["over"]] if "map" in data else []
+
+    def index_of(over: object) -> int:
+        if repr(over) not in map(repr, lists):  # unlike ==, this tells 1 from True
+            lists.append(over)
+        return [*map(repr, lists)].index(repr(over))
+
+    def indexed(part: Any) -> Any:
+        if isinstance(part, list):
+            return [indexed(one) for one in part]
+        return {"item": index_of(part["item"])} if "item" in part else part
+
+    def option(_: Place, value: Any) -> Any:
+        is_named = isinstance(value, dict) and not isinstance(value.get("list", 0), int)
+        return {**value, "list": index_of(value["list"])} if is_named else value
+
+    found, parts = dict(data), data.get("input")
+    if isinstance(parts, dict):
+        found["input"] = {name: indexed(part) for name, part in parts.items()}
+    elif parts:
+        found["input"] = indexed(parts)
+    found = replace_options(found, option)
+    if "map" in data and len(lists) > 1:
+        found["map"] = {**data["map"], "over": lists}
+    return found
+
+
+def _check_condition(condition: object) -> None:
+    if not isinstance(condition, Condition):
+        raise TypeError(
+            f'a condition is made of facts, as node.facts["pages"] > 3, not {condition!r}'
+        )
+
+
 class WorkflowBuilder:
     """A workflow that is being described. `options` are the fields of a file beside its nodes."""
 
@@ -267,6 +370,8 @@ class WorkflowBuilder:
         self._data = {"name": name, **replace_options(options, _of_input)}
         self.nodes: dict[str, NodeBuilder] = {}
         self._children: list[Bundle] = []
+        caller = sys._getframe(1)
+        self.origin = (caller.f_code.co_filename, caller.f_lineno)  # the place that warnings name
 
     def task(self, name: str, **task: Any) -> NodeBuilder:
         """Add a task. Its options are those of `coord.client.TaskSpec`."""
@@ -321,12 +426,26 @@ class WorkflowBuilder:
         data = {**self._data, "nodes": self._described()}
         if output is not None:
             data["output"] = output.name
-        return Bundle.of(compiled(data, depth_with(self._children)), self._children)
+        definition = compiled(data, depth_with(self._children))
+        return replace(Bundle.of(definition, self._children), warnings=self._warned(definition))
 
     def specs(self) -> Sequence[pb.NodeSpec]:
         """Return the nodes alone, for a workflow that runs already. Raises DefinitionError with all
         that is wrong."""
-        return compiled({**self._data, "nodes": self._described()}).nodes
+        definition = compiled({**self._data, "nodes": self._described()})
+        self._warned(definition)
+        return definition.nodes
+
+    def warn(self, message: str) -> None:
+        """Issue a DefinitionWarning about this workflow."""
+        text = f"workflow {self._data['name']!r}: {message}"
+        warnings.warn_explicit(text, DefinitionWarning, *self.origin, registry=_WARNED)
+
+    def _warned(self, definition: pb.WorkflowDefinition) -> tuple[Problem, ...]:
+        found = tuple(pitfalls_of(definition, in_python=True))
+        for problem in found:
+            self.warn(problem.message)
+        return found
 
     def rename(self, node: NodeBuilder, name: str) -> None:
         """Give a node another name. Raises ValueError if that is taken, or if other nodes have
@@ -373,4 +492,5 @@ __all__ = [
     "Items",
     "NodeBuilder",
     "WorkflowBuilder",
+    "each",
 ]

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.digest import digest_of
+from coord.workflow.problems import Problem
 
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
     """A definition. `needs` are those of the workflows in it, each after those that it needs
-    itself. `depth` is how deep these stand in each other."""
+    itself. `depth` is how deep these stand in each other. `warnings` are about this definition
+    alone; see `coord.workflow.pitfalls`."""
 
     definition: pb.WorkflowDefinition
     digest: str
     needs: tuple[Bundle, ...] = ()
     depth: int = 0
+    warnings: tuple[Problem, ...] = field(default=(), compare=False)
 
     @classmethod
     def of(cls, definition: pb.WorkflowDefinition, children: Iterable[Bundle] = ()) -> Bundle:
@@ -28,6 +31,11 @@ class Bundle:
     @property
     def name(self) -> str:
         return self.definition.name
+
+    @property
+    def all_warnings(self) -> list[Problem]:
+        """The warnings about this definition and about those that it needs."""
+        return [problem for one in self.all for problem in one.warnings]
 
     @property
     def all(self) -> tuple[Bundle, ...]:

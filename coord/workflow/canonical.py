@@ -20,6 +20,7 @@ from coord.workflow.forms import (
     DEFAULT_WINDOW,
     MAX_DEPTH,
 )
+from coord.workflow.lists import nodes_mapped
 
 _GUARDS: Final = {
     "max_tasks": DEFAULT_MAX_TASKS,
@@ -55,7 +56,7 @@ def _named(node: pb.NodeSpec) -> set[str]:
     if not 0 < node.join < len(node.after):
         return set()
     facts = [fact for one in (node.when, node.loop.until) for _, fact in comparisons(one)]
-    found = {node.map.over, *[fact.node for fact in facts]}
+    found = {*nodes_mapped(node.map), *[fact.node for fact in facts]}
     found.update([one.node or one.fact_of for one in (*node.input, *node.computed)])
     return found - {"", node.name}
 
@@ -125,7 +126,8 @@ def _is_default(node: pb.NodeSpec) -> bool:
         return False
     kinds = [part.WhichOneof("is") for part in parts]
     if node.HasField("map"):
-        return kinds == ["item"]
+        indexes = [part.list_index for part in parts]
+        return set(kinds) == {"item"} and indexes == [*range(len(node.map.lists) or 1)]
     if not node.after:
         return kinds == ["input"] and not parts[0].input
     is_certain = not node.join and all(edge.on == pb.EDGE_KIND_SUCCESS for edge in node.after)

@@ -15,6 +15,7 @@ from coord.workflow.computed import place_of
 from coord.workflow.conditions import comparisons
 from coord.workflow.forms import DEFAULT_MAX_TASKS, MAX_DEPTH, MAX_NODES
 from coord.workflow.joins import Joins, too_high
+from coord.workflow.lists import lists_in, node_of
 from coord.workflow.problems import Path, Problem, did_you_mean
 
 MAX_EDGES: Final = 4_000
@@ -25,7 +26,7 @@ _FACTS: Final = {
     "wait": {"signal": "text", "timed_out": "flag"},
     "map": {"done": "number", "failed": "number", "total": "number"},
 }
-_TYPES: Final = {"flag": "true or false", "text": "a text", "number": "a whole number"}
+_TYPES: Final = {"flag": "true or false", "text": "a text", "number": "a number"}
 
 
 def graph_problems(
@@ -177,16 +178,30 @@ class _Checker:
             if node.HasField(name):
                 text = f"a node with a map has no {name}: its input is the item; see input for more"
                 yield Problem(text, ("nodes", node.name, name))
-        over = node.map.over
-        misplaced = [*self._comes_before(over, node, (*path, "over"), "map over the items")]
+        for number, one in enumerate(lists_in(node.map)):
+            place = (*path, "over", number) if len(node.map.lists) > 1 else (*path, "over")
+            yield from self._list(node, one, place)
+
+    def _list(self, node: pb.NodeSpec, one: pb.MapList, path: Path) -> Iterator[Problem]:
+        over = node_of(one)
+        if over is None:
+            return
+        misplaced = [*self._comes_before(over, node, path, "map over the items")]
         yield from misplaced
         source = self._nodes.get(over)
-        if source is not None and not misplaced and not _has_items(source):
+        if source is None or misplaced:
+            return
+        if one.HasField("items_of") and not _has_items(source):
             text = (
                 f"{over!r} has neither items nor a list of results: map over a task, a map, a"
                 " workflow, or a wait for all of several signals"
             )
-            yield Problem(text, (*path, "over"))
+            yield Problem(text, path)
+        elif one.HasField("flatten") and not source.HasField("map"):
+            text = f"only a map can be flattened, and {over!r} is not a map: map over its items"
+            yield Problem(text, path)
+        elif one.field and source.HasField("map"):
+            yield Problem(f"{over!r} is a map, and its list of results has no field", path)
 
     def _loop(self, node: pb.NodeSpec) -> Iterator[Problem]:
         if node.HasField("loop") and node.WhichOneof("does") not in {"task", "workflow", None}:
@@ -203,8 +218,14 @@ class _Checker:
                 yield from self._comes_before(one.node, node, path, "take the result")
             elif one.WhichOneof("is") == "fact_of":
                 yield from self._comes_before(one.fact_of, node, path, "take a fact")
+                yield from self._known_fact(
+                    pb.Condition.Fact(node=one.fact_of, name=one.field), path
+                )
             elif one.item and not node.HasField("map"):
                 yield Problem("there is an item in a node with a map only: add map", path)
+            elif one.item and one.list_index >= (count := len(node.map.lists) or 1):
+                text = f"the lists of this map have the indexes 0 to {count - 1}"
+                yield Problem(f"{text}: add list {one.list_index} to over", path)
 
     def _computed(self, node: pb.NodeSpec) -> Iterator[Problem]:
         for one in node.computed:
@@ -219,6 +240,8 @@ class _Checker:
                 yield Problem("there is an item in a node with a map only: add map", path)
             elif one.item and place[0] != "compensate" and node.map.batch > 1:
                 yield Problem("the items of a batch can differ in this value: remove batch", path)
+            elif one.list_index >= (1 if place[0] == "compensate" else len(node.map.lists) or 1):
+                yield Problem(f"there is no list with the index {one.list_index} here", path)
 
     # ---- conditions
 
@@ -244,7 +267,7 @@ class _Checker:
         if fact.name not in known:
             text = f"{fact.node!r} has no fact {fact.name!r}{did_you_mean(fact.name, known)}"
             yield Problem(text, (*path, "fact"))
-        elif fact.value.WhichOneof("value") not in {None, known[fact.name]}:
+        elif _type_of(fact) not in {None, known[fact.name]}:
             text = f"{fact.node}.{fact.name} is {_TYPES[known[fact.name]]}: compare it with that"
             yield Problem(text, path)
 
@@ -256,7 +279,7 @@ class _Checker:
             found = [*comparisons(node.when, (*path, "when"))]
             found += comparisons(node.loop.until, (*path, "loop", "until"))
             for place, fact in found:
-                kind = fact.value.WhichOneof("value")
+                kind = _type_of(fact)
                 before = types.setdefault((fact.node, fact.name), kind or "") if kind else kind
                 if kind and before != kind:
                     text = (
@@ -295,6 +318,12 @@ class _Checker:
             if deadline_ms and is_time and node.wait.timeout_ms >= deadline_ms:
                 text = f"the workflow ends before that, after {deadline_ms} ms: raise deadline_ms"
                 yield Problem(text, ("nodes", node.name, "sleep_ms"))
+
+
+def _type_of(fact: pb.Condition.Fact) -> str | None:
+    """Return the type of the value that a fact is compared with. Floats are numbers."""
+    kind = fact.value.WhichOneof("value")
+    return "number" if kind == "real" else kind
 
 
 def _has_items(node: pb.NodeSpec) -> bool:

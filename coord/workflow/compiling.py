@@ -29,6 +29,7 @@ from coord.workflow.forms import (
     WaitForm,
     WorkflowForm,
 )
+from coord.workflow.lists import nodes_mapped, read_lists
 from coord.workflow.problems import DefinitionError, Path, Problem, shown
 from coord.workflow.requirements import requirement_of
 from coord.workflow.schemas import json_bytes, schema_problems
@@ -84,8 +85,8 @@ class _Reader:
         if isinstance(nodes, dict):
             specs = [self.node(name, nodes[name]) for name in nodes]
             for node in self._after_map:
-                if node.map.over in nodes and node.map.over != node.name:
-                    node.after.add(node=node.map.over)
+                sources = [one for one in nodes_mapped(node.map) if one in nodes]
+                node.after.extend([pb.Edge(node=one) for one in sources if one != node.name])
             found.nodes.extend(specs)
         return found
 
@@ -126,7 +127,8 @@ class _Reader:
         for edge in form.after:
             found.after.add(node=edge.node, on=number_of(pb.EdgeKind, edge.on))
         if form.map is not None:
-            found.map.MergeFrom(pb.MapSpec(**form.map.model_dump()))
+            found.map.MergeFrom(pb.MapSpec(**form.map.model_dump(exclude={"over"})))
+            read_lists(found.map, form.map.over, (*path, "map", "over"), self.problems)
             if "after" not in data:
                 self._after_map.append(found)
         if "when" in data:
@@ -205,7 +207,7 @@ class _Reader:
                 text = f"a fact is named by its node and itself, as plan.url, not {form.fact!r}"
                 self.problems.append(Problem(text, (*path, "fact")))
         else:
-            found.item = True
+            found.item, found.list_index = True, form.item or 0
         return found
 
     # ---- what a node does

@@ -90,7 +90,7 @@ def _source(data: dict[str, Any], path: Path, problems: list[Problem]) -> pb.Arg
     if form is None or len(problems) > before:
         return None
     node, _, fact = (form.fact or "").rpartition(".")
-    if len(data.keys() - {"field"}) == 1 and (form.node or "field" not in data):
+    if len(data.keys() - {"field" if form.node else "list" if form.item else ""}) == 1:
         if form.input:
             return pb.Argument(input="" if form.input == "*" else form.input)
         if form.node:
@@ -98,7 +98,8 @@ def _source(data: dict[str, Any], path: Path, problems: list[Problem]) -> pb.Arg
         if node and fact:
             return pb.Argument(fact_of=node, field=fact)
         if form.item:
-            return pb.Argument(item=True, field="" if form.item is True else form.item)
+            field = "" if form.item is True else form.item
+            return pb.Argument(item=True, field=field, list_index=form.list)
     text = (
         "a value from the data is {input: customer}, {item: customer}, {fact: plan.customer} or"
         f" {{node: plan, field: customer}}, not {shown(data)}"
@@ -161,7 +162,7 @@ def _source_data(one: pb.Argument) -> Any:
     if kind == "input":
         return {"input": one.input or "*"}
     if kind == "item":
-        return {"item": one.field or True}
+        return {"item": one.field or True} | ({"list": one.list_index} if one.list_index else {})
     if kind == "fact_of":
         return {"fact": f"{one.fact_of}.{one.field}"}
     return {"node": one.node, "field": one.field} if one.field else {"node": one.node}

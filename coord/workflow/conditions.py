@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -79,6 +80,8 @@ def fact_value(value: object) -> pb.FactValue | None:
         return pb.FactValue(flag=value)
     if isinstance(value, int) and -_MAX_NUMBER <= value <= _MAX_NUMBER:
         return pb.FactValue(number=value)
+    if isinstance(value, float) and math.isfinite(value):
+        return pb.FactValue(real=value)
     is_text = isinstance(value, str) and len(value.encode("utf-8", "replace")) <= MAX_FACT_BYTES
     return pb.FactValue(text=value) if isinstance(value, str) and is_text else None
 
@@ -137,9 +140,9 @@ def _read_fact(data: dict[str, Any], path: Path, problems: list[Problem]) -> pb.
     found = pb.Condition.Fact(node=name, name=fact, comparison=COMPARISONS[sign])
     if sign == "present":
         return _read_presence(found, wanted, (*path, sign), problems)
-    value = fact_value(wanted)
+    value = fact_value(0 if isinstance(wanted, float) and not wanted else wanted)  # also -0.0
     if value is None:
-        text = f"a fact is a short text, a whole number, true or false, not {shown(wanted)}"
+        text = f"a fact is a short text, a finite number, true or false, not {shown(wanted)}"
         problems.append(Problem(text, (*path, sign)))
         return None
     if COMPARISONS[sign] in ORDERED and isinstance(wanted, bool):

@@ -13,6 +13,7 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.computed import keys_data, put_computed
 from coord.workflow.conditions import condition_data
 from coord.workflow.enums import name_of
+from coord.workflow.lists import lists_data
 from coord.workflow.requirements import text_of
 
 _ENUMS: Final = {
@@ -47,7 +48,7 @@ def node_data(node: pb.NodeSpec) -> dict[str, Any]:
     if node.join:
         found["join"] = node.join
     if node.HasField("map"):
-        found["map"] = _fields(node.map)
+        found["map"] = {"over": lists_data(node.map), **_fields(node.map, without=("lists",))}
         found.setdefault("after", [])
     if node.HasField("when"):
         found["when"] = condition_data(node.when)
@@ -117,7 +118,7 @@ def _argument(one: pb.Argument) -> dict[str, Any]:
     if kind == "fact_of":
         return {"fact": f"{one.fact_of}.{one.field}"}
     if kind == "item":
-        return {"item": True}
+        return {"item": one.list_index or True}
     return {"node": one.node, "field": one.field} if one.field else {"node": one.node}
 
 

@@ -8,7 +8,7 @@ None of them has a value, and whoever uses one as if it had is told so.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, Final, NoReturn
 
 _OPERATORS: Final = (
@@ -90,16 +90,16 @@ class Fact(Condition):
     def __ne__(self, other: object) -> Condition:  # type: ignore[override]
         return self._compared("not_equals", other)
 
-    def __lt__(self, other: str | int) -> Condition:
+    def __lt__(self, other: str | float) -> Condition:
         return self._compared("less_than", other)
 
-    def __le__(self, other: str | int) -> Condition:
+    def __le__(self, other: str | float) -> Condition:
         return self._compared("at_most", other)
 
-    def __gt__(self, other: str | int) -> Condition:
+    def __gt__(self, other: str | float) -> Condition:
         return self._compared("greater_than", other)
 
-    def __ge__(self, other: str | int) -> Condition:
+    def __ge__(self, other: str | float) -> Condition:
         return self._compared("at_least", other)
 
     __hash__ = None  # type: ignore[assignment]
@@ -138,11 +138,20 @@ class Edge(Placeholder):
 
 
 class Items(Placeholder):
-    """The items that a node will commit."""
+    """A list that a map works on: by default the items that a node commits or returns. `over` is
+    its form in files. `node` is empty if the list comes from no node."""
 
-    def __init__(self, node: str) -> None:
+    def __init__(self, node: str, over: Mapping[str, Any] | None = None) -> None:
         self.node = node
-        self.what = f"the list of items of {node!r}"
+        self.over: str | Mapping[str, Any] = over or node
+        self.what = f"the list of items of {node!r}" if node else "the list of items"
+
+    def flatten(self) -> Items:
+        """Return the items of all tasks of a map as one list: those that each task commits, or else
+        the list that it returns."""
+        if not isinstance(self.over, str):
+            raise TypeError("only the items of a map can be flattened: write node.items.flatten()")
+        return Items(self.node, {"flatten": self.node})
 
 
 class Item(Placeholder):
@@ -151,8 +160,9 @@ class Item(Placeholder):
 
     what = "the item"
 
-    def __init__(self, path: str = "") -> None:
+    def __init__(self, path: str = "", of: Items | None = None) -> None:
         self.path = path
+        self.of = of  # its list, if the map has several; None: the first
 
 
 class Field(Placeholder):

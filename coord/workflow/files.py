@@ -23,6 +23,7 @@ from coord.workflow.digest import DIGEST_LENGTH
 from coord.workflow.document import Document, Mark, built, fatal
 from coord.workflow.forms import MAX_DEPTH
 from coord.workflow.json_text import json_events
+from coord.workflow.pitfalls import pitfalls_of
 from coord.workflow.problems import DefinitionError, Problem, shown
 from coord.workflow.problems import Path as Place
 from coord.workflow.yaml_text import yaml_events
@@ -61,7 +62,10 @@ def _bundle(
     definition, found = read_definition(document.data, depth_with(children))
     placed = [*document.problems, *problems, *found]
     if not placed:
-        return Bundle.of(definition, children)
+        warnings = [
+            replace(_with_mark(one, document), file=file) for one in pitfalls_of(definition)
+        ]
+        return replace(Bundle.of(definition, children), warnings=tuple(warnings))
     marked = [one if one.line else _with_mark(one, document) for one in placed]
     named = [one if one.file else replace(one, file=file) for one in marked]
     own = [one for one in named if one.file == file]

@@ -88,6 +88,15 @@ def _join(value: Any) -> Any:
     return value
 
 
+def _item(value: Any) -> int:
+    """Return the index of the list whose item is meant."""
+    if value is True:
+        return 0
+    if type(value) is not int or not 0 <= value < MAX_NODES:
+        raise wrong(f"item is true, or the index of a list of the map, not {shown(value)}")
+    return value
+
+
 def _at_most(most: int) -> Callable[[_C], _C]:
     def check(values: _C) -> _C:
         if len(values) > most:
@@ -231,10 +240,20 @@ class EdgeForm(Form):
     on: Literal["success", "failure", "done", "skipped"] = "success"
 
 
-class MapForm(Form):
-    """Work that is done for each item of a node."""
+class ListForm(Form):
+    """A list that a map works on, other than the items of a node: see `coord.workflow.lists`."""
 
-    over: str
+    node: Name | None = None
+    field: Name | None = None
+    input: Name | None = None
+    value: list[Any] | None = None
+    flatten: Name | None = None
+
+
+class MapForm(Form):
+    """Work that is done for each item of some lists. `coord.workflow.lists` reads them."""
+
+    over: Any
     window: Items = DEFAULT_WINDOW
     tolerate_permille: Permille = 0
     batch: Annotated[int, AfterValidator(_within(1, 1_000))] = 1
@@ -258,7 +277,7 @@ class ArgumentForm(Form):
     fact: Name | None = None
     input: Name | None = None
     value: Any = None
-    item: Literal[True] | None = None
+    item: Annotated[int, BeforeValidator(_item)] | None = None
 
 
 class SourceForm(Form):
@@ -270,6 +289,7 @@ class SourceForm(Form):
     fact: Name | None = None
     input: Name | None = None
     item: Annotated[Any, AfterValidator(_item_path)] = None
+    list: Annotated[int, AfterValidator(_within(0, MAX_NODES))] = 0  # with `item`: its index
 
 
 class SleepForm(Form):

@@ -44,6 +44,10 @@ class DefinitionError(ValueError):
         super().__init__("\n".join(str(problem) for problem in self.problems))
 
 
+class DefinitionWarning(UserWarning):
+    """A valid definition that probably does not do what its author expects."""
+
+
 def did_you_mean(name: str, known: Iterable[str]) -> str:
     """Return the end of a message about an unknown name: what it may have been meant to be, or all
     that there is if that is little."""

@@ -88,7 +88,7 @@ async def publish(parts: Results[str]) -> str:
 def article(topic: str) -> Node[str]:
     plan = outline.node(topic)
     parts = write.map(plan.items, window=50)  # a task for each part, on any machine
-    editor = approve("editor", timeout=days(1))  # a person decides, and no worker waits
+    editor = approve("editor", timeout=days(1)).after(parts)  # a person decides; no worker waits
     return publish.node(parts).when(editor.approved)
 
 

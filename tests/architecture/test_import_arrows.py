@@ -199,7 +199,7 @@ CORE_MAY_IMPORT = {
     "hashlib",
     "heapq",
     "itertools",
-    "json",  # to write facts: it never reads any
+    "json",  # to write facts, and to find where values end (`json_slices`)
     "operator",
     "sortedcontainers",
     "struct",

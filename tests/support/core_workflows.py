@@ -6,7 +6,8 @@ define name=w nodes=a;b/<a;c/<a+b!/join=1     nodes, and what each has behind sl
     join=1       so many edges must hold
     when=a.n>3   a condition; several, joined with &, must all hold
     args=x       what it works on
-    map=a:window:permille:batch
+    map=a:window:permille:batch           in place of a, lists joined with +: b for items, b. for
+                 a result, b* flattened, . or .field for the input
     loop=a.n>3:5 until that holds, 5 times at most
     undo=q       compensated by a task of this queue
     queue=q      q is the default; task options: tries=1 ask
@@ -18,6 +19,7 @@ define name=w nodes=a;b/<a;c/<a+b!/join=1     nodes, and what each has behind sl
 
 from __future__ import annotations
 
+import re
 from hashlib import sha256
 from typing import Any
 
@@ -49,7 +51,9 @@ from coord.core.workflows.definitions import (
     EdgeKind,
     FactValue,
     Guards,
+    ListKind,
     Loop,
+    MapList,
     MapOver,
     Node,
     Wait,
@@ -80,6 +84,8 @@ def digest_of(name: str, version: str = "") -> str:
 def value_of(text: str) -> FactValue:
     if text in {"true", "false"}:
         return text == "true"
+    if re.fullmatch(r"\d+\.\d+", text):
+        return float(text)
     return int(text) if text.lstrip("-").isdigit() else text
 
 
@@ -129,6 +135,14 @@ def _does(words: Args) -> Any:
     )
 
 
+def _list(text: str) -> MapList:
+    node, dot, field = text.partition(".")
+    if dot:
+        return MapList(int(ListKind.RESULT if node else ListKind.INPUT), node, field)
+    kind = ListKind.FLATTENED if text.endswith("*") else ListKind.ITEMS
+    return MapList(int(kind), text.removesuffix("*"))
+
+
 def node_of(text: str) -> Node:
     name, *parts = text.split("/")
     after = tuple(_edge(one) for part in parts if part[0] == "<" for one in part[1:].split("+"))
@@ -137,6 +151,8 @@ def node_of(text: str) -> Node:
     if "map" in words:
         source, *numbers = words["map"].split(":")
         over = MapOver(source, *_numbers(numbers))
+        if set(source) & set("+.*"):
+            over = over._replace(over="", lists=tuple(_list(one) for one in source.split("+")))
     if "loop" in words:
         until, _, most = words["loop"].partition(":")
         loop = Loop(_condition(until), int(most))

@@ -23,6 +23,7 @@ from coord.client.workflow_types import (
     Workflow,
     WorkflowEvent,
     WorkflowExplanation,
+    WorkflowNode,
     WorkflowState,
 )
 from coord.client.workflows import workflows as _async
@@ -188,8 +189,9 @@ class Workflows:
         self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
     ) -> bytes:
         """Wait for the result of a workflow. Raises WorkflowFailedError when it has ended otherwise
-        than completed, DeadlineError when it has not ended within `wait_ms` (default: any time),
-        and ValueError when it has a list of results: see `results`."""
+        than completed or its output has failed or was skipped, DeadlineError when it has not ended
+        within `wait_ms` (default: any time), and ValueError when it has a list of results: see
+        `results`."""
         return self._loop.run(
             self._inner.result(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms)
         )
@@ -286,6 +288,22 @@ class Workflows:
             self._inner.signal(workflow_id, name, value, signal_id=signal_id, timeout_ms=timeout_ms)
         )
 
+    def wait_for_approval(
+        self,
+        workflow_id: str,
+        node: str,
+        *,
+        wait_ms: int | None = None,
+        timeout_ms: int | None = None,
+    ) -> WorkflowNode:
+        """Wait until an approval is open, so that `decide` is accepted, and return it with its
+        question. Raises FailedPreconditionError when it has ended or was skipped, NotFoundError
+        when there is no such node and no task can add it, and DeadlineError after `wait_ms`
+        (default: any time)."""
+        return self._loop.run(
+            self._inner.wait_for_approval(workflow_id, node, wait_ms=wait_ms, timeout_ms=timeout_ms)
+        )
+
     def decide(
         self,
         workflow_id: str,
@@ -300,9 +318,9 @@ class Workflows:
         as others have to decide, too. `by` names who decides; on a secured cluster it is the user.
         A quorum counts each name once, and all who give none as one.
 
-        Raises FailedPreconditionError when the approval is not open, or the same user has decided
-        otherwise, PermissionDeniedError when the user may not decide, and InvalidArgumentError when
-        the answer does not match its schema."""
+        Raises FailedPreconditionError when the approval is not open (see `wait_for_approval`), or
+        the same user has decided otherwise, PermissionDeniedError when the user may not decide, and
+        InvalidArgumentError when the answer does not match its schema."""
         return self._loop.run(
             self._inner.decide(
                 workflow_id, node, approve=approve, answer=answer, by=by, timeout_ms=timeout_ms

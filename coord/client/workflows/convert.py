@@ -37,9 +37,17 @@ def facts_from(facts: Mapping[str, pb.FactValue]) -> dict[str, FactValue]:
     return found
 
 
-def fact_messages(facts: Mapping[str, FactValue] | None) -> dict[str, pb.FactValue]:
-    """Return facts as messages. Raises TypeError for a value that is none."""
-    return {name: _fact(name, value) for name, value in (facts or {}).items()}
+def fact_messages(
+    facts: Mapping[str, FactValue] | None, *, floats: bool = False
+) -> dict[str, pb.FactValue]:
+    """Return attributes as messages or, with `floats`, facts. Raises TypeError for a value that is
+    none."""
+    return {
+        name: pb.FactValue(real=value)
+        if floats and isinstance(value, float)
+        else _fact(name, value)
+        for name, value in (facts or {}).items()
+    }
 
 
 def search_messages(
@@ -102,6 +110,7 @@ def workflow_from(info: pb.WorkflowInfo, nodes: Iterable[pb.WorkflowNode] = ()) 
         queued=info.queued,
         blocks_key=info.blocks_key,
         version=info.version,
+        no_result=info.no_result,
     )
 
 

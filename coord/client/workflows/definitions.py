@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import warnings
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final, Protocol
 
@@ -10,7 +11,7 @@ from coord.client.deployment_types import AppVersion
 from coord.client.workflow_types import DefinitionInfo, StoredDefinition
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
-from coord.workflow.problems import shown
+from coord.workflow.problems import DefinitionWarning, Problem, shown
 
 _SUFFIXES: Final = (".yaml", ".yml", ".json")
 
@@ -41,12 +42,17 @@ def definition_of(given: object) -> Bundle | str:
         return Bundle.of(given)
     if isinstance(given, Mapping):
         from coord.workflow.compiling import compiled  # loads pydantic, which takes long
+        from coord.workflow.pitfalls import pitfalls_of
 
-        return Bundle.of(compiled({**given}))
+        definition = compiled({**given})
+        _warn(pitfalls_of(definition))
+        return Bundle.of(definition)
     if isinstance(given, Path) or (isinstance(given, str) and _is_file(given)):
         from coord.workflow.files import read_file
 
-        return read_file(given)
+        bundle = read_file(given)
+        _warn(bundle.all_warnings)
+        return bundle
     if isinstance(given, str):
         return given
     return _drawn(given)
@@ -65,6 +71,11 @@ def version_of(given: object) -> AppVersion | None:
     """Return the version of the agent that a workflow function belongs to, if it has one."""
     found = getattr(given, "app_version", None)
     return found if isinstance(found, AppVersion) else None
+
+
+def _warn(problems: Iterable[Problem]) -> None:
+    for problem in problems:
+        warnings.warn(str(problem), DefinitionWarning, stacklevel=4)
 
 
 def _is_file(text: str) -> bool:

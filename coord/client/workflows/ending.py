@@ -28,3 +28,15 @@ def check_handlers_finished(workflow: Workflow) -> None:
     elif pending:
         message = f"handler {pending[0]} of workflow {workflow.workflow_id} did not finish in time"
         raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+
+
+def check_has_result(workflow: Workflow) -> None:
+    """Raise an error unless a workflow is completed, and its output has succeeded."""
+    check_completed(workflow)
+    if workflow.no_result:
+        raise WorkflowFailedError(
+            f"workflow {workflow.workflow_id} is completed without a result: {workflow.no_result}",
+            workflow_id=workflow.workflow_id,
+            state=workflow.state.name,
+            last_error=workflow.no_result,
+        )

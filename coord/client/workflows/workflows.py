@@ -13,7 +13,7 @@ from coord.client.context import ClientContext
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
-from coord.client.transport.errors import FailedPreconditionError, NotFoundError
+from coord.client.transport.errors import DeadlineError, FailedPreconditionError, NotFoundError
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
@@ -28,9 +28,11 @@ from coord.client.workflow_types import (
     Workflow,
     WorkflowEvent,
     WorkflowExplanation,
+    WorkflowNode,
     WorkflowState,
 )
 from coord.client.workflows import methods
+from coord.client.workflows.approvals import open_approval
 from coord.client.workflows.convert import (
     definition_from,
     event_from,
@@ -47,7 +49,7 @@ from coord.client.workflows.definitions import (
     new_definition,
     version_of,
 )
-from coord.client.workflows.ending import check_completed
+from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.upgrading import Upgrade
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
@@ -291,10 +293,11 @@ class Workflows:
         self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
     ) -> bytes:
         """Wait for the result of a workflow. Raises WorkflowFailedError when it has ended otherwise
-        than completed, DeadlineError when it has not ended within `wait_ms` (default: any time),
+        than completed or its output has failed or was skipped,
+        DeadlineError when it has not ended within `wait_ms` (default: any time),
         and ValueError when it has a list of results: see `results`."""
         found = await self.wait(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms)
-        check_completed(found)
+        check_has_result(found)
         if found.has_results:
             raise ValueError(f"workflow {workflow_id} has a list of results: call results()")
         return found.result
@@ -423,6 +426,28 @@ class Workflows:
 
         return not (await self._core.write(methods.SIGNAL_WORKFLOW, build, timeout_ms)).existed
 
+    async def wait_for_approval(
+        self,
+        workflow_id: str,
+        node: str,
+        *,
+        wait_ms: int | None = None,
+        timeout_ms: int | None = None,
+    ) -> WorkflowNode:
+        """Wait until an approval is open, so that `decide` is accepted, and return it with its
+        question. Raises FailedPreconditionError when it has ended or was skipped, NotFoundError
+        when there is no such node and no task can add it, and DeadlineError after `wait_ms`
+        (default: any time)."""
+        end = end_of_wait(wait_ms)
+        while True:
+            found = await self.get(workflow_id, timeout_ms=timeout_ms)
+            if (approval := open_approval(found, node)) is not None:
+                return approval
+            if end is not None and end.remaining_ms <= 0:
+                message = f"approval {node!r} of workflow {workflow_id} did not open in time"
+                raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+            await self._wait(workflow_id, found.mod_revision, end, timeout_ms)
+
     async def decide(
         self,
         workflow_id: str,
@@ -437,7 +462,8 @@ class Workflows:
         as others have to decide, too. `by` names who decides; on a secured cluster it is the user.
         A quorum counts each name once, and all who give none as one.
 
-        Raises FailedPreconditionError when the approval is not open, or the same user has decided
+        Raises FailedPreconditionError when the approval is not open (see
+        `wait_for_approval`), or the same user has decided
         otherwise, PermissionDeniedError when the user may not decide, and InvalidArgumentError when
         the answer does not match its schema."""
         data = data_of(answer)
@@ -514,6 +540,8 @@ class Workflows:
         """Complete a node that has not ended with this result, in the place of its worker. `items`
         are for the maps over it (from feature level 7 on): bytes as they are, and anything else as
         JSON."""
+        if isinstance(items, str | bytes):
+            raise TypeError(f"items takes a list, not one {type(items).__name__}: write [item]")
         return await self._control_node(
             workflow_id,
             node,
@@ -521,7 +549,7 @@ class Workflows:
             reason,
             timeout_ms,
             result=data_of(result),
-            facts=fact_messages(facts),
+            facts=fact_messages(facts, floats=True),
             items=[pb.MapItem(payload=data_of(item)) for item in items],
         )
 

@@ -29,6 +29,8 @@ new level. The level never goes down.
               tasks and workflows record the task that submitted them, and are kept for it;
               ordered concurrency keys; keys, labels and delays from the data of a workflow;
               keys of whole workflows; guards count the tasks of nested workflows in advance;
+              maps work on returned lists, inputs, literals, flattened items and several lists;
+              facts can be floats, and the history reports those that a condition lacks;
               a task records how its payload holds its arguments;
               workflows have exit handlers, compensate their completed children, see the facts of
               these and can repeat them, and a map can finish all items before it fails;

@@ -28,8 +28,9 @@ class Commit:
     (`coord.core.workflows.definitions.Node`) that are added to the workflow. `releases`: locks that
     the worker holds, with their fencing tokens."""
 
-    facts: tuple[tuple[str, str | int | bool], ...] = ()
+    facts: tuple[tuple[str, str | int | float | bool], ...] = ()
     items: tuple[CommittedItem, ...] = ()
     children: tuple[Any, ...] = ()
     signals: tuple[CommittedSignal, ...] = ()
     releases: tuple[tuple[str, int], ...] = ()
+    items_in_result: bool = False  # maps take the result; otherwise empty `items` mean none

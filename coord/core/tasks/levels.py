@@ -30,6 +30,7 @@ CHARGES_LEVEL: Final = 8
 PAYLOAD_FORM_LEVEL: Final = 8
 KEYS_LEVEL: Final = 8  # ordered keys, computed options, and keys of workflows
 PARKING_LEVEL: Final = 8
+LISTS_LEVEL: Final = 8  # maps over several lists or over JSON, and facts that are floats
 CALLER_FIRST_LEVEL: Final = 8  # from here on, a match checks a claim's caller before its session
 
 
@@ -132,10 +133,43 @@ def nodes_without_keys(nodes: Iterable[Any]) -> tuple[Any, ...]:
     )
 
 
+def without_floats(facts: tuple[tuple[str, Any], ...]) -> tuple[tuple[str, Any], ...]:
+    """Return the facts that are not floats."""
+    return tuple([fact for fact in facts if not isinstance(fact[1], float)])
+
+
+def without_lists_and_floats(nodes: tuple[Any, ...]) -> tuple[Any, ...]:
+    """Return workflow nodes without the `lists` of maps, and with 0 for floats in conditions."""
+
+    def plain(condition: Any) -> Any:
+        value = 0 if isinstance(condition.value, float) else condition.value
+        return condition._replace(of=tuple([plain(one) for one in condition.of]), value=value)
+
+    return tuple(
+        [
+            node._replace(
+                when=node.when and plain(node.when),
+                loop=node.loop and node.loop._replace(until=plain(node.loop.until)),
+                map=node.map and node.map._replace(lists=()),
+            )
+            for node in nodes
+        ]
+    )
+
+
 def _without_keys_of_added_nodes(command: CompleteTasks) -> None:
     for item in command.items:
         if item.commit is not None and item.commit.children:
             item.commit = replace(item.commit, children=nodes_without_keys(item.commit.children))
+
+
+def _commits_without_lists_and_floats(command: CompleteTasks) -> None:
+    for item in command.items:
+        if item.commit is not None:
+            facts, nodes = item.commit.facts, item.commit.children
+            item.commit = replace(
+                item.commit, facts=without_floats(facts), children=without_lists_and_floats(nodes)
+            )
 
 
 def _without_parent(command: SubmitTasks) -> None:
@@ -167,6 +201,7 @@ TRIMS: Final = {
         Trim(WORKFLOW_LEVEL, _without_commits),
         Trim(KEYS_LEVEL, _without_keys_of_added_nodes),
         Trim(PAYLOAD_FORM_LEVEL, _without_forms_of_added_nodes, optional=True),
+        Trim(LISTS_LEVEL, _commits_without_lists_and_floats),
     ),
     FailTasks: (Trim(SCHEDULING_LEVEL, _fail),),
     SetQueue: (

@@ -21,6 +21,7 @@ from coord.core.workflows.refusals import (
     already_decided,
     node_not_open,
     others_decide,
+    too_early_to_decide,
     workflow_ended,
     workflow_not_found,
 )
@@ -30,6 +31,7 @@ from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import By, end_node
 
 _HIDING_LEVEL: Final = 7  # from which on other nodes than approvals tell strangers nothing
+_EARLY_LEVEL: Final = 8  # from which on a decision that is too early has a refusal of its own
 _APPROVED: Final = {OnTimeout.APPROVE: True, OnTimeout.REJECT: False}
 
 
@@ -54,7 +56,7 @@ def decide(ctx: Context, tables: FlowTables, command: Decide) -> Rejected | Node
     before = dict(node.decisions).get(user)
     if before is command.approve:
         return NodeChanged(int(node.state), node.mod_revision)
-    refused = _check_open(workflow, node, command.node, does)
+    refused = _check_open(ctx, workflow, node, command.node, does)
     if refused is not None:
         return refused
     if before is not None:
@@ -116,9 +118,13 @@ def answer_schema(
     return _check_caller(caller, tables, workflow, command.node, does) or does.answer_schema
 
 
-def _check_open(workflow: Workflow, node: FlowNode, name: str, does: object) -> Rejected | None:
+def _check_open(
+    ctx: Context, workflow: Workflow, node: FlowNode, name: str, does: object
+) -> Rejected | None:
     if workflow.state not in GOES_ON:
         return workflow_ended(workflow)
+    if isinstance(does, Approval) and node.state is NodeState.BLOCKED and ctx.level >= _EARLY_LEVEL:
+        return too_early_to_decide(workflow, name)
     if not isinstance(does, Approval) or node.state is not NodeState.OPEN:
         return node_not_open(workflow, name, node.state.name, "approval")
     return None

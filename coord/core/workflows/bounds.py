@@ -20,6 +20,7 @@ from coord.core.scheduling.bounds import check_app_version
 from coord.core.tasks.commands import Parent
 from coord.core.tasks.family import WORKFLOW_SIGNAL
 from coord.core.workflows.checking import (
+    check_attributes,
     check_definition,
     check_facts,
     check_items,
@@ -58,7 +59,7 @@ def _start(command: StartWorkflow, level: int) -> Rejected | None:
         validate_name("id", command.id, empty_allowed=True)
         or validate_name("definition", command.definition)
         or check_bytes("input", command.input, LIMITS.max_payload_bytes)
-        or check_facts("attributes", command.attributes)
+        or check_attributes("attributes", command.attributes)
         or check_duration("retention_ms", command.retention_ms)
         or check_app_version(command.version)
         or (None if command.parent is None else _parent(command.id, command.parent))

@@ -34,18 +34,22 @@ from coord.core.workflows.definitions import (
     Definition,
     EdgeKind,
     FactValue,
+    ListKind,
     Loop,
+    MapList,
     MapOver,
     Node,
     OnTimeout,
     Wait,
     Work,
+    lists_of,
 )
 from coord.core.workflows.graph import needed_of
 
 MAX_WINDOW: Final = 10_000
 _MAX_ITERATIONS: Final = 10_000
 _MAX_ARGUMENTS: Final = 64
+_MAX_LISTS: Final = 8
 _SLASH: Final = "/"
 _MAX_NUMBER: Final = (1 << 63) - 1
 _EDGES: Final = frozenset(int(one) for one in EdgeKind)
@@ -152,6 +156,12 @@ def _check_arguments(at: str, node: Node, known: _Known) -> Rejected | None:
                 return refused
         if one.kind == ArgumentKind.ITEM and node.map is None:
             return invalid(at, f"{at}: only a map has an item")
+        if (
+            one.kind == ArgumentKind.ITEM
+            and node.map
+            and int(one.of or 0) >= len(lists_of(node.map))
+        ):
+            return invalid(at, f"{at}: the map has no list with the index {one.of}")
     return check_bytes(at, b"".join([one.value for one in node.input]), LIMITS.max_payload_bytes)
 
 
@@ -254,18 +264,35 @@ def _check_map(at: str, over: MapOver, node: Node, known: _Known) -> Rejected | 
         return invalid(f"{at}.batch", f"{at}.batch: a workflow takes one item")
     if node.loop is not None or node.args is not None:
         return invalid(at, f"{at}: a map has neither a loop nor args: each task gets its item")
-    source = known.get(over.over)
-    if source is None:
-        return _not_before(f"{at}.over", over.over, node)
-    if isinstance(source.does, Approval) or (
-        isinstance(source.does, Wait) and not (source.does.all and len(source.does.signals) > 1)
-    ):
-        why = f"{over.over!a} has neither items nor a list of results"
-        return invalid(f"{at}.over", f"{at}.over: {why}")
+    if len(over.lists) > _MAX_LISTS:
+        return too_large(f"{at}.lists", len(over.lists), _MAX_LISTS, "items")
+    if over.over and over.lists:
+        return invalid(f"{at}.lists", f"{at}: set either over or lists")
+    for one in lists_of(over):
+        refused = _check_list(f"{at}.lists" if over.lists else f"{at}.over", one, node, known)
+        if refused is not None:
+            return refused
     return (
         check_range(f"{at}.window", over.window, 0, MAX_WINDOW)
         or check_range(f"{at}.tolerate_permille", over.tolerate_permille, 0, 1_000)
         or check_range(f"{at}.batch", over.batch, 0, LIMITS.max_batch_items)
+    )
+
+
+def _check_list(at: str, one: MapList, node: Node, known: _Known) -> Rejected | None:
+    if one.field and one.kind not in {ListKind.RESULT, ListKind.INPUT}:
+        return invalid(at, f"{at}: only the result of a node has a field")
+    if one.kind not in {ListKind.VALUE, ListKind.INPUT} and one.of not in known:
+        return _not_before(at, one.of, node)
+    if one.kind == ListKind.FLATTENED and known[one.of].map is None:
+        return invalid(at, f"{at}: only a map can be flattened, and {one.of!a} is not a map")
+    does = known[one.of].does if one.kind == ListKind.ITEMS else None
+    if isinstance(does, Approval) or (
+        isinstance(does, Wait) and not (does.all and len(does.signals) > 1)
+    ):
+        return invalid(at, f"{at}: {one.of!a} has neither items nor a list of results")
+    return validate_name(f"{at}.field", one.field, empty_allowed=True) or check_bytes(
+        f"{at}.value", one.value, LIMITS.max_payload_bytes
     )
 
 
@@ -309,7 +336,19 @@ def _depth_of(one: Condition, most: int) -> int:
 def _check_value(at: str, value: FactValue) -> Rejected | None:
     if isinstance(value, str):
         return check_utf8_size(f"{at}.value", value, LIMITS.max_fact_bytes)
+    if isinstance(value, float):
+        is_finite = abs(value) < float("inf")
+        return None if is_finite else invalid(f"{at}.value", f"{at}.value must be a finite number")
     return check_range(f"{at}.value", value, *_NUMBER_BOUNDS)
+
+
+def check_attributes(field: str, attributes: tuple[tuple[str, FactValue], ...]) -> Rejected | None:
+    """Return why attributes are refused, or None. Unlike facts, they cannot be floats."""
+    for name, value in attributes:
+        if isinstance(value, float):
+            why = "an attribute is text, an integer or a flag, not a float"
+            return invalid(field, f"{field}[{name!a}]: {why}")
+    return check_facts(field, attributes)
 
 
 def check_facts(field: str, facts: tuple[tuple[str, FactValue], ...]) -> Rejected | None:

@@ -25,6 +25,7 @@ from coord.core.workflows.definitions import (
     Child,
     Condition,
     Edge,
+    MapOver,
     Node,
     digests_of,
 )
@@ -34,12 +35,14 @@ from coord.core.workflows.guarding import (
     refuse_repeats,
     refuse_tasks,
     tasks_of_commit,
+    tasks_over_items,
 )
 from coord.core.workflows.history import note
+from coord.core.workflows.items import items_wanted, maps_returned_lists, put_lists
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.lookup import find_definition
 from coord.core.workflows.making import with_limits
-from coord.core.workflows.records import Added, EventKind, FlowNode, Job, Signal, Workflow
+from coord.core.workflows.records import Added, EventKind, FlowNode, Job, Lists, Signal, Workflow
 from coord.core.workflows.refusals import bad_commit, definition_not_found
 from coord.core.workflows.signals import deliver
 from coord.core.workflows.sizes import NODE_BYTES, items_size
@@ -71,7 +74,10 @@ def _check_kind(
     is_of_map = tables.graph(workflow).nodes[flow.node].map is not None
     if flow.unit >= 0 and not is_of_map:
         return None
-    for field in ("facts", "items") if flow.unit >= 0 else ("facts", "items", "children"):
+    refused = ["facts", "items"] if flow.unit >= 0 else ["facts", "items", "children"]
+    if flow.unit >= 0 and items_wanted(tables, workflow, flow.node):
+        refused.remove("items")
+    for field in refused:
         if getattr(commit, field):
             return bad_commit(field, "part")
     return None
@@ -81,8 +87,16 @@ def _check_guards(
     tables: FlowTables, workflow: Workflow, place: int, commit: Commit
 ) -> Rejected | None:
     return refuse_tasks(
-        tables, workflow, tasks_of_commit(tables, workflow, place, commit)
+        tables, workflow, _tasks_of(tables, workflow, place, commit)
     ) or refuse_repeats(tables, workflow, commit.children)
+
+
+def _tasks_of(tables: FlowTables, workflow: Workflow, place: int, commit: Commit) -> int:
+    """Return how many tasks the commit of a task leads to. Items that are to be flattened count
+    when their map opens."""
+    if commit.items and tables.graph(workflow).nodes[place].map is not None:
+        commit = replace(commit, items=())
+    return tasks_of_commit(tables, workflow, place, commit)
 
 
 def _check_children(
@@ -197,15 +211,41 @@ def carry_out(ctx: Context, tables: FlowTables, task: Task, commit: Commit, by: 
     if commit.facts:
         node.facts = commit.facts
     if workflow.state in GOES_ON:
-        promise_tasks(tables, workflow, tasks_of_commit(tables, workflow, place, commit))
+        promise_tasks(tables, workflow, _tasks_of(tables, workflow, place, commit))
         if commit.children:
             _add_nodes(ctx, tables, workflow, task.flow, node, commit.children, by)
-    if commit.items:
-        _put_items(ctx, tables, (serial, place), commit.items)
+    if commit.items or not (commit.items_in_result or commit.children):
+        _keep_items(ctx, tables, workflow, task.flow, commit.items)
     for name, value, signal_id in commit.signals:
         deliver(ctx, tables, workflow, Signal(name, signal_id, value, ctx.wall_ms), by.actor)
     for name, _ in commit.releases:
         pass_on(ctx, tables.locks, ctx.name(name))
+
+
+def _keep_items(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    flow: FlowPlace,
+    items: tuple[CommittedItem, ...],
+) -> None:
+    """Keep the items of a task. An empty list is kept too, so that maps do not take its result."""
+    if flow.unit < 0:
+        return
+    if tables.graph(workflow).nodes[flow.node].map is None:
+        if items or maps_returned_lists(workflow):
+            _put_items(ctx, tables, (workflow.serial, flow.node), items)
+    elif items_wanted(tables, workflow, flow.node):
+        put_lists(tables, (workflow.serial, flow.node, flow.unit), Lists(0, (items,)))
+        ctx.steps_left -= len(items) // _ITEMS_A_STEP
+
+
+def drop_items(tables: FlowTables, workflow: Workflow, place: int) -> None:
+    """Drop the items of a loop that begins another round: maps work on those of the last one."""
+    key = (workflow.serial, place)
+    if maps_returned_lists(workflow) and key in tables.items:
+        promise_tasks(tables, workflow, -tasks_over_items(tables, workflow, place))
+        tables.size -= items_size(tables.items.remove(key))
 
 
 def _put_items(
@@ -287,7 +327,7 @@ def _sharing(level: int, budgets: tuple[tuple[str, int], ...], node: Node) -> No
 def below(prefix: str, node: Node) -> Node:
     """Return a node with its full name, and with those of the nodes that it names."""
     after = tuple([Edge(f"{prefix}/{edge.node}", edge.on) for edge in node.after])
-    over = node.map and node.map._replace(over=f"{prefix}/{node.map.over}")
+    over = node.map and _map_below(prefix, node.map)
     loop = node.loop and node.loop._replace(until=_condition_below(prefix, node.loop.until))
     return node._replace(
         name=f"{prefix}/{node.name}",
@@ -298,6 +338,11 @@ def below(prefix: str, node: Node) -> Node:
         input=tuple([_argument_below(prefix, one) for one in node.input]),
         computed=tuple([_argument_below(prefix, one) for one in node.computed]),
     )
+
+
+def _map_below(prefix: str, over: MapOver) -> MapOver:
+    lists = [one._replace(of=f"{prefix}/{one.of}") if one.of else one for one in over.lists]
+    return over._replace(over=over.over and f"{prefix}/{over.over}", lists=tuple(lists))
 
 
 def _argument_below(prefix: str, one: Argument) -> Argument:

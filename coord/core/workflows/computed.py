@@ -6,7 +6,7 @@ task must not run without the key that protects it."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -60,6 +60,7 @@ def values_of_node(
     workflow: Workflow,
     options: tuple[Argument, ...],
     item: bytes | None = None,
+    others: Sequence[bytes] = (),
 ) -> Values | Rejected:
     """Return the values of the options of a node."""
     reader, places = Reader(ctx), tables.graph(workflow).places
@@ -68,7 +69,7 @@ def values_of_node(
         if one.kind == ArgumentKind.INPUT:
             return reader.value(workflow.parts or workflow.input, one.of)
         if one.kind == ArgumentKind.ITEM:
-            return reader.value(item, one.field)
+            return reader.value(others[int(one.of) - 1] if one.of else item, one.field)
         if one.kind == ArgumentKind.VALUE:
             return reader.value(one.value)
         place = places[one.of]
@@ -89,14 +90,16 @@ def task_of_node(
     place: int,
     spec: TaskSpec,
     item: bytes | None = None,
+    others: Sequence[bytes] = (),
 ) -> TaskSpec | Rejected:
     """Return the task of a node, or its compensation, with the computed options filled in. `item`:
-    that of a map or, for a compensation, the result that is undone."""
+    that of a map or, for a compensation, the result that is undone. `others`: the items of the
+    further lists of the map."""
     node = tables.graph(workflow).nodes[place]
     options = node.computed and options_of(node.computed, undo=spec is node.compensate)
     if not options:
         return spec
-    values = values_of_node(ctx, tables, workflow, options, item)
+    values = values_of_node(ctx, tables, workflow, options, item, others)
     return values if isinstance(values, Rejected) else with_values(spec, values)
 
 

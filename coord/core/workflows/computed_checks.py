@@ -57,6 +57,9 @@ def check_computed(at: str, node: Node, known: Container[str]) -> Rejected | Non
             return invalid(at, f"{at}: {one.of!a} is not a node before {node.name!a}")
         if one.kind == ArgumentKind.ITEM and not undoes and (not node.map or node.map.batch > 1):
             return invalid(at, f"{at}: {one.name!a} needs a map with one item for each task")
+        lists = len(node.map.lists) if node.map and not undoes else 0
+        if one.kind == ArgumentKind.ITEM and one.of and int(one.of) >= lists:
+            return invalid(at, f"{at}: there is no list with the index {one.of}")
     return refused
 
 

@@ -25,7 +25,7 @@ def holds(condition: Condition, look: Look) -> bool:
     """Return whether a condition holds.
 
     Every comparison with an absent fact is false, also "not equal". Values of different types are
-    not equal, and neither is less than the other."""
+    not equal, and neither is less than the other. Integers and floats are one type."""
     kind = condition.kind
     if kind == _FACT:
         found = look(condition.node, condition.name)
@@ -40,7 +40,7 @@ def holds(condition: Condition, look: Look) -> bool:
 def _compares(found: FactValue, comparison: int, wanted: FactValue) -> bool:
     if comparison == _PRESENT:
         return True
-    if type(found) is not type(wanted):
+    if not are_comparable(found, wanted):
         return comparison == _NOT_EQUAL
     if comparison == _EQUAL:
         return found == wanted
@@ -53,11 +53,16 @@ def _compares(found: FactValue, comparison: int, wanted: FactValue) -> bool:
     return _is_less(wanted, found) if comparison == _GREATER else not _is_less(found, wanted)
 
 
+def are_comparable(one: FactValue, other: FactValue) -> bool:
+    """Return whether two values are both text, both numbers or both flags."""
+    return type(one) is type(other) or {type(one), type(other)} == {int, float}
+
+
 def _is_less(one: FactValue, other: FactValue) -> bool:
     """Compare two values of one type. Text is ordered by code points."""
     if isinstance(one, str) and isinstance(other, str):
         return one < other
-    return isinstance(one, int) and isinstance(other, int) and one < other
+    return not isinstance(one, str) and not isinstance(other, str) and one < other
 
 
 def facts_in(condition: Condition) -> list[Condition]:

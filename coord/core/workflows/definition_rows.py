@@ -22,6 +22,7 @@ from coord.core.workflows.definitions import (
     Guards,
     Keys,
     Loop,
+    MapList,
     MapOver,
     Node,
     Wait,
@@ -86,6 +87,7 @@ def _work_in(row: GivenRow) -> Work:
 
 
 def _map_row(over: MapOver) -> Row:
+    over = over._replace(lists=tuple([tuple(one) for one in over.lists]))  # type: ignore[misc]
     return tuple(over if any(over[_LEVEL_6_MAP_FIELDS:]) else over[:_LEVEL_6_MAP_FIELDS])
 
 
@@ -97,6 +99,11 @@ def _cleanup_row(one: Cleanup) -> Row:
 def _cleanup_in(row: GivenRow) -> Cleanup:
     on_failure, on_exit, keep = row
     return Cleanup(on_failure and spec_in_row(on_failure), on_exit and spec_in_row(on_exit), keep)
+
+
+def _map_in(row: GivenRow) -> MapOver:
+    over = MapOver(*row)
+    return over._replace(lists=tuple([MapList(*one) for one in over.lists]))
 
 
 def node_row(node: Node) -> Row:
@@ -135,7 +142,7 @@ def node_in_row(row: GivenRow) -> Node:
         join,
         when and _condition_in(when),
         args,
-        over and MapOver(*over),
+        over and _map_in(over),
         loop and Loop(_condition_in(loop[0]), loop[1]),
         compensate and spec_in_row(compensate),
         _arguments_in(parts),

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from coord.core.tasks.commands import TaskSpec
 
-FactValue = str | int | bool
+FactValue = str | int | float | bool
 
 
 class EdgeKind(IntEnum):
@@ -105,7 +105,7 @@ class ArgumentKind(IntEnum):
     NODE = 0  # the result of `of`
     INPUT = 1  # the field `of` of the workflow's input; "": all of it
     VALUE = 2
-    ITEM = 3  # of a map
+    ITEM = 3  # of a map; `of` is the index of its list in decimal, or empty for the first
     FACT = 4  # the fact `field` of the node `of`
 
 
@@ -122,6 +122,26 @@ class Argument(NamedTuple):
     field: str = ""
 
 
+class ListKind(IntEnum):
+    """Where a list of a map comes from: see coord.v1.MapList. The numbers are stored."""
+
+    ITEMS = 0
+    RESULT = 1
+    INPUT = 2
+    VALUE = 3
+    FLATTENED = 4
+
+
+class MapList(NamedTuple):
+    """A list that a map works on. `of`: its node, if it has one. `field`: its path in the result of
+    that node, or in the input of the workflow."""
+
+    kind: int
+    of: str = ""
+    field: str = ""
+    value: bytes = b""
+
+
 class MapOver(NamedTuple):
     """Does a node once for each item that the node `over` has committed or, if that has a list of
     results, for each of these. Zero is the default. `finish_all`: see coord.v1.MapSpec."""
@@ -131,6 +151,12 @@ class MapOver(NamedTuple):
     tolerate_permille: int = 0
     batch: int = 0
     finish_all: bool = False
+    lists: tuple[MapList, ...] = ()  # in place of `over`
+
+
+def lists_of(over: MapOver) -> tuple[MapList, ...]:
+    """Return the lists of a map, in either of its two forms."""
+    return over.lists or (MapList(int(ListKind.ITEMS), over.over),)
 
 
 class Loop(NamedTuple):

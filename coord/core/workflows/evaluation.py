@@ -10,6 +10,7 @@ from coord.core.tasks.halting import halt, is_halted
 from coord.core.workflows.compensation import undo_next
 from coord.core.workflows.exit_handlers import start_next_handler
 from coord.core.workflows.forgetting import forget_workflow
+from coord.core.workflows.gathering import gather
 from coord.core.workflows.graph import DONE, FAILURE, NEEDED, SKIPPED, SUCCESS
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.nested import child_ended, stop_child
@@ -90,6 +91,12 @@ def _start(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> in
 
 def _open(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> int:
     open_node(ctx, tables, workflow, job.node)
+    return 1
+
+
+def _gather(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> int:
+    if gather(ctx, tables, workflow, job):
+        open_node(ctx, tables, workflow, job.node, gathered=True)
     return 1
 
 
@@ -209,6 +216,7 @@ _Do = Callable[[Context, FlowTables, Workflow, Job], int]
 _JOBS: Final[Mapping[JobKind, _Do]] = {
     JobKind.START: _start,
     JobKind.OPEN: _open,
+    JobKind.GATHER: _gather,
     JobKind.RESOLVE: _resolve,
     JobKind.FILL: _fill,
     JobKind.REPEAT: _repeat,

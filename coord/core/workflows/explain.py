@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import islice
 from typing import Final, NamedTuple
 
 from coord.core.auth.grants import Grants
@@ -13,11 +14,12 @@ from coord.core.tasks.commands import TaskSpec, TaskState
 from coord.core.tasks.explain import explain_task
 from coord.core.tasks.records import task_id_of
 from coord.core.workflows.definitions import Approval, Child, Wait
+from coord.core.workflows.doubts import doubts_about
 from coord.core.workflows.exit_handlers import handler_spec
 from coord.core.workflows.graph import GONE, Graph, needed_of
 from coord.core.workflows.lookup import find_workflow
 from coord.core.workflows.queries import flow_tables, state_of
-from coord.core.workflows.reasons import whole_reason
+from coord.core.workflows.reasons import no_result_reason, whole_reason
 from coord.core.workflows.records import FlowNode, Undo, Why, Workflow
 from coord.core.workflows.refusals import workflow_not_found
 from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
@@ -76,15 +78,25 @@ def explain_workflow(
                 said = _why(state, workflow, place, node or FlowNode(), now_ms, caller)
                 if said is not None:
                     found.append(NodeReason(spec.name, wanted, *said))
+    found += islice(_doubts(state, workflow), MAX_EXPLAINED - len(found))
     found += _why_handlers(state, workflow, now_ms, caller)
     in_all = tables.graph(workflow).count
     return Explanation(_summary(state, workflow, in_all, waiting), tuple(found))
+
+
+def _doubts(state: State, workflow: Workflow) -> Iterator[NodeReason]:
+    """Yield the nodes whose conditions lacked a fact, and the maps that found no items at all."""
+    tables = flow_tables(state)
+    for place, spec in enumerate(tables.graph(workflow).nodes):
+        if (spec.when or spec.loop or spec.map) and (text := doubts_about(tables, workflow, place)):
+            yield NodeReason(spec.name, tables.nodes[workflow.serial, place].state, text)
 
 
 def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str:
     name, shown = ascii(workflow.name[1]), workflow.state.name.lower()
     text = f"Workflow {name} is {shown}: {workflow.ended} of {in_all} nodes have ended"
     why = whole_reason(state, flow_tables(state), workflow, workflow.why)
+    why = why or no_result_reason(state, flow_tables(state), workflow)
     if why:
         text += f"; {why}"
     if workflow.undo_state in _UNDONE_BY_PARENT:

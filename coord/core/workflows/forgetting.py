@@ -17,6 +17,7 @@ from coord.core.workflows.sizes import (
     NODE_BYTES,
     event_size,
     items_size,
+    lists_size,
     outcome_size,
     results_size,
     signal_size,
@@ -69,6 +70,7 @@ def _parts(tables: FlowTables) -> tuple[tuple[Table[Any, Any], Any], ...]:
     return (
         (tables.nodes, lambda node: NODE_BYTES + results_size(node.results)),
         (tables.items, items_size),
+        (tables.lists, lists_size),
         (tables.signals, signal_size),
         (tables.added, lambda added: NODE_BYTES),
         (tables.outcomes, outcome_size),

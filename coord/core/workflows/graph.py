@@ -17,8 +17,11 @@ from coord.core.workflows.definitions import (
     Condition,
     Definition,
     EdgeKind,
+    ListKind,
+    MapOver,
     Node,
     Wait,
+    lists_of,
 )
 
 SUCCESS: Final = int(EdgeKind.SUCCESS)
@@ -53,7 +56,7 @@ def names_needed(node: Node) -> list[str]:
         fact.node for one in (node.when, node.loop and node.loop.until) for fact in _facts(one)
     ]
     if node.map is not None:
-        found.append(node.map.over)
+        found += [one.of for one in lists_of(node.map) if one.of]
     after = {edge.node for edge in node.after}
     found += [one.of for one in node.input if one.kind == ArgumentKind.FACT]
     found += [one.of for one in node.computed if one.kind in _OF_NODES]
@@ -80,6 +83,7 @@ class Graph:
         "children",
         "count",
         "handles",
+        "item_sources",
         "mapped",
         "needs",
         "nodes",
@@ -101,6 +105,7 @@ class Graph:
         self.successors: list[list[tuple[int, int]]] = []
         self.handles: list[bool] = []  # whether somebody takes up the failure of a node
         self.mapped: dict[int, list[int]] = {}  # by the node whose items they work on
+        self.item_sources: set[int] = set()  # nodes whose tasks have items that a map wants
         self.needs: dict[int, list[int]] = {}
         self.parents: list[int] = []
         self.children: dict[int, list[int]] = {NO_NODE: []}
@@ -120,6 +125,7 @@ class Graph:
         one.successors = [list(edges) for edges in self.successors]
         one.handles = list(self.handles)
         one.mapped = {place: list(nodes) for place, nodes in self.mapped.items()}
+        one.item_sources = set(self.item_sources)
         one.needs = dict(self.needs)
         one.parents = list(self.parents)
         one.children = {parent: list(nodes) for parent, nodes in self.children.items()}
@@ -190,10 +196,18 @@ class Graph:
         if not node.after and parent == NO_NODE:
             self.roots.append(place)
         if node.map is not None:
-            self.mapped.setdefault(self.places[node.map.over], []).append(place)
+            self._connect_map(place, node.map)
         key = None if parent == NO_NODE else repeat_key(node)
         if key is not None:
             self.repeats[key] = self.repeats.get(key, 0) + 1
+
+    def _connect_map(self, place: int, over: MapOver) -> None:
+        if not over.lists:  # the tasks of other maps are counted when these open
+            self.mapped.setdefault(self.places[over.over], []).append(place)
+        for one in lists_of(over):
+            has_items = one.kind == ListKind.ITEMS and self.nodes[self.places[one.of]].map is None
+            if has_items or one.kind == ListKind.FLATTENED:
+                self.item_sources.add(self.places[one.of])
 
 
 def compiled(definition: Definition, order: Sequence[int] = ()) -> Graph:

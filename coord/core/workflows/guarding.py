@@ -88,11 +88,16 @@ def tasks_of_commit(tables: FlowTables, workflow: Workflow, place: int, commit: 
     before."""
     count = sum([max(1, tasks_of_node(tables, workflow, node)) for node in commit.children])
     if commit.items:
-        before = tables.items.get((workflow.serial, place)) or ()
         graph = tables.graph(workflow)
         count += _tasks_over(tables, workflow, graph, place, len(commit.items))
-        count -= _tasks_over(tables, workflow, graph, place, len(before))
+        count -= tasks_over_items(tables, workflow, place)
     return count
+
+
+def tasks_over_items(tables: FlowTables, workflow: Workflow, place: int) -> int:
+    """Return how many tasks were promised for the items that a node has now."""
+    items = tables.items.get((workflow.serial, place)) or ()
+    return _tasks_over(tables, workflow, tables.graph(workflow), place, len(items))
 
 
 def tasks_of_items(tables: FlowTables, workflow: Workflow, graph: Graph) -> int:
@@ -204,5 +209,7 @@ def is_promised(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     """Return whether the tasks of a map were counted when its items were committed."""
     graph = tables.graph(workflow)
     while (over := graph.nodes[place].map) is not None:
+        if over.lists:
+            return False
         place = graph.places[over.over]
     return (workflow.serial, place) in tables.items

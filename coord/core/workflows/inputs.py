@@ -23,7 +23,7 @@ from coord.core.tasks.records import Task
 from coord.core.workflows.definitions import Argument, ArgumentKind, FactValue, MapOver, Node
 from coord.core.workflows.facts import fact_of
 from coord.core.workflows.graph import NO_NODE, is_partial
-from coord.core.workflows.items import items_between
+from coord.core.workflows.items import Row, rows_between
 from coord.core.workflows.records import FlowNode, Parts, Workflow
 from coord.core.workflows.results import (
     Result,
@@ -143,18 +143,32 @@ def input_of_unit(tables: FlowTables, workflow: Workflow, place: int, unit: int)
     """Return what one task, or workflow, of a map works on."""
     spec = tables.graph(workflow).nodes[place]
     assert spec.map is not None
-    items = _items_of_unit(tables, workflow, spec.map, unit)
-    is_single = (spec.map.batch or 1) == 1
+    rows = _rows_of_unit(tables, workflow, place, spec.map, unit)
+    items, is_single = tuple([row[0].payload for row in rows]), (spec.map.batch or 1) == 1
     found = _value(items[0] if items else None) if is_single else Input(items=items)
-    return _in_parts(tables, workflow, spec.input, found, 0) if spec.input else found
+    parts = spec.input
+    if len(spec.map.lists) > 1:
+        every = [Argument(ArgumentKind.ITEM, of=str(at or "")) for at in range(len(spec.map.lists))]
+        parts = tuple([_with_item(one, rows, is_single) for one in parts or every])
+    return _in_parts(tables, workflow, parts, found, 0) if parts else found
 
 
-def _items_of_unit(
-    tables: FlowTables, workflow: Workflow, over: MapOver, unit: int
-) -> tuple[bytes, ...]:
+def _rows_of_unit(
+    tables: FlowTables, workflow: Workflow, place: int, over: MapOver, unit: int
+) -> list[Row]:
     batch = over.batch or 1
-    items = items_between(tables, workflow, over.over, unit * batch, (unit + 1) * batch)
-    return tuple([item.payload for item in items if item is not None])
+    rows = rows_between(tables, workflow, place, unit * batch, (unit + 1) * batch)
+    return [row for row in rows if row is not None]
+
+
+def _with_item(one: Argument, rows: list[Row], is_single: bool) -> Argument:
+    """Return an argument with its value, if that is the item of a list other than the first."""
+    if one.kind != ArgumentKind.ITEM or not one.of:
+        return one
+    values = [row[int(one.of)].payload for row in rows]
+    batch = b"[%b]" % b",".join([value or b"null" for value in values])
+    value = b"".join(values) if is_single else batch
+    return Argument(ArgumentKind.VALUE, one.name, value=value, in_list=one.in_list)
 
 
 def input_of_task(tables: FlowTables, task: Task, level: int) -> Input:
@@ -260,7 +274,9 @@ def _most_in_parts(tables: FlowTables, workflow: Workflow, place: int, unit: int
     if ArgumentKind.INPUT in kinds:
         size += len(workflow.input) + parts_size(workflow.parts)
     if spec.map is not None:
-        size += sum([len(item) for item in _items_of_unit(tables, workflow, spec.map, unit)])
+        rows = _rows_of_unit(tables, workflow, place, spec.map, unit)
+        others = [int(one.of) for one in spec.input if one.kind == ArgumentKind.ITEM and one.of]
+        size += sum([len(row[at].payload) for row in rows for at in (0, *others)])
     return size
 
 

@@ -33,3 +33,4 @@ class JobKind(IntEnum):
     DROP = 18  # skip the nodes that the task of an ended node has added, from number `at` on
     COMPLETE = 19  # all nodes of a workflow have ended
     HANDLERS = 70  # start the next handler of a workflow that has ended
+    GATHER = 60  # gather the lists of a map from the cursor `at` on, and then open it

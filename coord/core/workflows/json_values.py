@@ -1,4 +1,4 @@
-"""The only place where the state machine reads JSON: to find a key, a label or a delay.
+"""Values that the state machine reads from JSON: keys, labels and delays.
 
 The outcome must not depend on the interpreter. So the nesting depth is checked before parsing,
 instead of relying on the recursion limit, and whole numbers stay text."""
@@ -14,7 +14,7 @@ from coord.core.workflows.records import Part, Parts
 
 MISSING: Final = object()
 
-_MAX_DEPTH: Final = 100
+MAX_DEPTH: Final = 100
 _MAX_INDEX_DIGITS: Final = 9
 _BYTES_A_STEP: Final = 1_500  # of `Context.steps_left`: to read so many takes as long
 _NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'[]{}"'))
@@ -41,7 +41,7 @@ class Reader:
             self._ctx.steps_left -= len(data) // _BYTES_A_STEP
             try:
                 text = (data or b"null").decode()
-                found = MISSING if _is_too_deep(data) else json.loads(text, parse_int=str)
+                found = MISSING if is_too_deep(data) else json.loads(text, parse_int=str)
             except ValueError:
                 found = MISSING
             self._parsed[data] = found
@@ -66,12 +66,13 @@ class Reader:
         return self.value(part.value, part.field)
 
 
-def _is_too_deep(data: bytes) -> bool:
-    if data.count(b"[") + data.count(b"{") <= _MAX_DEPTH:
+def is_too_deep(data: bytes) -> bool:
+    """Return whether JSON text has more than `MAX_DEPTH` levels of nesting."""
+    if data.count(b"[") + data.count(b"{") <= MAX_DEPTH:
         return False
     signs = data.replace(b"\\\\", b"").replace(b'\\"', b"").translate(None, _NOT_STRUCTURE)
     brackets = b"".join(signs.split(b'"')[::2])  # without those in strings
-    return max(accumulate(map(_DEPTH_CHANGE.__getitem__, brackets)), default=0) > _MAX_DEPTH
+    return max(accumulate(map(_DEPTH_CHANGE.__getitem__, brackets)), default=0) > MAX_DEPTH
 
 
 def _at(value: Any, path: str) -> Any:

@@ -9,9 +9,12 @@ from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.levels import (
     KEYS_LEVEL,
+    LISTS_LEVEL,
     PAYLOAD_FORM_LEVEL,
     drop_payload_forms,
     nodes_without_keys,
+    without_floats,
+    without_lists_and_floats,
 )
 from coord.core.workflows.cleanup import CLEANUP_LEVEL, without_cleanup
 from coord.core.workflows.commands import ControlNode, PutDefinition, StartWorkflow, UpgradeWorkflow
@@ -44,6 +47,15 @@ def _with_earlier_digest(command: PutDefinition) -> None:
         command.source, command.digest = command.at_level_7()
 
 
+def _without_floats(command: ControlNode) -> None:
+    command.facts = without_floats(command.facts)
+
+
+def _without_lists_and_floats(command: PutDefinition) -> None:
+    nodes = without_lists_and_floats(command.definition.nodes)
+    command.definition = command.definition._replace(nodes=nodes)
+
+
 def _without_parent(command: StartWorkflow) -> None:
     command.parent = None
 
@@ -53,9 +65,10 @@ def _without_version(command: StartWorkflow | UpgradeWorkflow) -> None:
 
 
 TRIMS: Final[dict[type, tuple[Trim, ...]]] = {
-    ControlNode: (Trim(_OPERATOR_LEVEL, _without_items),),
+    ControlNode: (Trim(_OPERATOR_LEVEL, _without_items), Trim(LISTS_LEVEL, _without_floats)),
     PutDefinition: (
         Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
+        Trim(LISTS_LEVEL, _without_lists_and_floats),
         Trim(CLEANUP_LEVEL, _with_earlier_digest, optional=True),
         Trim(CLEANUP_LEVEL, _without_cleanup),
         Trim(KEYS_LEVEL, _without_keys),

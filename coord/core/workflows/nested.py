@@ -6,6 +6,7 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.workflows.definitions import Argument, ArgumentKind, Child, Loop
+from coord.core.workflows.doubts import note_doubts_of_loop
 from coord.core.workflows.guarding import refuse_depth, refuse_nested
 from coord.core.workflows.history import note
 from coord.core.workflows.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
@@ -168,6 +169,7 @@ def _child_completed(
         node.facts = () if output is None else output.facts
     if loop is not None:
         node.committed = ctx.next_revision()
+        note_doubts_of_loop(ctx, tables, workflow, place, node, loop)
         if workflow.state in GOES_ON and not is_over(tables, workflow, loop):
             _round_ended(ctx, tables, workflow, place, node, child, loop)
             return

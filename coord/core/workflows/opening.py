@@ -7,10 +7,12 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.tasks.commands import TaskSpec
-from coord.core.tasks.commits import CommittedItem
+from coord.core.workflows.commits import drop_items
 from coord.core.workflows.computed import SLEEP, options_of, task_of_node, values_of_node
 from coord.core.workflows.definitions import Approval, Wait
+from coord.core.workflows.doubts import note_doubts
 from coord.core.workflows.facts import condition_holds, map_facts
+from coord.core.workflows.gathering import must_gather
 from coord.core.workflows.graph import NO_NODE, is_partial, needed_of
 from coord.core.workflows.guarding import (
     is_promised,
@@ -22,7 +24,7 @@ from coord.core.workflows.guarding import (
     units_of,
 )
 from coord.core.workflows.history import note
-from coord.core.workflows.items import item_count, items_between
+from coord.core.workflows.items import Row, item_counts, rows_between
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.making import make_task, needs_of_item, refuse_task, with_limits
 from coord.core.workflows.nested import start_child
@@ -70,16 +72,24 @@ def look_again(ctx: Context, tables: FlowTables, workflow: Workflow, place: int)
         open_node(ctx, tables, workflow, place)
 
 
-def open_node(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> None:
+def open_node(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, *, gathered: bool = False
+) -> None:
     """Open a node whose join holds, unless its condition does not. In a paused workflow, it waits
-    for that, and it always waits for the nodes that it needs."""
+    for that, and it always waits for the nodes that it needs. `gathered`: it is a map whose lists
+    have been gathered since its condition was found to hold."""
     node, spec = tables.node_for_edit(workflow, place), tables.graph(workflow).nodes[place]
     if node.state is not NodeState.BLOCKED or workflow.state is not WorkflowState.RUNNING:
         return
     if unended_needs(tables, workflow, place) or (workflow.turn and is_queued(workflow)):
         return
-    if spec.when is not None and not condition_holds(tables, workflow, spec.when):
-        end_node(ctx, tables, workflow, place, NodeState.SKIPPED)
+    if spec.when is not None and not gathered:
+        note_doubts(ctx, tables, workflow, place, spec.when)
+        if not condition_holds(tables, workflow, spec.when):
+            end_node(ctx, tables, workflow, place, NodeState.SKIPPED)
+            return
+    if spec.map is not None and not gathered and must_gather(tables, workflow, place, spec.map):
+        tables.jobs.append(Job(JobKind.GATHER, workflow.serial, place))
         return
     node.state = NodeState.OPEN
     workflow.open += 1
@@ -172,6 +182,7 @@ def repeat(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> 
         end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(refused))
         return
     promise_tasks(tables, workflow, 1)
+    drop_items(tables, workflow, place)
     node.iteration += 1
     node.before, node.tail_before, node.tail = node.task, node.tail, NO_NODE
     _make_single(ctx, tables, workflow, place, node, spec.does)
@@ -182,7 +193,7 @@ def _begin_map(
 ) -> None:
     spec = tables.graph(workflow).nodes[place]
     assert spec.map is not None
-    node.total, node.tasks = item_count(tables, workflow, spec.map.over), []
+    node.total, node.tasks = item_counts(tables, workflow, place)[0], []
     if not node.total:
         node.facts = map_facts(node)
         end_node(ctx, tables, workflow, place, NodeState.DONE)
@@ -210,7 +221,7 @@ def fill_map(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -
             tables.jobs.append(Job(JobKind.FILL, workflow.serial, place))
             return steps
         unit, end = len(node.tasks), min(node.next + batch, node.total)
-        items = items_between(tables, workflow, over.over, node.next, end)
+        items = rows_between(tables, workflow, place, node.next, end)
         refused = _begin_unit(ctx, tables, workflow, place, node, unit, items)
         steps += 1
         if refused is not None:
@@ -227,7 +238,7 @@ def _begin_unit(
     place: int,
     node: FlowNode,
     unit: int,
-    items: tuple[CommittedItem | None, ...],
+    items: list[Row | None],
 ) -> Rejected | None:
     """Make the task, or start the workflow, for the next items of a map. Where these are missing,
     nothing is to be done, and the result is missing, too."""
@@ -241,10 +252,12 @@ def _begin_unit(
         node.next, node.done = node.next + len(items), node.done + len(items)
         return None
     if isinstance(does, TaskSpec):
-        spec = task_of_node(ctx, tables, workflow, place, does, found[0].payload)
+        first, *others = [one.payload for one in found[0]]
+        spec = task_of_node(ctx, tables, workflow, place, does, first, others)
         if isinstance(spec, Rejected):
             return spec
-        needs = with_limits(needs_of_item(spec, found), workflow.limits)
+        every = [one for row in found for one in row]
+        needs = with_limits(needs_of_item(spec, every), workflow.limits)
         refused = refuse_task(ctx, tables, workflow, spec, needs)
         if refused is None:
             node.next += len(items)

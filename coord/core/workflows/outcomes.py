@@ -10,6 +10,7 @@ from coord.core.base.context import Context
 from coord.core.tasks.commands import OnExhausted, TaskState
 from coord.core.tasks.records import Task
 from coord.core.workflows.definitions import Loop
+from coord.core.workflows.doubts import note_doubts_of_loop
 from coord.core.workflows.effects import Trace, trace_of
 from coord.core.workflows.facts import condition_holds, map_facts
 from coord.core.workflows.history import note, touch
@@ -96,6 +97,8 @@ def settle_single(
     """End a node whose task has completed, and all nodes that this has added have ended; or go on
     with its loop."""
     loop = tables.graph(workflow).nodes[place].loop
+    if loop is not None:
+        note_doubts_of_loop(ctx, tables, workflow, place, node, loop)
     if loop is None or workflow.state not in GOES_ON or is_over(tables, workflow, loop):
         end_node(ctx, tables, workflow, place, NodeState.DONE, by=by)
     elif node.iteration >= loop.max_iterations:

@@ -17,7 +17,7 @@ from coord.core.workflows.definitions import Approval, Edge, Node, Wait
 from coord.core.workflows.graph import GONE, NO_NODE
 from coord.core.workflows.history import events_behind
 from coord.core.workflows.lookup import find_definition, find_workflow, place_here
-from coord.core.workflows.reasons import node_reason, reason_text, whole_reason
+from coord.core.workflows.reasons import no_result_reason, node_reason, reason_text, whole_reason
 from coord.core.workflows.records import EventKind, Facts, FlowNode, HandlerRun, Stored, Workflow
 from coord.core.workflows.refusals import definition_not_found, workflow_not_found
 from coord.core.workflows.results import Result, result_count, results_of, workflow_result
@@ -75,6 +75,7 @@ class WorkflowInfo(NamedTuple):
     queued: bool = False
     blocks_key: bool = False
     version: str = ""
+    no_result: str = ""
 
 
 class DefinitionInfo(NamedTuple):
@@ -150,6 +151,7 @@ def workflow_info(state: State, workflow: Workflow, *, bare: bool = False) -> Wo
         queued=is_queued(workflow),
         blocks_key=blocks_key(workflow),
         version=version_of(tables, workflow),
+        no_result=no_result_reason(state, tables, workflow) if has_result else "",
     )
 
 

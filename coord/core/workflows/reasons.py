@@ -8,6 +8,8 @@ from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of, task_id_of
 from coord.core.workflows.records import FlowNode, Reason, Why, Workflow
+from coord.core.workflows.results import without_result
+from coord.core.workflows.states import NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 
 _MAX_ERROR: Final = 500
@@ -36,6 +38,9 @@ _TEXTS: Final = {
     Why.BAD_DELAY: "cannot set {}: the value must be milliseconds or a duration, 0 to 366 days",
     Why.KEY_IN_USE: "its concurrency key was in use by workflow {}",
     Why.MADE_WAY: "it made way for workflow {}, which has the same concurrency key",
+    Why.NOT_A_LIST: "the map needs a list, but {} is missing or is not a JSON list",
+    Why.UNEQUAL_LISTS: "the lists of the map have different lengths ({}), so none of it has run",
+    Why.TOO_MANY_ITEMS: "{} exceeds the 10,000 items or 4 MiB of a map: give each item more to do",
 }
 
 
@@ -69,3 +74,16 @@ def node_reason(state: State, tables: FlowTables, workflow: Workflow, node: Flow
         return text
     latest = (int(Why.TASK), task_id_of(node.task))
     return f"{text}: {whole_reason(state, tables, workflow, latest)}"
+
+
+def no_result_reason(state: State, tables: FlowTables, workflow: Workflow) -> str:
+    """Return why a completed workflow has no result; empty for any other workflow."""
+    found = without_result(tables, workflow) if workflow.state is WorkflowState.COMPLETED else None
+    if found is None:
+        return ""
+    owner, place = found
+    node, name = tables.nodes[owner.serial, place], tables.graph(owner).nodes[place].name
+    where = "" if owner.serial == workflow.serial else f" of workflow {owner.name[1]}"
+    how = "failed" if node.state is NodeState.FAILED else f"was {node.state.name.lower()}"
+    why = node_reason(state, tables, owner, node)
+    return f"the output node {name}{where} {how}" + (f": {why}" if why else "")

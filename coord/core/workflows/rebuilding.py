@@ -16,6 +16,7 @@ from coord.core.workflows.sizes import (
     NODE_BYTES,
     event_size,
     items_size,
+    lists_size,
     outcome_size,
     results_size,
     signal_size,
@@ -105,6 +106,7 @@ def counted_size(tables: FlowTables) -> int:
     size += sum([workflow_size(one) for one in tables.workflows.values()])
     size += sum([NODE_BYTES + results_size(one.results) for one in tables.nodes.values()])
     size += sum([items_size(one) for one in tables.items.values()])
+    size += sum([lists_size(one) for one in tables.lists.values()])
     size += sum([outcome_size(one) for one in tables.outcomes.values()])
     size += sum([signal_size(one) for one in tables.signals.values()])
     size += sum([event_size(one) for one in tables.events.values()])

@@ -53,6 +53,9 @@ class Why(IntEnum):
     BAD_DELAY = 52
     KEY_IN_USE = 53  # its concurrency key, by the workflow with this id
     MADE_WAY = 54  # for the newer workflow with this id, which has the same concurrency key
+    NOT_A_LIST = 60  # what a map is to work on, with this name
+    UNEQUAL_LISTS = 61  # the lists of a map, with their lengths
+    TOO_MANY_ITEMS = 62  # in the list with this name
 
 
 Reason = tuple[int, str]
@@ -277,6 +280,8 @@ class EventKind(IntEnum):
     HANDLER_FAILED = 72
     QUEUED = 50
     ADMITTED = 51
+    FACT_MISSING = 60  # a condition was decided without this fact
+    FACT_MISTYPED = 61  # a condition has compared this fact with a value of another type
 
 
 class Event(NamedTuple):
@@ -470,11 +475,33 @@ def encode_items(at: NodeKey, items: Items) -> Row:
 
 
 def decode_items(row: GivenRow) -> tuple[NodeKey, Items]:
+    return (row[0], row[1]), _items_in(row[2])
+
+
+def _items_in(rows: GivenRow) -> Items:
     items = [
         CommittedItem(payload, key, tuple([(name, cost) for name, cost in limits]))
-        for payload, key, limits in row[2]
+        for payload, key, limits in rows
     ]
-    return (row[0], row[1]), tuple(items)
+    return tuple(items)
+
+
+class Lists(NamedTuple):
+    """The lists that a map has gathered up to the cursor `at`, or the one list that a task of a map
+    has committed. None stands for a list that is read from its node."""
+
+    at: int = 0
+    items: tuple[Items | None, ...] = ()
+
+
+def encode_lists(key: UnitKey, lists: Lists) -> Row:
+    rows = [None if one is None else tuple([tuple(item) for item in one]) for one in lists.items]
+    return (*key, lists.at, tuple(rows))
+
+
+def decode_lists(row: GivenRow) -> tuple[UnitKey, Lists]:
+    found = tuple([None if items is None else _items_in(items) for items in row[4]])
+    return (row[0], row[1], row[2]), Lists(row[3], found)
 
 
 def encode_signal(at: tuple[int, int], one: Signal) -> Row:

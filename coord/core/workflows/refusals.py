@@ -11,6 +11,7 @@ from coord.core.workflows.records import Why, Workflow
 
 COMMIT: Final = "commit"
 GUARD: Final = "guard"
+EARLY: Final = "early"
 BUSY: Final = "busy"
 RENAMED: Final = "renamed"
 OTHERS: Final = "others"
@@ -74,6 +75,18 @@ def workflow_busy(workflow: Workflow, node: str) -> Rejected:
     much is left of all workflows that it may be so."""
     return refuse(
         Reason.NODE_NOT_OPEN, ("node", node), ("of", BUSY), ("workflow", workflow.name[1])
+    )
+
+
+def too_early_to_decide(workflow: Workflow, node: str) -> Rejected:
+    """The refusal of a decision about an approval that has not opened yet."""
+    return refuse(
+        Reason.NODE_NOT_OPEN,
+        ("node", node),
+        ("of", EARLY),
+        ("state", "BLOCKED"),
+        ("wanted", "approval"),
+        ("workflow", workflow.name[1]),
     )
 
 

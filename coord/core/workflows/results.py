@@ -11,7 +11,7 @@ from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.definitions import Child
 from coord.core.workflows.graph import NO_NODE
 from coord.core.workflows.records import FlowNode, Workflow
-from coord.core.workflows.states import NodeState
+from coord.core.workflows.states import NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 
 _WITHOUT_RESULT: Final = frozenset({NodeState.FAILED, NodeState.CANCELLED, NodeState.SKIPPED})
@@ -28,7 +28,7 @@ def result_of_task(tables: FlowTables, serial: int) -> bytes | None:
 
 def has_list(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     """Return whether a node has a list of results, however long."""
-    node = tables.nodes.get((workflow.serial, _source(tables, workflow, place)))
+    node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
     if node is None:
         return False
     if node.tasks is not None or node.is_list:
@@ -36,7 +36,7 @@ def has_list(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     return node.results is not None and len(node.results) != 1
 
 
-def _source(tables: FlowTables, workflow: Workflow, place: int) -> int:
+def source_of(tables: FlowTables, workflow: Workflow, place: int) -> int:
     """Return the node that has the result of this one: itself, or the last one that its task has
     added."""
     while (node := tables.nodes.get((workflow.serial, place))) is not None:
@@ -48,7 +48,7 @@ def _source(tables: FlowTables, workflow: Workflow, place: int) -> int:
 
 def result_count(tables: FlowTables, workflow: Workflow, place: int) -> int:
     """Return how many results a node has, those included that are missing."""
-    node = tables.nodes.get((workflow.serial, _source(tables, workflow, place)))
+    node = tables.nodes.get((workflow.serial, source_of(tables, workflow, place)))
     if node is None:
         return 0
     if node.results is not None:
@@ -69,7 +69,7 @@ def results_of(
 ) -> list[Result]:
     """Return up to `limit` results of a node, from number `first` on. A map has one for each of its
     tasks."""
-    source = _source(tables, workflow, place)
+    source = source_of(tables, workflow, place)
     node = tables.nodes.get((workflow.serial, source))
     if node is None:
         return []
@@ -136,3 +136,21 @@ def workflow_results(tables: FlowTables, workflow: Workflow) -> tuple[bytes | No
     count = result_count(tables, workflow, output)
     found = tuple([one for _, one in results_of(tables, workflow, output, 0, count)])
     return found if has_list(tables, workflow, output) else found or (b"",)
+
+
+def without_result(tables: FlowTables, workflow: Workflow) -> tuple[Workflow, int] | None:
+    """Return the workflow and the place of the node that leaves a completed workflow without a
+    result, because it has failed or was skipped: the output, or the node that this takes its result
+    from."""
+    place = tables.graph(workflow).output
+    while (node := tables.nodes.get((workflow.serial, place))) is not None:
+        if node.state in _WITHOUT_RESULT:
+            return workflow, place
+        child = tables.workflows.get(node.workflow)
+        if child is not None and child.state is WorkflowState.COMPLETED:
+            workflow, place = child, tables.graph(child).output
+        elif node.results is None:
+            place = node.tail
+        else:
+            break
+    return None

@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.base.refusal import Reason
 from coord.core.base.sentences import Case, Sentence, Values
-from coord.core.workflows.refusals import BUSY, COMMIT, GUARD, OPTION, OTHERS, RENAMED
+from coord.core.workflows.refusals import BUSY, COMMIT, EARLY, GUARD, OPTION, OTHERS, RENAMED
 
 _WANTED: Final = {
     "open": "only one that has not ended is skipped or completed",
@@ -59,6 +59,14 @@ def _busy(values: Values) -> str:
     if not node:
         return f"the cluster still evaluates many workflows, perhaps {name!a} as well: try again"
     return f"workflow {name!a} is just going on from node {node!a}: try again"
+
+
+def _too_early(values: Values) -> str:
+    return (
+        f"approval {values['node']!a} of workflow {values['workflow']!a} is not open yet, so the"
+        " decision was not recorded: wait for it with 'coord workflow decide --wait', or with"
+        " wait_for_approval() in Python"
+    )
 
 
 def _already_decided(values: Values) -> str:
@@ -119,6 +127,7 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.WORKFLOW_ENDED: _workflow_ended,
     Reason.NODE_NOT_OPEN: _node_not_open,
     (Reason.NODE_NOT_OPEN, BUSY): _busy,
+    (Reason.NODE_NOT_OPEN, EARLY): _too_early,
     Reason.ALREADY_DECIDED: _already_decided,
     (Reason.IDEMPOTENCY_CONFLICT, "workflow"): _conflict,
     (Reason.PERMISSION_DENIED, OTHERS): _others_decide,

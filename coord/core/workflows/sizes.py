@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.workflows.records import Event, Items, Parts, Signal, Stored, Workflow
+from coord.core.workflows.records import Event, Items, Lists, Parts, Signal, Stored, Workflow
 
 WORKFLOW_BYTES: Final = 1_000
 NODE_BYTES: Final = 600
@@ -52,6 +52,11 @@ def items_size(items: Items) -> int:
         if key:
             size += len(key)
     return size
+
+
+def lists_size(lists: Lists) -> int:
+    """Return the size of the lists that a map has gathered, or that one of its tasks committed."""
+    return ITEM_BYTES + sum([items_size(items or ()) for items in lists.items])
 
 
 def signal_size(one: Signal) -> int:

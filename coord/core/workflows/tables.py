@@ -22,6 +22,7 @@ from coord.core.workflows.records import (
     FlowNode,
     Items,
     Job,
+    Lists,
     NodeKey,
     Signal,
     Stored,
@@ -31,6 +32,7 @@ from coord.core.workflows.records import (
     decode_event,
     decode_items,
     decode_jobs,
+    decode_lists,
     decode_node,
     decode_outcome,
     decode_signal,
@@ -40,6 +42,7 @@ from coord.core.workflows.records import (
     encode_event,
     encode_items,
     encode_jobs,
+    encode_lists,
     encode_node,
     encode_outcome,
     encode_signal,
@@ -72,6 +75,7 @@ class FlowTables:
         "journals",
         "left",
         "lines",
+        "lists",
         "locks",
         "nodes",
         "outcomes",
@@ -102,6 +106,10 @@ class FlowTables:
         # What nodes have committed for maps.
         self.items: Table[NodeKey, Items] = Table(
             "workflow_items", encode_items, decode_items, place=540
+        )
+        # What maps have gathered, and what the tasks of maps have committed.
+        self.lists: Table[UnitKey, Lists] = Table(
+            "workflow_lists", encode_lists, decode_lists, place=545
         )
         self.signals: Table[tuple[int, int], Signal] = Table(
             "workflow_signals", encode_signal, decode_signal, place=550
@@ -136,6 +144,7 @@ class FlowTables:
             self.nodes,
             self.added,
             self.items,
+            self.lists,
             self.signals,
             self.events,
             self.left,

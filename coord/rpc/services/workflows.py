@@ -20,7 +20,7 @@ from coord.core.tasks.queries import check_held
 from coord.core.workflows import queries
 from coord.core.workflows.access import span_of_definition, span_of_workflow, works_on
 from coord.core.workflows.attributes import Between, Ranges
-from coord.core.workflows.checking import check_facts
+from coord.core.workflows.checking import check_attributes
 from coord.core.workflows.explain import explain_workflow
 from coord.core.workflows.records import Facts
 from coord.core.workflows.states import WorkflowState
@@ -262,7 +262,7 @@ def _ranges_wanted(request: pb.ListWorkflowsRequest) -> Ranges:
 def _range(name: str, wanted: pb.FactRange) -> Between:
     low, high = value_in(wanted.low), value_in(wanted.high)
     given = [value for value in (low, high) if value is not None]
-    checked(check_facts("ranges", tuple([(name, value) for value in given])))
+    checked(check_attributes("ranges", tuple([(name, value) for value in given])))
     kinds = {type(value) for value in given}
     if kinds == {int}:
         return Between(int, low, high)
@@ -278,5 +278,5 @@ def _attributes_wanted(request: pb.ListWorkflowsRequest) -> Facts:
         attributes = facts_in(request.attributes)
     except CodecError as error:
         raise errors.invalid(str(error), "attributes") from error
-    checked(check_facts("attributes", attributes))
+    checked(check_attributes("attributes", attributes))
     return attributes

@@ -219,6 +219,9 @@ async def test_a_command_leaves_facts_and_items_to_its_workflow() -> None:
         items=[pb.MapItem(payload=b'"a"'), pb.MapItem(payload=b'"b"')],
         facts={"n": pb.FactValue(number=2), "ok": pb.FactValue(flag=True)},
     )
-    wrong = """echo '@agentnode {"facts": {"n": 0.5}}' >&2"""
+    wrong = """echo '@agentnode {"facts": {"n": [1]}}' >&2"""
     task = await run_one(shell(wrong), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
-    assert "the fact 'n' is 0.5" in task.errors[0][0]
+    assert "the fact 'n' is [1]" in task.errors[0][0]
+    wrong = """echo '@agentnode {"items": "a.txt"}' >&2"""
+    task = await run_one(shell(wrong), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
+    assert "items is one str" in task.errors[0][0]

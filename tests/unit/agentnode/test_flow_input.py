@@ -275,8 +275,8 @@ async def test_outside_of_a_workflow_only_the_value_counts() -> None:
     ("result", "said"),
     [
         (
-            Result(1, facts={"share": 0.5}),
-            "the fact 'share' is 0.5: facts are texts of up to",
+            Result(1, facts={"share": float("nan")}),
+            "the fact 'share' is NaN: facts are texts of up to",
         ),
         (Result(1, facts={str(n): n for n in range(33)}), "at most 32 facts, not 33"),
         (Result(1, items=range(10_001)), "at most 10000 items: give each more to do"),

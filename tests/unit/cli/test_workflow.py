@@ -153,6 +153,32 @@ def test_every_mistake_of_a_file_is_told_with_its_place(cli: Cli, tmp_path: Path
     assert cli.client.calls == []
 
 
+def test_a_warning_does_not_stop_a_file(cli: Cli, tmp_path: Path) -> None:
+    path = tmp_path / "pay.yaml"
+    path.write_text("name: pay\nnodes:\n  boss: {approve: {}}\n  wire: {queue: q, after: [boss]}")
+    said = f"{path}:4:27: warning: 'wire' follows the approval 'boss'"
+    assert said in cli("workflow", "validate", str(path)).out
+    assert said in cli("workflow", "start", str(path)).err
+    shown = json.loads(cli("workflow", "validate", str(path), "-o", "json").out)
+    assert (shown["valid"], [one["line"] for one in shown["warnings"]]) == (True, [4])
+
+
+def test_a_decision_can_wait_for_its_approval(cli: Cli) -> None:
+    node = WorkflowNode("ok", NodeState.DONE, kind="approve")
+    cli.client.replies["workflows.wait_for_approval"] = node
+    cli.client.replies["workflows.decide"] = NodeState.DONE
+    cli.client.replies["workflows.get"] = workflow(nodes=(node,))
+    cli("workflow", "decide", "r1", "ok", "--approve", "--wait")
+    called = [call[0] for call in cli.client.calls[:2]]
+    assert called == ["workflows.wait_for_approval", "workflows.decide"]
+
+
+def test_a_fact_is_a_float_on_request(cli: Cli) -> None:
+    cli.client.replies["workflows.complete"] = NodeState.DONE
+    cli("workflow", "complete", "r1", "a", "--fact", "score:=0.5", "--fact", "version=1.5")
+    assert cli.client.calls[0][2]["facts"] == {"score": 0.5, "version": "1.5"}
+
+
 def test_a_correct_file(cli: Cli, file: str) -> None:
     result = cli("workflow", "validate", file)
     assert (result.code, result.out) == (0, f"{file}: workflow research with 2 nodes is valid\n")

@@ -36,9 +36,10 @@ async def test_the_workflows_of_the_page_run(
     cluster.work(module.agent)
     handle = await module.answer.start("why is that")
     assert await handle.result() == "WHY IN EN; IS IN EN; THAT IN EN"
-    started = await module.research.start("raft", id="research-42")
-    await cluster.advance(5)
-    assert await module.run() == await started.result()
+    assert await module.run() == "A PLAN ABOUT RAFT, FROM 5 PAGES"
+    handle = await module.review.start("text")
+    await handle.decide("editor", approve=False)
+    assert await handle.result() == "archived: text"
 
 
 def test_every_method_is_named() -> None:

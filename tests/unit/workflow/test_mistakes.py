@@ -94,10 +94,10 @@ NODES = [
         "there is no comparison 'equal'; did you mean 'equals'?",
     ),
     (
-        "fraction",
-        "{queue: a, after: [first], when: {fact: first.x, equals: 0.5}}",
-        "0.5",
-        "a fact is a short text, a whole number, true or false, not 0.5",
+        "list as a fact",
+        "{queue: a, after: [first], when: {fact: first.x, equals: [0.5]}}",
+        "[0.5]",
+        "a fact is a short text, a finite number, true or false, not [0.5]",
     ),
     (
         "order of flags",
@@ -327,7 +327,7 @@ WHOLE = [
         "  b: {queue: q, after: [a], when: {fact: a.n, equals: 1}}\n"
         "  c: {queue: q, after: [a], when: {fact: a.n, equals: one}}",
         "5:35",
-        "a.n is compared with a whole number elsewhere, and here with a text",
+        "a.n is compared with a number elsewhere, and here with a text",
     ),
     (
         "fact of a wait",

@@ -200,7 +200,7 @@ MISTAKES: dict[str, tuple[Callable[..., Any], str]] = {
     "unknown argument": (lambda topic: make_plan.node(topic, words=3), "unexpected keyword"),
     "wrong constant": (lambda topic: make_plan.node(5), "valid string"),
     "wrong constant beside": (lambda topic: publish.node(topic, 5), "'title' cannot be sent"),
-    "not items": (lambda topic: read_page.map(make_plan.node(topic)), "as plan.items, not <node"),
+    "not items": (lambda topic: read_page.map(make_plan.node(topic).done), "a map works on a list"),
     "key": (
         lambda topic: mail.options(fairness=lambda user: user.lower()).node(topic, "x"),
         "mail.options(concurrency_key=...)",

@@ -1,0 +1,87 @@
+"""Slices of JSON text: the elements of a list, and the value at a path.
+
+Values are cut out, never encoded again, so they keep their bytes. The outcome depends on the text
+alone: the two limits of the interpreter that differ between nodes, those on recursion and on the
+digits of integers, are never reached."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from json import JSONDecoder
+from json.decoder import WHITESPACE  # type: ignore[attr-defined]
+from typing import Final
+
+from coord.core.workflows.json_values import is_too_deep
+
+_DECODER: Final = JSONDecoder(parse_int=float)
+
+
+def is_list(data: bytes) -> bool:
+    """Return whether JSON text begins as a list does."""
+    return data.lstrip()[:1] == b"["
+
+
+def is_null(data: bytes) -> bool:
+    """Return whether JSON text is null or empty."""
+    return data.strip() in {b"", b"null"}
+
+
+def elements_of(data: bytes, limit: int) -> list[bytes] | None:
+    """Return the first `limit` elements of a JSON list; None if the text is not a list."""
+    if not is_list(data) or is_too_deep(data):
+        return None
+    try:
+        return [value.encode() for _, value in islice(_members(data.decode()), limit)]
+    except ValueError:
+        return None
+
+
+def value_at(data: bytes, path: str) -> bytes | None:
+    """Return the value at a dotted path; None if there is none. A field whose name is the whole
+    path takes precedence, and numbers index lists."""
+    if is_too_deep(data):
+        return None
+    try:
+        text = data.decode()
+        while path not in (members := dict(_members(text))):
+            step, dot, path = path.partition(".")
+            if not dot or step not in members:
+                return None
+            text = members[step]
+    except ValueError:
+        return None
+    return members[path].encode()
+
+
+def _members(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the names and texts of the members of an object, or the indexes and texts of the
+    elements of a list. Raises ValueError for any other text."""
+    text = text.strip(" \t\r\n")
+    if text[:1] + text[-1:] not in {"[]", "{}"}:
+        raise ValueError("neither a list nor an object")
+    at, last, index = _after_space(text, 1), len(text) - 1, 0
+    while at < last:
+        at = _after(",", text, at) if index else at
+        name = str(index)
+        if text[0] == "{":
+            name, at = _DECODER.raw_decode(text, at)
+            if not isinstance(name, str):
+                raise ValueError("a name is not a string")
+            at = _after(":", text, _after_space(text, at))
+        end = _DECODER.raw_decode(text, at)[1]
+        if end > last:
+            raise ValueError("the closing bracket is missing")
+        yield name, text[at:end]
+        at, index = _after_space(text, end), index + 1
+
+
+def _after(sign: str, text: str, at: int) -> int:
+    if text[at : at + 1] != sign:
+        raise ValueError(f"{sign} is missing")
+    return _after_space(text, at + 1)
+
+
+def _after_space(text: str, at: int) -> int:
+    end: int = WHITESPACE.match(text, at).end()
+    return end

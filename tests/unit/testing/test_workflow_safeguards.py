@@ -1,0 +1,264 @@
+"""A graph does what it appears to do, or its author is told."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from agentnode import (
+    Agent,
+    Context,
+    DefinitionWarning,
+    PermanentError,
+    Result,
+    approve,
+    delay,
+    wait_for,
+)
+from agentnode.sdk.workflow import WorkflowFunction
+from coord.client import (
+    DeadlineError,
+    FailedPreconditionError,
+    NotFoundError,
+    WorkflowFailedError,
+)
+from coord.testing import LocalCluster
+from coord.workflow.builder import WorkflowBuilder
+from coord.workflow.files import read_text
+
+agent = Agent(queue="q")
+
+
+@agent.task()
+async def pay(what: Any = "paid") -> Any:
+    return what
+
+
+@agent.task()
+async def rate(score: Any) -> Result[Any]:
+    return Result(score, facts={"score": score})
+
+
+@agent.task()
+async def broken() -> Any:
+    raise PermanentError("out of order")
+
+
+@agent.task()
+async def windowed(item: int, window: int = 0) -> None: ...
+
+
+@agent.task()
+async def ask_later(ctx: Context) -> None:
+    await ctx.sleep(1_000)
+    ctx.spawn(approve, "boss", question="Really?")
+
+
+def flow_of(function: Callable[..., Any]) -> WorkflowFunction[..., Any]:
+    return Agent().workflow(name="flow")(function)
+
+
+@pytest.mark.parametrize(("approved", "score"), [(True, 1), (True, 0), (False, 1)])
+async def test_all_conditions_apply(cluster: LocalCluster, approved: bool, score: int) -> None:
+    def flow() -> Any:
+        return pay.node().when(approve("boss").approved).when(rate.node(score).facts["score"] > 0)
+
+    cluster.work(agent)
+    handle = await flow_of(flow).start()
+    await handle.decide("boss", approved)
+    if approved and score:
+        assert await handle.result() == "paid"
+    else:
+        with pytest.raises(WorkflowFailedError, match="the output node pay was skipped"):
+            await handle.result()
+
+
+def loop_twice() -> None:
+    node = rate.node(1)
+    node.loop(until=node.facts["a"], max_iterations=2).loop(until=node.facts["b"], max_iterations=2)
+
+
+REJECTED: dict[str, tuple[Callable[..., Any], str]] = {
+    "compensate": (
+        lambda: pay.node().compensate(pay).compensate(rate),
+        r"compensate\(\) is called",
+    ),
+    "loop": (loop_twice, r"loop\(\) is called twice"),
+    "map": (lambda: pay.map([1]).map([2]), r"map\(\) is called twice"),
+    "join": (lambda: pay.node().join("any").join("all"), r"join\(\) is called twice"),
+    "input": (lambda: pay.node().input(1).input(2), r"input\(\) is called twice"),
+    "args": (lambda: pay.node().args(1).input(2), "has args already"),
+    "condition": (lambda: pay.node().when(approve("a").facts["rejected"]), "no fact 'rejected'"),
+    "argument": (lambda: pay.node(approve("a").facts["aproved"]), "did you mean 'approved'"),
+    "not finite": (lambda: pay.node().when(rate.node(1).facts["s"] < float("inf")), "finite"),
+}
+
+
+@pytest.mark.parametrize(("function", "said"), REJECTED.values(), ids=REJECTED.keys())
+def test_what_cannot_apply_is_rejected(function: Callable[..., Any], said: str) -> None:
+    with pytest.raises(ValueError, match=said):
+        _ = flow_of(function).definition
+
+
+WARNED: dict[str, tuple[Callable[..., Any], str]] = {
+    "after": (lambda: pay.node().after(approve("boss")), r"Add `\.when\(boss.approved\)`"),
+    "answer": (lambda: pay.node(approve("boss")), "also runs after a rejection"),
+    "other fact": (lambda: pay.node().when(approve("a").decided_by == "ann"), "ignores"),
+    "signal": (lambda: pay.node().when(wait_for("paid").facts["signal"] == "payd"), "mean 'paid'"),
+    "approval": (lambda: approve("a", on_timeout="reject"), "no timeout"),
+    "wait": (lambda: wait_for("a", on_timeout="go_on"), "no timeout"),
+    "key": (lambda: pay.options(idempotency_key="k").node(), "idempotency_key of 'pay' has no"),
+    "window": (lambda: windowed.map([1], window=5), "window= is an option of the map"),
+}
+
+
+@pytest.mark.parametrize(("function", "said"), WARNED.values(), ids=WARNED.keys())
+def test_what_misleads_is_warned_about(function: Callable[..., Any], said: str) -> None:
+    with pytest.warns(DefinitionWarning, match=said) as warned:
+        _ = flow_of(function).definition
+    assert [one.filename for one in warned] == [__file__]
+
+
+def test_a_decision_that_is_used_needs_no_warning() -> None:
+    def flow() -> None:
+        boss = approve("boss", roles="manager")
+        paid = pay.node().when(boss.approved)
+        pay.node(paid).after(boss)
+        pay.node(boss.approved)
+        pay.node().when(boss.approved.present)
+        pay.node().after(boss.failed)
+
+    bundle = flow_of(flow).definition
+    assert not bundle.warnings
+    assert bundle.definition.nodes[0].approve.roles == ["manager"]
+
+
+async def test_files_and_the_builder_warn_too(cluster: LocalCluster) -> None:
+    text = "name: w\nnodes:\n  boss: {approve: {}}\n  pay: {queue: q, after: [boss]}"
+    (problem,) = read_text(text).warnings
+    assert problem.line == 4
+    assert "when: {fact: boss.approved, equals: true}" in problem.message
+    flow = WorkflowBuilder("w")
+    flow.task("pay", queue="q").after(flow.approve("boss"))
+    with pytest.warns(DefinitionWarning):
+        assert flow.build().digest == read_text(text).digest
+    nodes = {"boss": {"approve": {}}, "pay": {"queue": "q", "after": "boss"}}
+    with pytest.warns(DefinitionWarning):
+        await cluster.client.workflows.put({"name": "w", "nodes": nodes})
+
+
+def handled(node: Any) -> Any:
+    pay.node().after(node.failed)
+    return node
+
+
+def skipped(node: Any) -> Any:
+    return node.when(rate.node(0).facts["score"] > 0)
+
+
+@pytest.mark.parametrize(
+    ("function", "said"),
+    [
+        (lambda: handled(broken.node()), "broken failed: .*out of order"),
+        (lambda: skipped(pay.map([1])), "pay was skipped"),
+        (lambda: flow_of(lambda: skipped(pay.node())).node(), "pay of workflow w/flow was skipped"),
+    ],
+)
+async def test_an_output_without_a_result_raises(
+    cluster: LocalCluster, function: Callable[..., Any], said: str
+) -> None:
+    cluster.work(agent)
+    handle = await flow_of(function).start(id="w")
+    with pytest.raises(WorkflowFailedError, match=said):
+        await handle.result()
+    with pytest.raises(WorkflowFailedError, match=said):
+        await cluster.client.workflows.result("w")
+
+
+async def test_none_is_a_result(cluster: LocalCluster) -> None:
+    cluster.work(agent)
+    assert await (await flow_of(lambda: pay.node(None)).start()).result() is None
+    assert await (await flow_of(lambda: delay(5)).start()).result() is None
+
+
+@pytest.mark.parametrize(
+    ("condition", "event", "said"),
+    [
+        (lambda facts: facts["scroe"] > 0, "FACT_MISSING", "without setting (its facts: score)"),
+        (lambda facts: ~facts["late"], "FACT_MISSING", "uses the fact rate.late"),
+        (lambda facts: facts["score"], "FACT_MISTYPED", "with True, but the fact is 1"),
+        (lambda facts: facts["late"].present & facts["late"], None, ""),
+    ],
+)
+async def test_an_unusable_fact_is_reported(
+    cluster: LocalCluster, condition: Callable[[Any], Any], event: str | None, said: str
+) -> None:
+    cluster.work(agent)
+    handle = await flow_of(lambda: pay.node().when(condition(rate.node(1).facts))).start()
+    await cluster.settle()
+    events = [(one.kind, one.node) for one in await handle.history() if "FACT" in one.kind]
+    assert events == ([(event, "pay")] if event else [])
+    assert [said in one.reason for one in (await handle.explain()).nodes] == [True] * len(events)
+
+
+async def test_a_loop_reports_a_fact_that_it_never_sets(cluster: LocalCluster) -> None:
+    def flow() -> Any:
+        node = rate.node(1)
+        return node.loop(until=node.facts["good"], max_iterations=2)
+
+    cluster.work(agent)
+    handle = await flow_of(flow).start()
+    await cluster.settle()
+    assert "rate.good" in [one.detail for one in await handle.history()]
+    assert "rate.good" in (await handle.explain()).nodes[0].reason
+
+
+@pytest.mark.parametrize(
+    ("score", "ran"), [(0.75, ["a"]), (1, ["a", "b"]), (1.0, ["a", "b"]), (0, [])]
+)
+async def test_floats_compare_with_integers(
+    cluster: LocalCluster, score: float, ran: list[str]
+) -> None:
+    def flow() -> Any:
+        fact = rate.node(score).facts["score"]
+        pay.node().named("a").when(fact > 0.5)
+        pay.node().named("b").when(fact == 1)
+        return pay.node(fact)
+
+    cluster.work(agent)
+    handle = await flow_of(flow).start()
+    assert repr(await handle.result()) == repr(score)
+    info = await handle.info()
+    assert [name for name in "ab" if str(info.node(name).state) == "done"] == ran
+    assert info.node("rate").facts == {"score": score}
+
+
+async def test_an_early_decision_is_rejected_and_can_wait(cluster: LocalCluster) -> None:
+    def flow() -> Any:
+        boss = approve("boss", question="Pay?").after(delay(60_000))
+        approve("auditor").when(~boss.approved)
+        return pay.node().when(boss.approved)
+
+    cluster.work(agent)
+    handle = await flow_of(flow).start()
+    with pytest.raises(FailedPreconditionError, match=r"not open yet.*wait_for_approval"):
+        await handle.decide("boss")
+    with pytest.raises(DeadlineError):
+        await handle.wait_for_approval("boss", timeout_ms=10)
+    with pytest.raises(NotFoundError, match="did you mean 'boss'"):
+        await handle.wait_for_approval("bos")
+    with pytest.raises(FailedPreconditionError, match="is not an approval"):
+        await handle.wait_for_approval("pay")
+    assert (await handle.wait_for_approval("boss")).question == "Pay?"
+    await handle.decide("boss")
+    with pytest.raises(FailedPreconditionError, match="is skipped"):
+        await handle.wait_for_approval("auditor")
+    assert await handle.result() == "paid"
+
+
+async def test_one_can_wait_for_an_approval_that_a_task_adds(cluster: LocalCluster) -> None:
+    cluster.work(agent)
+    handle = await flow_of(lambda: ask_later.node().named("ask")).start()
+    assert (await handle.wait_for_approval("ask/boss")).question == "Really?"
