@@ -5,16 +5,13 @@ from __future__ import annotations
 import builtins
 import uuid
 from collections.abc import AsyncGenerator, Iterable, Mapping
-from dataclasses import replace
 from typing import Any, Final
 
-from coord import clock
 from coord.client.context import ClientContext
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
-from coord.client.transport.errors import DeadlineError, FailedPreconditionError, NotFoundError
-from coord.client.transport.retry import Deadline, end_of_wait
+from coord.client.transport.errors import FailedPreconditionError, NotFoundError
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
 from coord.client.values import data_of
@@ -32,7 +29,6 @@ from coord.client.workflow_types import (
     WorkflowState,
 )
 from coord.client.workflows import methods
-from coord.client.workflows.approvals import open_approval
 from coord.client.workflows.convert import (
     definition_from,
     event_from,
@@ -51,12 +47,12 @@ from coord.client.workflows.definitions import (
 )
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.upgrading import Upgrade
+from coord.client.workflows.waiting import Waiter
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
 
 _PAGE: Final = 1_000
-_LONGEST_PAUSE_MS: Final = 2_000  # of a watch
 _RETRIED_AT_ONCE: Final = 200  # dead tasks of one node
 
 
@@ -260,12 +256,7 @@ class Workflows:
         (default: any time) it is returned as it is: look at `finished`. `timeout_ms` is the time in
         which a node must answer. Raises NotFoundError when the workflow is not known. With
         `for_handlers`, also wait until its handlers `on_failure` and `on_exit` have finished."""
-        end = end_of_wait(wait_ms)
-        while True:
-            found = await self._wait(workflow_id, 0, end, timeout_ms, for_handlers=for_handlers)
-            is_done = found.cleaned_up if for_handlers else found.finished
-            if is_done or (end is not None and end.remaining_ms <= 0):
-                return found
+        return await Waiter(self._core, workflow_id, timeout_ms).end(wait_ms, for_handlers)
 
     async def watch(
         self, workflow_id: str, *, interval_ms: int = 200, timeout_ms: int | None = None
@@ -274,19 +265,11 @@ class Workflows:
         has ended. Changes within `interval_ms` come together, and those of a large workflow within
         a millisecond for each of its nodes. Raises NotFoundError when the workflow is not known. If
         it is deleted as soon as it has ended, its end comes with the nodes as they were before."""
+        waiter = Waiter(self._core, workflow_id, timeout_ms)
         found = await self.get(workflow_id, timeout_ms=timeout_ms)
         while not found.finished:
             yield found
-            pause_ms = max(interval_ms, min(found.node_count, _LONGEST_PAUSE_MS))
-            seen = await self.wait(workflow_id, wait_ms=pause_ms, timeout_ms=timeout_ms)
-            while seen.mod_revision <= found.mod_revision:
-                seen = await self._wait(workflow_id, found.mod_revision, None, timeout_ms)
-            try:
-                found = await self.get(workflow_id, timeout_ms=timeout_ms)
-            except NotFoundError:
-                if not seen.finished:
-                    raise
-                found = replace(seen, nodes=found.nodes)
+            found = await waiter.next_state(self.get, found, interval_ms)
         yield found
 
     async def result(
@@ -438,15 +421,7 @@ class Workflows:
         question. Raises FailedPreconditionError when it has ended or was skipped, NotFoundError
         when there is no such node and no task can add it, and DeadlineError after `wait_ms`
         (default: any time)."""
-        end = end_of_wait(wait_ms)
-        while True:
-            found = await self.get(workflow_id, timeout_ms=timeout_ms)
-            if (approval := open_approval(found, node)) is not None:
-                return approval
-            if end is not None and end.remaining_ms <= 0:
-                message = f"approval {node!r} of workflow {workflow_id} did not open in time"
-                raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
-            await self._wait(workflow_id, found.mod_revision, end, timeout_ms)
+        return await Waiter(self._core, workflow_id, timeout_ms).approval(self.get, node, wait_ms)
 
     async def decide(
         self,
@@ -577,19 +552,6 @@ class Workflows:
         only returns the matches. `timeout_ms` bounds each of the calls that this takes."""
         upgrade = Upgrade(self._core, self, definition, timeout_ms)
         return await upgrade.apply_to_all(state, attributes, dry_run=dry_run)
-
-    async def _wait(
-        self, workflow_id: str, after: int, end: Deadline | None, timeout_ms: int | None, **kw: Any
-    ) -> Workflow:
-        """Wait at a node for a change after a revision, or for the end, but not for long."""
-        wait_ms = clock.poll_ms()
-        if end is not None:
-            wait_ms = max(0, min(wait_ms, end.remaining_ms))
-        request = pb.WaitWorkflowRequest(
-            id=workflow_id, after_revision=after, wait_ms=wait_ms, without_nodes=True, **kw
-        )
-        reply = await self._core.read(methods.WAIT_WORKFLOW, request, timeout_ms, wait_ms=wait_ms)
-        return workflow_from(reply.workflow)
 
     async def _control(
         self,

@@ -1,0 +1,100 @@
+"""Waits for a workflow: for its end, for its next change, or for an approval to open."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from typing import Final
+
+from coord import clock
+from coord.client.context import ClientContext
+from coord.client.transport.errors import DeadlineError, FailedPreconditionError, NotFoundError
+from coord.client.transport.retry import Deadline, end_of_wait
+from coord.client.workflow_types import NodeState, Workflow, WorkflowNode
+from coord.client.workflows import methods
+from coord.client.workflows.convert import workflow_from
+from coord.pb import workflow_pb2 as pb
+from coord.workflow.problems import did_you_mean
+
+_LONGEST_PAUSE_MS: Final = 2_000  # of a watch
+
+Get = Callable[..., Awaitable[Workflow]]
+"""`Workflows.get`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Waiter:
+    """The waits for one workflow. `timeout_ms` is the time in which a node must answer."""
+
+    core: ClientContext
+    workflow_id: str
+    timeout_ms: int | None
+
+    async def end(self, wait_ms: int | None, for_handlers: bool = False) -> Workflow:
+        """Return the workflow without its nodes once it has ended, or after `wait_ms`."""
+        end = end_of_wait(wait_ms)
+        while True:
+            found = await self._poll(0, end, for_handlers)
+            is_done = found.cleaned_up if for_handlers else found.finished
+            if is_done or (end is not None and end.remaining_ms <= 0):
+                return found
+
+    async def next_state(self, get: Get, known: Workflow, interval_ms: int) -> Workflow:
+        """Return the workflow with its nodes once it has changed, but not before the interval has
+        passed unless it ends."""
+        seen = await self.end(max(interval_ms, min(known.node_count, _LONGEST_PAUSE_MS)))
+        while seen.mod_revision <= known.mod_revision:
+            seen = await self._poll(known.mod_revision, None)
+        try:
+            return await get(self.workflow_id, timeout_ms=self.timeout_ms)
+        except NotFoundError:
+            if not seen.finished:
+                raise
+            return replace(seen, nodes=known.nodes)
+
+    async def approval(self, get: Get, name: str, wait_ms: int | None) -> WorkflowNode:
+        """Return an approval once it is open. Raises DeadlineError after `wait_ms`."""
+        end, found = end_of_wait(wait_ms), await get(self.workflow_id, timeout_ms=self.timeout_ms)
+        while (approval := _open_approval(found, name)) is None:
+            if end is not None and end.remaining_ms <= 0:
+                message = f"approval {name!r} of workflow {self.workflow_id} did not open in time"
+                raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+            await self._poll(found.mod_revision, end)
+            found = await get(self.workflow_id, timeout_ms=self.timeout_ms)
+        return approval
+
+    async def _poll(self, after: int, end: Deadline | None, for_handlers: bool = False) -> Workflow:
+        """Wait at a node for a change after a revision, or for the end, but not for long."""
+        wait_ms = clock.poll_ms()
+        if end is not None:
+            wait_ms = max(0, min(wait_ms, end.remaining_ms))
+        request = pb.WaitWorkflowRequest(
+            id=self.workflow_id,
+            after_revision=after,
+            wait_ms=wait_ms,
+            without_nodes=True,
+            for_handlers=for_handlers,
+        )
+        read = self.core.read(methods.WAIT_WORKFLOW, request, self.timeout_ms, wait_ms=wait_ms)
+        return workflow_from((await read).workflow)
+
+
+def _open_approval(workflow: Workflow, name: str) -> WorkflowNode | None:
+    """Return an approval if it is open, and None if it may still open. Raises NotFoundError or
+    FailedPreconditionError if it cannot."""
+    nodes, where = {node.name: node for node in workflow.nodes}, f"workflow {workflow.workflow_id}"
+    node = nodes.get(name)
+    if node is None:
+        adders = [one for one in workflow.nodes if name.startswith(f"{one.name}/")]
+        if adders and all(one.state.may_run and one.kind != "workflow" for one in adders):
+            return None
+        approvals = [one.name for one in workflow.nodes if one.kind == "approve"]
+        text = f"{where} has no node {name!r}{did_you_mean(name, approvals)}"
+        raise NotFoundError(text, "NODE_NOT_FOUND")
+    if node.kind != "approve":
+        text = f"node {name!r} of {where} is not an approval"
+        raise FailedPreconditionError(text, "NODE_NOT_OPEN")
+    if node.state not in {NodeState.BLOCKED, NodeState.OPEN}:
+        text = f"approval {name!r} of {where} is {node.state}, so it takes no decisions"
+        raise FailedPreconditionError(text, "NODE_NOT_OPEN")
+    return node if node.state is NodeState.OPEN else None
