@@ -29,7 +29,7 @@ def list_deployments(state: State, namespace: str) -> list[DeploymentInfo]:
     requires one explicitly or was retried after its version was evicted, come last."""
     versions = _tables(state).versions
     known = sorted(versions.of_namespace(namespace), key=lambda one: one.create_revision)
-    rows = [(one.name[1], tuple(sorted(one.queues)), one.share) for one in known]
+    rows = [(one.name[1], tuple(sorted(one.types)), one.share) for one in known]
     used = islice(versions.uses.get(namespace, ()), _MAX_LOOKED_AT)
     others = [name for name in used if (namespace, name) not in versions.known]
     rows += [(name, (), 0) for name in nsmallest(MAX_VERSIONS, others)]

@@ -10,7 +10,7 @@ A version never affects a task that it does not handle, so applications can shar
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Thing, Verb
@@ -26,7 +26,7 @@ VERSION_LABEL: Final = "coord/version"
 MAX_VERSIONS: Final = 100  # of one namespace
 MAX_ALL_VERSIONS: Final = 2_000
 MAX_QUEUES: Final = 128  # of one version
-MAX_TYPES: Final = 2_000  # of one version
+MAX_HANDLED: Final = 10_000  # pairs of a queue and a task type, of one version
 IDLE_VERSIONS_KEPT: Final = 10  # of one namespace
 
 _VERSION_BYTES: Final = 1_000
@@ -48,27 +48,26 @@ class Version:
 
     name: Name
     create_revision: int
-    queues: frozenset[str] = frozenset()
-    types: frozenset[str] = frozenset()
+    types: dict[str, frozenset[str]] = field(default_factory=dict)  # of tasks, by queue
     share: int = 0
     started: int = 0
     set_revision: int = 0
 
     def handles(self, queue: str, kind: str) -> bool:
         """Return whether tasks of this queue and type are for this version's application."""
-        return queue in self.queues and kind in self.types
+        return kind in self.types.get(queue, ())
 
     def overlaps(self, other: Version) -> bool:
         """Return whether both belong to one application. Every worker with a single handler takes
         tasks without a type, so those say little."""
-        if self.queues.isdisjoint(other.queues):
-            return False
-        return self.types == other.types or any(self.types & other.types)
+        pairs = [(own, other.types[at]) for at, own in self.types.items() if at in other.types]
+        return any(own == theirs or any(own & theirs) for own, theirs in pairs)
 
     @property
     def size(self) -> int:
         """The bytes that it takes."""
-        return _VERSION_BYTES + sum([ITEM_BYTES + len(one) for one in (*self.queues, *self.types)])
+        names = [name for queue, types in self.types.items() for name in (queue, *types)]
+        return _VERSION_BYTES + sum([ITEM_BYTES + len(name) for name in names])
 
 
 @dataclass(slots=True)
@@ -152,21 +151,20 @@ class Versions:
         count: otherwise it could have the tasks of others pinned."""
         name, caller = ctx.name(declared.name), ctx.caller
         known = self.known.get(name)
-        queues = frozenset() if known is None else known.queues
+        version, wanted = known or Version(name, ctx.revision + 1), frozenset(declared.types)
         added = [
             queue
-            for queue in declared.queues
-            if queue not in queues
+            for queue in dict.fromkeys(declared.queues)
+            if not wanted <= version.types.get(queue, frozenset())
             and (caller is None or caller.may(verb, Thing.QUEUE, ctx.name(queue)))
         ]
-        if known is not None and not added and known.types.issuperset(declared.types):
+        if known is not None and not added:
             return known
-        version = known or Version(name, ctx.revision + 1)
-        queues, types = queues.union(added), version.types.union(declared.types)
-        if len(queues) > MAX_QUEUES:
+        if len(version.types.keys() | added) > MAX_QUEUES:
             return limit_exceeded("queues_of_one_version", MAX_QUEUES)
-        if len(types) > MAX_TYPES:
-            return limit_exceeded("task_types_of_one_version", MAX_TYPES)
+        types = version.types | {one: wanted.union(version.types.get(one, ())) for one in added}
+        if sum([len(one) for one in types.values()]) > MAX_HANDLED:
+            return limit_exceeded("pairs_of_a_queue_and_a_task_type_in_one_version", MAX_HANDLED)
         if known is None:
             refused = self._make_room(name[0])
             if refused is not None:
@@ -175,7 +173,7 @@ class Versions:
             self.exist = True
         else:
             self.size -= self.known.edit(name).size
-        version.queues, version.types = queues, types
+        version.types = types
         self.size += version.size
         ctx.next_revision()
         return version
@@ -218,11 +216,12 @@ def _is_pin(term: Term) -> bool:
 
 
 def _encode(_: Name, one: Version) -> Row:
-    handles = (tuple(sorted(one.queues)), tuple(sorted(one.types)))
+    types = tuple([(queue, tuple(sorted(one.types[queue]))) for queue in sorted(one.types)])
     shares = (one.share, one.started, one.set_revision)
-    return (name_row(one.name), one.create_revision, *handles, *shares)
+    return (name_row(one.name), one.create_revision, types, *shares)
 
 
 def _decode(row: GivenRow) -> tuple[Name, Version]:
     name = name_in_row(row[0])
-    return name, Version(name, row[1], frozenset(row[2]), frozenset(row[3]), *row[4:])
+    types = {queue: frozenset(names) for queue, names in row[2]}
+    return name, Version(name, row[1], types, *row[3:])

@@ -59,7 +59,7 @@ from coord.core.tasks.transitions import (
     wait_or_ready,
 )
 from coord.core.tasks.turns import blocks_key
-from coord.core.tasks.versioning import declare_submitter, pinned_needs, version_of_parent
+from coord.core.tasks.versioning import admit_versions, pinned_needs, version_of_parent
 
 DEFAULT_OPTIONS: Final = TaskOptions(
     max_attempts=3,
@@ -87,8 +87,8 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
             return checked
         digests = checked
         refused = check_gang(ctx, tables, command) if command.gang else None
-        if refused is None and command.version:
-            refused = declare_submitter(ctx, tables, command)
+        if refused is None and (command.version or tables.scheduling.versions.exist):
+            refused = admit_versions(ctx, tables, command)
         if refused is not None:
             return refused
     submitted, parent = [], command.parent

@@ -149,6 +149,16 @@ def _check_kinds(ctx: Context, wanted: _Wanted, kind: ClassKey) -> Rejected | No
     return None
 
 
+def check_pins(ctx: Context, queue: Queue | None) -> Rejected | None:
+    """Return why a queue takes no more tasks while versions exist, or None. A version is chosen
+    after the kind of a task was checked, and makes a further kind, so the queue has a second
+    bound."""
+    limit = 2 * ctx.limits.max_classes_per_queue
+    if queue is None or len(queue.keyed.kinds) < limit:
+        return None
+    return limit_exceeded("kinds_of_unfinished_tasks_with_versions_in_one_queue", limit)
+
+
 def check_task_of_flow(
     ctx: Context, tables: TaskTables, name: Name, kind: str, needs: Needs | None
 ) -> Rejected | None:
@@ -161,6 +171,8 @@ def check_task_of_flow(
             return refused
     elif queue.deleting:
         return being_deleted(queue)
+    if tables.scheduling.versions.exist and (refused := check_pins(ctx, queue)) is not None:
+        return refused
     if needs is None:
         return None
     refused = _check_kinds(ctx, _Wanted(queue), (kind, needs.demands))

@@ -14,6 +14,7 @@ from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion, version_in, with_version
 from coord.core.tasks.commands import Parent, SubmitTasks
 from coord.core.tasks.keys import gates_for
+from coord.core.tasks.quota import check_pins
 from coord.core.tasks.ranks import change_needs
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.states import READY
@@ -21,9 +22,16 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
 
 
-def declare_submitter(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | None:
-    """Record that the submitter's version handles these tasks, or say why that is refused."""
+def admit_versions(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | None:
+    """Return why the tasks of a submit cannot get versions, or None. In that case, record that the
+    submitter's version handles them."""
     queues = tuple(dict.fromkeys([spec.queue for spec in command.tasks]))
+    for queue in queues:
+        refused = check_pins(ctx, tables.queues.get(ctx.name(queue)))
+        if refused is not None:
+            return refused
+    if not command.version:
+        return None
     types = tuple(dict.fromkeys([spec.type for spec in command.tasks]))
     declared = AppVersion(command.version, queues, types)
     found = tables.scheduling.versions.declare(ctx, declared, Verb.SUBMIT)

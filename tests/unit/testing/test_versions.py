@@ -10,9 +10,12 @@ import pytest
 from agentnode import Agent, Context, PermanentError
 from agentnode.errors import WorkerRefusedError
 from coord.client import (
+    Client,
     CoordError,
     InvalidArgumentError,
     NotFoundError,
+    PermissionDeniedError,
+    TaskSpec,
 )
 from coord.core.scheduling.versions import IDLE_VERSIONS_KEPT
 from coord.runtime.driver import Driver
@@ -219,6 +222,28 @@ async def test_old_idle_versions_are_evicted(cluster):
         await cluster.client.workers.offer(types=["stamp"], version=f"v{number}")
     names = [*await listed(cluster, "share")]
     assert names == ["1", *[f"v{number}" for number in range(1, IDLE_VERSIONS_KEPT + 3)]]
+
+
+async def test_versions_cannot_multiply_the_kinds_of_a_queue_without_bound():
+    async with LocalCluster() as cluster:
+        tasks = [TaskSpec("q", b"", type=f"t{number}") for number in range(1_000)]
+        for version in "12":
+            await cluster.client.tasks.submit_many(tasks, version=version)
+        with pytest.raises(CoordError, match="2000 kinds of unfinished tasks with versions"):
+            await cluster.client.tasks.submit_many(tasks[:1], version="3")
+
+
+async def test_a_version_covers_only_queues_that_its_declarer_may_use():
+    async with checked_cluster(roles=["reader"]) as cluster:
+        auth = cluster.client.auth
+        await auth.put_role("own", ["work queue:own"])
+        await auth.put_user("ann", ["own"])
+        token = (await auth.create_token("ann")).text
+        async with Client(token=token, queues=["own", "default"]) as ann:
+            await ann.workers.offer(types=["stamp"], version="1")
+            assert await listed(cluster, "queues") == {"1": ("own",)}
+            with pytest.raises(PermissionDeniedError):
+                await ann.deployments.set("1")
 
 
 async def test_versions_are_refused_below_level_8(monkeypatch):
