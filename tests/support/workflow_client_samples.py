@@ -103,6 +103,7 @@ async def _(face: Face, _: Cluster) -> None:
     assert (await face.call("workflows.wait", name)).state is WorkflowState.CANCELLED
 
 
+@sample("workflows.wait_for_approval")
 @sample("workflows.decide")
 @sample("workflows.skip")
 @sample("workflows.complete")
@@ -115,6 +116,7 @@ async def _(face: Face, _: Cluster) -> None:
     (same,) = await face.call("workflows.upgrade_all", definition(name, name, more))
     assert (same.workflow_id, same.error) == (name, "")
     assert await face.call("workflows.skip", name, "last") is NodeState.SKIPPED
+    assert (await face.call("workflows.wait_for_approval", name, "ok")).state is NodeState.OPEN
     assert await face.call("workflows.decide", name, "ok", approve=True) is NodeState.DONE
     await face.call("workflows.complete", name, "step", b"by hand")
     assert (await face.call("workflows.wait", name)).state is WorkflowState.COMPLETED

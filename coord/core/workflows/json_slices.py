@@ -15,6 +15,8 @@ from typing import Final
 from coord.core.workflows.json_values import is_too_deep
 
 _DECODER: Final = JSONDecoder(parse_int=float)
+_MAX_MEMBERS: Final = 10_000  # of the objects and lists along a path, together
+_MAX_CHARACTERS: Final = 8 << 20  # likewise: each step reads its part of the text again
 
 
 def is_list(data: bytes) -> bool:
@@ -38,20 +40,25 @@ def elements_of(data: bytes, limit: int) -> list[bytes] | None:
 
 
 def value_at(data: bytes, path: str) -> bytes | None:
-    """Return the value at a dotted path; None if there is none. A field whose name is the whole
-    path takes precedence, and numbers index lists."""
+    """Return the value at a dotted path; None if there is none, or if it is too expensive to reach.
+    A field whose name is the whole path takes precedence, and numbers index lists."""
     if is_too_deep(data):
         return None
+    members_left, characters_left = _MAX_MEMBERS, _MAX_CHARACTERS
     try:
         text = data.decode()
-        while path not in (members := dict(_members(text))):
+        while (characters_left := characters_left - len(text)) >= 0:
+            members = list(islice(_members(text), members_left))
+            members_left, by_name = members_left - len(members), dict(members)
+            if path in by_name:
+                return by_name[path].encode()
             step, dot, path = path.partition(".")
-            if not dot or step not in members:
-                return None
-            text = members[step]
+            if not dot or step not in by_name:
+                break
+            text = by_name[step]
     except ValueError:
         return None
-    return members[path].encode()
+    return None
 
 
 def _members(text: str) -> Iterator[tuple[str, str]]:

@@ -46,3 +46,8 @@ def test_the_limits_of_the_interpreter_play_no_part() -> None:
 def test_paths_mean_the_same_as_for_workers(path: str) -> None:
     data = json.dumps({"a": {"b": 1, "c": [2, [3]], "d.e": None}}).encode()
     assert value_at(data, path) == field_of(data, path)
+
+
+def test_the_work_for_a_path_is_bounded() -> None:
+    data = json.dumps([0] * 10_001).encode()
+    assert (value_at(data, "9999"), value_at(data, "10000")) == (b"0", None)

@@ -70,6 +70,7 @@ def test_workflows():
         def flow():
             ends = delay(time), wait_for("go", timeout=time), approve("ok", timeout=time)
             first = task.node().after(*ends).compensate(task, attempt_timeout_ms=time)
+            first.when(ends[2].approved)
             return inner.map(task.map(first.items, tolerate=share).items, tolerate=share)
 
         return flow.definition.digest
