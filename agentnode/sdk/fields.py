@@ -14,7 +14,7 @@ from typing import Annotated, Any, NamedTuple, Union
 import pydantic
 from pydantic.fields import FieldInfo
 
-from coord.workflow.expressions import Input, path_of
+from coord.workflow.expressions import Input, Items, path_of
 from coord.workflow.problems import DefinitionError, Problem, did_you_mean
 
 
@@ -45,9 +45,11 @@ class TypedInput(Input):
             return self[name]
         return super().__getattribute__(name)
 
-    def __getattr__(self, name: str) -> TypedInput:
+    def __getattr__(self, name: str) -> TypedInput | Items:
         if name.startswith("_"):
             raise AttributeError(name)
+        if name == "items" and members_of(self._annotation) == {}:  # such as a list
+            return Items("", {"input": path_of(self)})
         return self[name]
 
     def __getitem__(self, name: str) -> TypedInput:

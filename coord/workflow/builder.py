@@ -311,7 +311,7 @@ def each(values: Mappable) -> Items:
         name = values._referred()
         return Items(name, None if "map" in values._data else {"node": name})
     if isinstance(values, Field):
-        return Items(values.node, {"node": values.node, "field": values.name})
+        return values.items
     if isinstance(values, Input):
         return Items("", {"input": path_of(values)})
     if isinstance(values, Placeholder):

@@ -172,6 +172,11 @@ class Field(Placeholder):
         self.node, self.name = node, name
         self.what = f"the field {name!r} of the result of {node!r}"
 
+    @property
+    def items(self) -> Items:
+        """The elements of the list in this field, for `map`."""
+        return Items(self.node, {"node": self.node, "field": self.name})
+
 
 class Input(Placeholder):
     """The input of the workflow, or a field of it. A nested field has a dotted path."""

@@ -120,7 +120,7 @@ MAPS: dict[str, tuple[Callable[..., Any], Any]] = {
     "committed nothing": (lambda: echo.map(commit.node([1], []).items), []),
     "result, not items": (lambda: echo.map(commit.node([1], [2])), [1]),
     "None": (lambda: echo.map(echo.node(None).items), []),
-    "field": (lambda: echo.map(echo.node({"x": 1, "urls": ["a"]})["urls"]), ["a"]),
+    "field": (lambda: echo.map(echo.node({"x": 1, "urls": ["a"]})["urls"].items), ["a"]),
     "literal": (lambda: echo.map(range(3)), [0, 1, 2]),
     "empty literal": (lambda: echo.map([]), []),
     "whole list beside": (lambda: pair.map([1], [2, 3]), [[1, [2, 3]]]),
@@ -176,7 +176,7 @@ async def test_a_map_does_its_items(
 
 async def test_a_map_over_the_input(cluster: LocalCluster) -> None:
     def two(order: Order, others: list[str]) -> Any:
-        return pair.map(order.lines, each(others))
+        return pair.map(order.lines, others.items)
 
     assert await outcome(cluster, over_the_input, [1, 2]) == [1, 2]
     assert await outcome(cluster, two, Order([1]), ["a"]) == [[1, "a"]]
