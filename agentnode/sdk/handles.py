@@ -79,6 +79,13 @@ class Handle(Generic[R]):
         client = await self._connections.client()
         return await client.tasks.signal(self.task_id, name, value, signal_id=signal_id)
 
+    async def fork(self, *, after: int, idempotency_key: str = "") -> Handle[R]:
+        """Submit a copy of the task that keeps the first `after` entries of its journal, and return
+        its handle. The steps and effects recorded there are not repeated."""
+        client = await self._connections.client()
+        task = await client.tasks.fork(self.task_id, after=after, idempotency_key=idempotency_key)
+        return Handle(task.task_id, self._connections, self._result_type, existed=task.existed)
+
     async def cancel(self, reason: str = "") -> TaskState:
         """End the task, and return its state. A handler that runs is told to stop."""
         client = await self._connections.client()

@@ -9,7 +9,7 @@ import math
 import typing
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, asdict, dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Literal, TypeVar
 
 import pydantic
 
@@ -53,7 +53,7 @@ class Retry:
     backoff_max_ms: Duration = 0
     retry_jitter_permille: Share = 0
     max_lost_leases: int = 0
-    on_exhausted: OnExhausted = OnExhausted.DEAD
+    on_exhausted: OnExhausted | Literal["dead", "pause", "ask"] = OnExhausted.DEAD
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +92,8 @@ def resolved(options: FunctionOptions, task_name: str, arguments: Sequence[str])
     found: dict[str, Any] = {}
     if "retry" in plain:
         found |= asdict(_instance("retry", plain.pop("retry"), Retry))
+        if "on_exhausted" in plain and found["on_exhausted"] is OnExhausted.DEAD:
+            del found["on_exhausted"]
     if "concurrency" in plain:
         found |= _concurrency(plain.pop("concurrency"), task_name)
     for name in {"fairness", "affinity"} & plain.keys():

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from agentnode.child_kinds import result_data
 from agentnode.durations import Duration, to_ms
@@ -24,11 +24,14 @@ from coord.client import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.client.workflows.definitions import AnyDefinition
 from coord.client.workflows.ending import check_handlers_finished
 from coord.client.workflows.workflows import Workflows
 from coord.workflow.problems import did_you_mean
 
 R = TypeVar("R")
+
+_SAME: Final[Any] = ...
 
 
 class WorkflowHandle(Generic[R]):
@@ -182,12 +185,39 @@ class WorkflowHandle(Generic[R]):
         return await workflows.cancel(self.workflow_id, reason, grace_ms=to_ms(grace_ms))
 
     async def retry(self, node: str, reason: str = "") -> NodeState:
-        """Have the dead task of a node done again, if the node waits for a decision about it."""
+        """Run a node again whose dead task waits for a decision. If the workflow has failed, resume
+        it as `redrive` does. "part/build" names a node of a child workflow."""
         return await (await self._workflows()).retry(self.workflow_id, node, reason)
 
     async def redrive(self, reason: str = "") -> int:
-        """Retry all dead tasks that wait for a decision, and return their number."""
+        """Resume a workflow that has failed or timed out, and keep what succeeded. In a running
+        one, retry all dead tasks that wait for a decision. Return how many run again."""
         return await (await self._workflows()).redrive(self.workflow_id, reason)
+
+    async def fork(
+        self,
+        node: str,
+        *,
+        id: str = "",  # noqa: A002 - as in `start`
+        input: Any = _SAME,  # noqa: A002
+        definition: AnyDefinition | None = None,
+    ) -> WorkflowHandle[R]:
+        """Start a new run that keeps the results before `node`, and return its handle. `input`
+        replaces the node's argument, or is a dict of its arguments if it has several. `definition`
+        is a newer version of the workflow function."""
+        data = None if input is _SAME else to_message(input)
+        client, define_limits = (
+            await self._connections.client(),
+            getattr(definition, "define_limits", None),
+        )
+        if define_limits is not None:
+            await define_limits(client)
+        started = await client.workflows.fork(
+            self.workflow_id, node, new_id=id, input=data, definition=definition
+        )
+        return WorkflowHandle(
+            started.workflow_id, self._connections, self._result_type, existed=started.existed
+        )
 
     async def skip(self, node: str, reason: str = "") -> NodeState:
         """Skip a node that has not ended. What comes after its success is skipped, too."""

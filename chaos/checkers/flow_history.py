@@ -2,7 +2,7 @@
 
 It knows the graph and the events, and nothing of how the cluster evaluates graphs. Verified:
 
-- A node opens once and ends once.
+- A node opens once and ends once, unless a resume reopens it. No resume follows a compensation.
 - It opens only when its join holds: so no child of a failed node opens, and no join is early.
 - No join is late: a node whose join holds has opened, unless it has a condition.
 - Nothing opens once the workflow is being stopped, and only cleanup happens after its end: its
@@ -43,6 +43,7 @@ class SeenNode(NamedTuple):
 class SeenEvent(NamedTuple):
     kind: str
     node: str = ""
+    detail: str = ""
 
 
 def judge(state: str, nodes: Sequence[SeenNode], events: Sequence[SeenEvent]) -> Iterator[str]:
@@ -63,7 +64,10 @@ class _Replay:
         self._stops = self._is_over = self._is_undone_late = False
 
     def take(self, event: SeenEvent) -> Iterator[str]:
-        kind, name = event
+        kind, name, _ = event
+        if kind in {"REDRIVEN", "REOPENED", "INHERITED"}:
+            yield from self._resume(event)
+            return
         if self._is_over and not self._is_cleanup(kind):
             yield f"{kind} {name} after the end of the workflow"
         if kind == "OPENED":
@@ -80,6 +84,22 @@ class _Replay:
             self._is_over = True
         elif kind == "COMPENSATING":
             self._is_undone_late = self._is_over
+
+    def _resume(self, event: SeenEvent) -> Iterator[str]:
+        """Take an event of a resume or a fork. Its detail is the state that a node gets."""
+        kind, name, state = event
+        if kind == "INHERITED":
+            self._ends[name] = state
+        elif kind == "REDRIVEN":
+            if self._undone or not (self._is_over and self._stops):
+                yield "the workflow is resumed although it has not failed, or was compensated"
+            self._stops = self._is_over = False
+        elif self._ends.pop(name, None) is None:
+            yield f"{name} is reopened, and has not ended"
+        elif state == "BLOCKED":
+            self._opened.discard(name)
+        if kind == "REOPENED":
+            self._commits.pop(name, None)
 
     def _is_cleanup(self, kind: str) -> bool:
         is_undo = kind == "COMPENSATING" or kind in _UNDONE

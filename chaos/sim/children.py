@@ -74,7 +74,7 @@ class Parenting:
 
     def accepted(self, request: Any, serials: list[int]) -> None:
         """Note the children that a request has created."""
-        if request.HasField("parent"):
+        if hasattr(request, "parent") and request.HasField("parent"):
             self._families.parents |= dict.fromkeys(serials, request.parent.task_id)
 
     def acts(self) -> bool:

@@ -19,6 +19,7 @@ from chaos.checkers.flow_history import SeenEvent, SeenNode, judge
 from chaos.sim.cleanup import CLEANUP_DEFINITIONS, cleanup_mistakes
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
+from chaos.sim.resumes import RESUMABLE_DEFINITIONS, Resuming, resume_mistakes
 from chaos.sim.scheduling import KEYS, QUEUE
 from coord.codec.kinds import KIND_LEVEL
 from coord.codec.row import Kind
@@ -183,7 +184,8 @@ def mistakes(state: State, workflow_id: str) -> Iterator[str]:
         )
         for spec, node in zip(graph.nodes, nodes[0], strict=True)
     ]
-    events = [SeenEvent(event.kind, event.node) for event in found[0]]
+    events = [SeenEvent(event.kind, event.node, event.detail) for event in found[0]]
+    yield from resume_mistakes(state, flow, found[0])
     yield from cleanup_mistakes(flow, nodes[0], found[0])
     is_held = flow.queued and flow.state.name == "RUNNING"  # nothing opens, as in a pause
     yield from judge("PAUSED" if is_held else flow.state.name, seen, events)
@@ -209,6 +211,9 @@ class Flowing:
         self._definitions = DEFINITIONS | (
             CLEANUP_DEFINITIONS if plan.level >= CLEANUP_LEVEL else {}
         )
+        self._resuming = Resuming(plan, number)
+        if self._resuming.is_on:
+            self._definitions = {**RESUMABLE_DEFINITIONS, "graph": _GRAPH}
         self._plain: set[str] = set()  # tasks that are in no workflow, or commit nothing
 
     def acts(self) -> bool:
@@ -232,6 +237,8 @@ class Flowing:
                 id=f"f{value}", definition=name
             )
         workflow_id = rng.choice(list(flows.started)[-_RECENT:])
+        if (drawn := self._resuming.next_request(workflow_id, value)) is not None:
+            return drawn
         what = rng.random()
         if what < 0.4:
             signal = _go(f"{rng.choice((value, value // 10 * 10))}")
@@ -253,6 +260,8 @@ class Flowing:
             self._flows.defined.add(request.definition.name)
         elif isinstance(request, pb.StartWorkflowRequest):
             self._flows.started[request.id] = request.definition
+        elif isinstance(request, pb.ForkWorkflowRequest):
+            self._flows.started[request.new_id] = self._flows.started[request.id]
         elif isinstance(request, pb.SignalWorkflowRequest):
             self._flows.signalled[request.id, request.signal.id] = None
 

@@ -107,6 +107,8 @@ PROFILES: dict[str, Profile] = {
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.1),
         Profile("order", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.3),
+        Profile("resume", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
+                late=0.1, think_s=0.05, storm_s=5.0, workflows=0.8),
         Profile("leader-lease", (*TIMES, *TIMES, *LINKS, *KILLS, *MEMBERS, "isolate", "new_disk",
                 "transfer", "transfer"), (600, 4_000), think_s=0.1, calm_s=8.0, spares=2,
                 lease_s=0.6),

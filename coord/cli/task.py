@@ -6,8 +6,9 @@ from typing import Annotated
 
 import typer
 
+from coord.cli.amounts import AMOUNT
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import json_argument, note
+from coord.cli.output import json_argument, note, read_value
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.task_follow import follow
@@ -165,13 +166,47 @@ async def retry(cli: Remote, task_id: TaskId) -> None:
     report_state(cli, task_id, state_name(state))
 
 
+@remote(app, "fork")
+async def fork(
+    cli: Remote,
+    task_id: TaskId,
+    after: Annotated[
+        int,
+        whole(
+            "--after",
+            high=AMOUNT,
+            help="Keep the journal up to this entry, as 'coord task journal' numbers them.",
+        ),
+    ],
+    payload: Annotated[
+        str | None,
+        typer.Option(metavar="TEXT|@FILE|-", help="Replace the payload.", show_default="unchanged"),
+    ] = None,
+    idempotency_key: Annotated[
+        str, typer.Option(metavar="KEY", help="Repeating the fork with this key changes nothing.")
+    ] = "",
+) -> None:
+    """Submit a copy of a task that keeps the start of its journal, and print its id.
+
+    The steps and effects recorded there are not repeated."""
+    data = None if payload is None else read_value(payload)
+    async with cli.client() as client:
+        task = await client.tasks.fork(
+            task_id, after=after, payload=data, idempotency_key=idempotency_key
+        )
+    if cli.out.is_json:
+        cli.out.json({"task_id": task.task_id, "existed": task.existed})
+    else:
+        cli.out.line(task.task_id)
+
+
 @remote(app, "redrive")
 async def redrive(
     cli: Remote,
     queue: Annotated[str, typer.Argument(metavar="QUEUE")],
     limit: Annotated[int, whole("--limit", low=1, high=10_000, help="At most so many.")] = 1_000,
 ) -> None:
-    """Put the dead tasks of a queue back, with fresh attempts."""
+    """Put the dead tasks of a queue back, with fresh attempts. This never resumes a workflow."""
     async with cli.client() as client:
         count = await client.tasks.redrive(queue, limit=limit)
     if cli.out.is_json:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from enum import IntEnum
 from typing import Annotated, Any, Final, cast
 
@@ -25,7 +25,7 @@ def _ms(name: str, meaning: str) -> Any:
     return Annotated[int, whole(name, high=LONGEST_MS, help=meaning)]
 
 
-def _word(of: type[IntEnum]) -> Callable[[Any], int]:
+def _word(of: Iterable[IntEnum]) -> Callable[[Any], int]:
     """Return the parser of an option whose value is one of some words."""
     known = {one.name.lower().replace("_", "-"): int(one) for one in of}
 
@@ -40,7 +40,7 @@ def _word(of: type[IntEnum]) -> Callable[[Any], int]:
 
 
 WORDS: Final = {
-    "on_exhausted": _word(OnExhausted),
+    "on_exhausted": _word([OnExhausted.DEAD, OnExhausted.PAUSE]),  # only a workflow can ask
     "concurrency_strategy": _word(ConcurrencyStrategy),
     "payload_form": _word(PayloadForm),
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -53,6 +54,7 @@ def task_json(task: Task) -> dict[str, Any]:
         "affinity_key": task.spec.affinity_key,
         "affinity_wait_ms": task.spec.affinity_wait_ms,
         **bytes_json("payload", task.payload),
+        **_workflow_json(task),
         **bytes_json("checkpoint", task.checkpoint),
         **bytes_json("result", task.result),
         "last_error": task.last_error,
@@ -61,6 +63,13 @@ def task_json(task: Task) -> dict[str, Any]:
         "submitted_unix_ms": task.submitted_unix_ms,
         "finished_unix_ms": task.finished_unix_ms,
     }
+
+
+def _workflow_json(task: Task) -> dict[str, Any]:
+    """Return the place and the input of a workflow's task; nothing for other tasks."""
+    if not task.workflow_id:
+        return {}
+    return {"workflow_id": task.workflow_id, "node": task.node, **bytes_json("input", task.input)}
 
 
 def task_facts(task: Task) -> dict[str, object]:
@@ -92,8 +101,10 @@ def task_facts(task: Task) -> dict[str, object]:
         "concurrency": f"{keyed} ({_strategy(task)})" if spec.concurrency_key else "",
         "fairness key": spec.fairness_key,
         "affinity": f"{spec.affinity_key} (waits {waits} at most)" if spec.affinity_key else "",
+        "workflow": task.workflow_id and f"{task.workflow_id}, node {task.node}",
+        "input": bytes_cell(task.input),
         "payload": "(not kept after completion)"
-        if task.payload_dropped
+        if task.payload_dropped and not task.workflow_id
         else bytes_cell(task.payload),
         "checkpoint": bytes_cell(task.checkpoint),
         "result": bytes_cell(task.result),
@@ -233,6 +244,8 @@ def explanation_facts(found: TaskExplanation, task: Task | None) -> dict[str, ob
 
 def advice(task: Task) -> str:
     """Return what brings back a task that ended without a result."""
+    if task.workflow_id:  # whether it can run again depends on its workflow
+        return f"`coord workflow explain {shlex.quote(task.workflow_id)}` shows how to continue"
     once = f"'coord task retry {task.task_id}' tries it again with fresh attempts"
     if task.state is not TaskState.DEAD:
         return once

@@ -22,11 +22,14 @@ from coord.cli.workflow_options import AttributesOption, WhereOption, WorkflowId
 from coord.cli.workflow_views import (
     EVENT_ROW,
     NODE_ROW,
+    PENDING_ROW,
     WORKFLOW_ROW,
     check_completed,
     event_json,
     event_row,
     node_row,
+    pending_json,
+    pending_row,
     result_json,
     whole_json,
     workflow_facts,
@@ -168,6 +171,29 @@ async def list_workflows(
         cli.out.table(WORKFLOW_ROW, [workflow_row(one) for one in found], nothing)
     if len(found) == limit:
         note(f"only {limit:,} are listed; --before {found[-1].create_revision} lists older ones")
+    show_age(allowed)
+
+
+@remote(app, "approvals")
+async def approvals(
+    cli: Remote,
+    name: Annotated[str, typer.Option(metavar="NAME", help="Filter by definition name.")] = "",
+    limit: Annotated[int, whole("--limit", low=1, high=10_000, help="Maximum rows.")] = 100,
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+) -> None:
+    """List what waits for a person: open approvals, and dead tasks with on_exhausted: ask."""
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        found = await client.workflows.approvals(name, limit=limit, stale=allowed)
+    if cli.out.is_json:
+        cli.out.json({"approvals": [pending_json(one) for one in found], **age_json(allowed)})
+    else:
+        cli.out.table(
+            PENDING_ROW, [pending_row(one) for one in found], "nothing waits for a person"
+        )
+    if len(found) == limit:
+        note(f"only {limit:,} are listed; raise --limit or filter with --name")
     show_age(allowed)
 
 

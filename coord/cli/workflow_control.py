@@ -14,7 +14,7 @@ from coord.cli.remote import Remote
 from coord.cli.task_wait import LONGEST_WAIT_MS
 from coord.cli.workflow_facts import facts_with_floats
 from coord.cli.workflow_options import NodeName, Reason, WorkflowId
-from coord.cli.workflow_upgrade import upgrade
+from coord.cli.workflow_upgrade import any_definition, upgrade
 from coord.cli.workflow_views import decision_text
 from coord.client import NodeState, WorkflowState
 from coord.terminal.options import whole
@@ -132,7 +132,9 @@ def _who_is_logged_in() -> str:
 
 
 async def retry(cli: Remote, workflow_id: WorkflowId, node: NodeName, reason: Reason = "") -> None:
-    """Have the dead task of a node done again, if the node asks what to do (on_exhausted: ask)."""
+    """Run a failed node again, and resume its workflow if that has failed.
+
+    PART/NODE names a node of the child workflow of node PART."""
     async with cli.client() as client:
         state = await client.workflows.retry(workflow_id, node, reason)
     _report_node(cli, workflow_id, node, state, "tried again")
@@ -177,15 +179,67 @@ async def complete(
 
 
 async def redrive(cli: Remote, workflow_id: WorkflowId, reason: Reason = "") -> None:
-    """Have the dead tasks of all nodes done again that ask what to do."""
+    """Resume a workflow that has failed or timed out, and keep what succeeded.
+
+    In a running workflow, retry all dead tasks that wait for a decision (on_exhausted: ask). Both
+    include child workflows."""
     async with cli.client() as client:
         count = await client.workflows.redrive(workflow_id, reason)
+        found = None if count else await client.workflows.get(workflow_id, without_nodes=True)
     if cli.out.is_json:
         cli.out.json({"id": workflow_id, "redriven": count})
-    elif count:
+    elif found is None:
         cli.out.line(f"{counted(count, 'task')} of {workflow_id} put back")
+    elif found.finished:
+        cli.out.line(f"{workflow_id} is {found.state}, so there is nothing to resume")
     else:
         cli.out.line(f"{workflow_id} has no dead task that waits for a decision")
+
+
+async def fork(
+    cli: Remote,
+    workflow_id: WorkflowId,
+    node: NodeName,
+    new_id: Annotated[
+        str,
+        typer.Option(
+            "--id",
+            metavar="ID",
+            help="The id of the new run. Repeating the fork with it changes nothing.",
+            show_default="generated",
+        ),
+    ] = "",
+    given: Annotated[
+        str | None,
+        typer.Option(
+            "--input", metavar=_JSON, help="Replace the node's input.", show_default="unchanged"
+        ),
+    ] = None,
+    definition: Annotated[
+        str,
+        typer.Option(
+            metavar="FILE",
+            help="Use a newer definition: a file, MODULE:FUNCTION, or the name of a stored one.",
+            show_default="unchanged",
+        ),
+    ] = "",
+) -> None:
+    """Start a new run that keeps the results before a node, and print its id.
+
+    The node and all that depend on it run again, and so do nodes that were compensated or did not
+    succeed."""
+    data = None if given is None else json_argument(given, "--input")
+    found = any_definition(definition) if definition else None
+    async with cli.client() as client:
+        if found is not None and hasattr(found, "define_limits"):
+            await found.define_limits(client)
+        started = await client.workflows.fork(
+            workflow_id, node, new_id=new_id, input=data, definition=found
+        )
+    if cli.out.is_json:
+        cli.out.json({"id": started.workflow_id, "existed": started.existed})
+    else:
+        cli.out.line(started.workflow_id)
 
 
 def _report(cli: Remote, workflow_id: str, state: WorkflowState) -> None:
@@ -214,5 +268,6 @@ COMMANDS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "skip": skip,
     "complete": complete,
     "redrive": redrive,
+    "fork": fork,
     "upgrade": upgrade,
 }

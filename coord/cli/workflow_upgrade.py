@@ -59,7 +59,7 @@ async def upgrade(
         raise CommandError("--dry-run needs --all, --where or --state", USAGE)
     if state and state not in _STATES:
         raise CommandError(f"--state must be running or paused, not {state!r}", USAGE)
-    found = _definition(definition or workflow_id)
+    found = any_definition(definition or workflow_id)
     attributes = search_argument(where or (), "--where")
     async with cli.client() as client:
         if hasattr(found, "define_limits") and not dry_run:
@@ -100,7 +100,7 @@ def _report_many(cli: Remote, results: Sequence[UpgradeResult], done: str) -> No
         )
 
 
-def _definition(text: str) -> Any:
+def any_definition(text: str) -> Any:
     """Return a workflow function, the definition in a file, or the name of a stored one."""
     if text.endswith(".py"):
         raise CommandError(f"name the workflow in the file: {text}:FUNCTION", USAGE)

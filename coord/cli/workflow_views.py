@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import asdict
 from typing import Any, Final
 
 from coord.cli.exits import REFUSED, CommandError
@@ -9,13 +10,14 @@ from coord.cli.output import Column, Lines, bytes_cell, bytes_json
 from coord.cli.task_views import moment, pairs_text
 from coord.client import (
     NodeState,
+    PendingDecision,
     Workflow,
     WorkflowEdge,
     WorkflowEvent,
     WorkflowNode,
     WorkflowState,
 )
-from coord.terminal.text import duration, gist
+from coord.terminal.text import counted, duration, gist
 
 _ENDS: Final = {
     "success": "{}",
@@ -34,7 +36,11 @@ def workflow_json(workflow: Workflow) -> dict[str, Any]:
         "version": workflow.version,
         "state": str(workflow.state),
         "error": workflow.error,
+        "stuck": workflow.stuck,
         "parent_id": workflow.parent_id,
+        "forked_from": workflow.forked_from,
+        "forked_at": workflow.forked_at,
+        "resumes": workflow.resumes,
         "started_by": workflow.started_by,
         "attributes": dict(workflow.attributes),
         "concurrency_key": workflow.concurrency_key,
@@ -60,6 +66,7 @@ def whole_json(workflow: Workflow) -> dict[str, Any]:
         "output": workflow.output,
         "has_results": workflow.has_results,
         "no_result": workflow.no_result,
+        **bytes_json("input", workflow.input),
         **bytes_json("result", workflow.result),
     }
 
@@ -113,11 +120,15 @@ def workflow_facts(workflow: Workflow) -> dict[str, object]:
         "state": str(workflow.state),
         "nodes": ended,
         "error": Lines(workflow.error),
+        "stuck": workflow.stuck,
+        "input": bytes_cell(workflow.input),
         "result": result,
         "attributes": pairs_text(workflow.attributes),
         "concurrency key": workflow.concurrency_key and workflow.concurrency_key + _turn(workflow),
         "fairness key": workflow.fairness_key,
         "part of": workflow.parent_id,
+        "forked from": workflow.forked_from and f"{workflow.forked_from} at {workflow.forked_at}",
+        "resumed": counted(workflow.resumes, "time") if workflow.resumes else "",
         "started": moment(workflow.started_unix_ms),
         "started by": workflow.started_by,
         "deadline": moment(workflow.deadline_unix_ms),
@@ -238,7 +249,33 @@ def workflow_row(workflow: Workflow) -> tuple[object, ...]:
 def _errors(workflow: Workflow) -> str:
     """Return the error of a workflow, and which of its handlers have failed."""
     failed = [f"{one.name} failed" for one in workflow.handlers if one.state is NodeState.FAILED]
-    return "; ".join([text for text in (*failed, workflow.error) if text])
+    return "; ".join([text for text in (*failed, workflow.error, workflow.stuck) if text])
+
+
+PENDING_ROW: Final = (
+    Column("workflow", wraps=True),
+    Column("node", wraps=True),
+    Column("needs", rank=1, wraps=True),
+    Column("since", rank=3),
+    Column("due", rank=4),
+    Column("question", rank=2, wraps=True),
+)
+
+
+def pending_row(one: PendingDecision) -> tuple[object, ...]:
+    """Return a line for a node that waits for a person."""
+    needs = "retry, skip or complete"
+    if one.kind == "approval":
+        needs = counted(one.quorum - len(one.approved_by), "approval")
+        needs += f" by {' or '.join(one.roles)}" if one.roles else ""
+    times = (moment(one.since_unix_ms), moment(one.due_unix_ms))
+    return (one.workflow_id, one.node, needs, *times, gist(one.question))
+
+
+def pending_json(one: PendingDecision) -> dict[str, Any]:
+    """Return every property of a node that waits for a person under a stable key."""
+    values = asdict(one)
+    return {"id": values.pop("workflow_id"), **values}
 
 
 EVENT_ROW: Final = (
@@ -252,12 +289,14 @@ EVENT_ROW: Final = (
 
 def event_row(event: WorkflowEvent) -> tuple[object, ...]:
     """Return a line for an event."""
-    return (moment(event.unix_ms), event.kind.lower(), event.node, event.actor, _detail(event))
+    time = f"{moment(event.unix_ms).removesuffix('Z')}.{event.unix_ms % 1_000:03}Z"
+    return (time, event.kind.lower(), event.node, event.actor, _detail(event))
 
 
 def _detail(event: WorkflowEvent) -> str:
-    """Return the detail of an event. That of the end is a state."""
-    return event.detail.lower() if event.kind == "ENDED" and not event.node else event.detail
+    """Return the detail of an event. That of some kinds is a state."""
+    is_state = event.kind in {"REOPENED", "INHERITED"} or (event.kind == "ENDED" and not event.node)
+    return event.detail.lower() if is_state else event.detail
 
 
 def event_json(event: WorkflowEvent) -> dict[str, Any]:

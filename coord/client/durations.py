@@ -8,6 +8,7 @@ from typing import Any, Final, TypeAlias, overload
 Duration: TypeAlias = int | timedelta
 Share: TypeAlias = int | float
 
+_ON_EXHAUSTED: Final = ("dead", "pause", "ask")  # by their numbers
 _PERMILLE: Final = 1_000
 _MILLISECOND: Final = timedelta(milliseconds=1)
 
@@ -37,7 +38,12 @@ def to_permille(share: Share) -> int:
 
 
 def option_value(name: str, value: Any) -> Any:
-    """Return the value of a task option, in milliseconds or thousandths if its name says so."""
+    """Return the value of a task option, in milliseconds or thousandths if its name says so.
+    `on_exhausted` may be a word, as in workflow files."""
+    if name == "on_exhausted" and isinstance(value, str):
+        if value not in _ON_EXHAUSTED:
+            raise TypeError(f"on_exhausted is 'dead', 'pause' or 'ask', not {value!r}")
+        return _ON_EXHAUSTED.index(value)
     if name == "retry_jitter_permille":
         return to_permille(value)
     return to_ms(value) if name.endswith("_ms") and not name.endswith("_unix_ms") else value

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import MISSING, Field, dataclass, field, fields
 from enum import IntEnum
 from types import MappingProxyType
-from typing import Any, NamedTuple, TypedDict, TypeVar
+from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
 from coord.client.durations import Duration, Share
 from coord.client.family_types import NO_RELATIVES, Relatives
@@ -57,6 +57,8 @@ class OnExhausted(IntEnum):
     DEAD = 0
     PAUSE = 1
     """Its queue is paused, and the task waits there with fresh attempts until you resume it."""
+    ASK = 2
+    """It is dead, and its workflow waits until you retry, skip or complete its node."""
 
 
 class PayloadForm(IntEnum):
@@ -172,7 +174,7 @@ class TaskOptions(TypedDict, total=False):
     max_lost_leases: int
     schedule_to_start_timeout_ms: Duration
     retry_jitter_permille: Share
-    on_exhausted: int
+    on_exhausted: int | Literal["dead", "pause", "ask"]
     requires: Sequence[str]
     resources: Mapping[str, int] | None
     limits: Mapping[str, int] | None
@@ -351,6 +353,11 @@ class Task:
     """The signals that a suspended task waits for."""
     relatives: Relatives = NO_RELATIVES
     """Its parent and its children. Only `Tasks.get` fills this in."""
+    workflow_id: str = ""
+    """The workflow that it belongs to, if any."""
+    node: str = ""
+    input: bytes = b""
+    """What a task of a workflow works on, as JSON. Only `Tasks.get` fills this in."""
 
     @property
     def finished(self) -> bool:

@@ -146,6 +146,11 @@ class Workflow:
     blocks_key: bool = False  # it has failed, and keeps the workflows with its key waiting
     version: str = ""  # of the application, if it is pinned to one
     no_result: str = ""  # why it has none although it is completed: its output did not succeed
+    input: bytes = b""  # what it was started with; only `Workflows.get` fills this in
+    forked_from: str = ""  # of a fork: the id of its source
+    forked_at: str = ""  # and the node
+    resumes: int = 0  # how often it was resumed after it had ended
+    stuck: str = ""  # the exhausted budget that it waits for, in words
 
     @property
     def finished(self) -> bool:
@@ -162,6 +167,23 @@ class Workflow:
             if node.name == name:
                 return node
         raise KeyError(name)
+
+
+@dataclass(frozen=True, slots=True)
+class PendingDecision:
+    """A node that waits for a person. `kind` is "approval", which `Workflows.decide` answers, or
+    "dead_task", which takes `retry`, `skip` or `complete`."""
+
+    workflow_id: str
+    name: str  # of the definition
+    node: str
+    kind: str
+    question: str  # of a dead task: its error
+    since_unix_ms: int
+    due_unix_ms: int  # when an approval times out; 0: never
+    roles: tuple[str, ...]
+    quorum: int
+    approved_by: tuple[str, ...]
 
 
 class StartedWorkflow(NamedTuple):

@@ -12,8 +12,9 @@ from coord.codec.row import Counted, Kind, KindRow
 from coord.codec.scheduling import charges_in
 from coord.codec.tasks import item_error
 from coord.core.base.limits import LIMITS
-from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
+from coord.core.journal.commands import ForkTask, JournalItem, JournalWritten, WriteJournal
 from coord.core.journal.queries import entry_of
+from coord.core.tasks.commands import Submitted
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.refusals import task_not_found
 from coord.pb import journal_pb2 as pb
@@ -22,9 +23,10 @@ _MAX_OUTCOMES_BYTES: Final = 2_097_152  # in one response; the first one always 
 
 
 class JournalKind(Kind):
-    """The command about journals."""
+    """The commands about journals."""
 
     WRITE_JOURNAL = 100
+    FORK_TASK = 172
 
 
 def _write(m: pb.WriteJournalRequest) -> WriteJournal:
@@ -64,7 +66,18 @@ def _written(command: WriteJournal, reply: JournalWritten, lookup: Lookup) -> Me
     return message
 
 
+def _fork(m: pb.ForkTaskRequest) -> ForkTask:
+    payload = m.payload if m.HasField("payload") else None
+    return ForkTask(m.task_id, m.after, payload, m.idempotency_key)
+
+
+def _forked(command: ForkTask, reply: Submitted, lookup: Lookup) -> Message:
+    ((task_id, revision, existed),) = reply.tasks
+    return pb.ForkTaskResponse(task_id=task_id, revision=revision, existed=existed)
+
+
 ROWS: Final = (
+    KindRow(JournalKind.FORK_TASK, pb.ForkTaskRequest, ForkTask, _fork, _forked, level=8),
     KindRow(
         JournalKind.WRITE_JOURNAL,
         pb.WriteJournalRequest,

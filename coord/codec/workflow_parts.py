@@ -12,6 +12,7 @@ from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.workflows.inputs import input_of_task, results_handed_out
 from coord.core.workflows.items import items_wanted
+from coord.core.workflows.records import FlowNode
 from coord.core.workflows.tables import FlowTables
 from coord.pb import workflow_pb2 as pb
 
@@ -29,7 +30,9 @@ def show_place(place: TaskPlace, message: pb.WorkflowPart) -> None:
         message.index = place.first
 
 
-def part_of(state: State, task: Task, message: pb.WorkflowPart) -> tuple[bytes, int]:
+def part_of(
+    state: State, task: Task, message: pb.WorkflowPart, node: FlowNode | None = None
+) -> tuple[bytes, int]:
     """Write the place of a task and all that it works on to a message. Return its payload, and how
     much work this was, in results that were read: one takes some 2 us."""
     show_place(state.task_tables.flows.place_of(task), message)
@@ -43,7 +46,7 @@ def part_of(state: State, task: Task, message: pb.WorkflowPart) -> tuple[bytes, 
     if task.flow.unit >= 0:
         message.limits_around.extend([name for name, _ in workflow.limits])
         message.items_wanted = items_wanted(tables, workflow, task.flow.node)
-    found = input_of_task(tables, task, state.level)
+    found = input_of_task(tables, task, state.level, node)
     message.items.extend(found.items)
     graph, work = tables.graph(workflow), 0
     handed_out = results_handed_out(tables, workflow, found.before)

@@ -25,16 +25,20 @@ from coord.core.workflows.commands import (
     Decide,
     DefinitionPut,
     DeleteDefinition,
+    ForkWorkflow,
     NodeChanged,
     PutDefinition,
+    RedriveWorkflow,
     SignalWorkflow,
     StartWorkflow,
     UpgradeWorkflow,
     WorkflowChanged,
+    WorkflowRedriven,
     WorkflowSignalled,
     WorkflowStarted,
     WorkflowUpgraded,
 )
+from coord.core.workflows.states import RESUME_LEVEL
 from coord.pb import workflow_pb2 as pb
 
 _LEVEL: Final = 6
@@ -51,6 +55,8 @@ class WorkflowKind(Kind):
     CONTROL_WORKFLOW = 165
     CONTROL_NODE = 166
     UPGRADE_WORKFLOW = 167
+    REDRIVE_WORKFLOW = 170
+    FORK_WORKFLOW = 171
 
 
 def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
@@ -89,6 +95,19 @@ def _control_node(m: pb.ControlNodeRequest) -> ControlNode:
 
 def _upgrade(m: pb.UpgradeWorkflowRequest) -> UpgradeWorkflow:
     return UpgradeWorkflow(m.id, m.definition, app_version_in(m))
+
+
+def _redrive(m: pb.RedriveWorkflowRequest) -> RedriveWorkflow:
+    return RedriveWorkflow(m.id, m.reason)
+
+
+def _fork(m: pb.ForkWorkflowRequest) -> ForkWorkflow:
+    given = m.input if m.HasField("input") else None
+    return ForkWorkflow(m.id, m.node, m.new_id, given, m.definition, app_version_in(m))
+
+
+def _redriven(command: Any, reply: WorkflowRedriven, lookup: Lookup) -> Message:
+    return pb.RedriveWorkflowResponse(redriven=reply.redriven)
 
 
 def _was_put(command: Any, reply: DefinitionPut, lookup: Lookup) -> Message:
@@ -164,4 +183,13 @@ ROWS: Final = (
     KindRow(
         K.UPGRADE_WORKFLOW, pb.UpgradeWorkflowRequest, UpgradeWorkflow, _upgrade, _upgraded, _LEVEL
     ),
+    KindRow(
+        K.REDRIVE_WORKFLOW,
+        pb.RedriveWorkflowRequest,
+        RedriveWorkflow,
+        _redrive,
+        _redriven,
+        RESUME_LEVEL,
+    ),
+    KindRow(K.FORK_WORKFLOW, pb.ForkWorkflowRequest, ForkWorkflow, _fork, _started, RESUME_LEVEL),
 )

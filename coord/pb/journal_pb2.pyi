@@ -120,6 +120,32 @@ class ReadJournalResponse(_message.Message):
     more: bool
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
 
+class ForkTaskRequest(_message.Message):
+    __slots__ = ("header", "task_id", "after", "payload", "idempotency_key")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    IDEMPOTENCY_KEY_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    task_id: str
+    after: int
+    payload: bytes
+    idempotency_key: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., after: _Optional[int] = ..., payload: _Optional[bytes] = ..., idempotency_key: _Optional[str] = ...) -> None: ...
+
+class ForkTaskResponse(_message.Message):
+    __slots__ = ("header", "task_id", "revision", "existed")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    EXISTED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    task_id: str
+    revision: int
+    existed: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: _Optional[bool] = ...) -> None: ...
+
 class Handover(_message.Message):
     __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms")
     WORKER_FIELD_NUMBER: _ClassVar[int]

@@ -45,6 +45,11 @@ class JournalStub:
                 request_serializer=coord_dot_v1_dot_journal__pb2.ReadJournalRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_journal__pb2.ReadJournalResponse.FromString,
                 _registered_method=True)
+        self.Fork = channel.unary_unary(
+                '/coord.v1.Journal/Fork',
+                request_serializer=coord_dot_v1_dot_journal__pb2.ForkTaskRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_journal__pb2.ForkTaskResponse.FromString,
+                _registered_method=True)
 
 
 class JournalServicer:
@@ -65,6 +70,13 @@ class JournalServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Fork(self, request, context):
+        """Submits a copy of a task that starts with the first entries of its journal. From feature level 8 on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_JournalServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -77,6 +89,11 @@ def add_JournalServicer_to_server(servicer, server):
                     servicer.Read,
                     request_deserializer=coord_dot_v1_dot_journal__pb2.ReadJournalRequest.FromString,
                     response_serializer=coord_dot_v1_dot_journal__pb2.ReadJournalResponse.SerializeToString,
+            ),
+            'Fork': grpc.unary_unary_rpc_method_handler(
+                    servicer.Fork,
+                    request_deserializer=coord_dot_v1_dot_journal__pb2.ForkTaskRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_journal__pb2.ForkTaskResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -134,6 +151,33 @@ class Journal:
             '/coord.v1.Journal/Read',
             coord_dot_v1_dot_journal__pb2.ReadJournalRequest.SerializeToString,
             coord_dot_v1_dot_journal__pb2.ReadJournalResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Fork(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Journal/Fork',
+            coord_dot_v1_dot_journal__pb2.ForkTaskRequest.SerializeToString,
+            coord_dot_v1_dot_journal__pb2.ForkTaskResponse.FromString,
             options,
             channel_credentials,
             insecure,

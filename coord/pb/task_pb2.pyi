@@ -406,7 +406,7 @@ class ReleaseResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ...) -> None: ...
 
 class TaskInfo(_message.Message):
-    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives")
+    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives", "input")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -431,6 +431,7 @@ class TaskInfo(_message.Message):
     WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_FIELD_NUMBER: _ClassVar[int]
     RELATIVES_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     spec: _task_spec_pb2.TaskSpec
     state: TaskState
@@ -455,7 +456,8 @@ class TaskInfo(_message.Message):
     waits_for: _containers.RepeatedScalarFieldContainer[str]
     workflow: _workflow_pb2.WorkflowPart
     relatives: _task_spec_pb2.Relatives
-    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: _Optional[bool] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ...) -> None: ...
+    input: bytes
+    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: _Optional[bool] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ...) -> None: ...
 
 class GetTaskRequest(_message.Message):
     __slots__ = ("task_id", "omit_payload")

@@ -515,7 +515,7 @@ class WorkflowNode(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., attempts: _Optional[int] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., error: _Optional[str] = ..., total: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., live: _Optional[int] = ..., workflow_id: _Optional[str] = ..., iteration: _Optional[int] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., kind: _Optional[str] = ..., added_by: _Optional[str] = ..., asks: _Optional[int] = ..., decisions: _Optional[_Mapping[str, bool]] = ..., quorum: _Optional[int] = ..., question: _Optional[str] = ...) -> None: ...
 
 class WorkflowInfo(_message.Message):
-    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "version", "no_result", "node_count", "nodes_ended", "handlers", "concurrency_key", "fairness_key", "queued", "blocks_key")
+    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "version", "no_result", "node_count", "nodes_ended", "handlers", "concurrency_key", "fairness_key", "queued", "blocks_key", "input", "forked_from", "forked_at", "resumes", "stuck")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -549,6 +549,11 @@ class WorkflowInfo(_message.Message):
     FAIRNESS_KEY_FIELD_NUMBER: _ClassVar[int]
     QUEUED_FIELD_NUMBER: _ClassVar[int]
     BLOCKS_KEY_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    FORKED_FROM_FIELD_NUMBER: _ClassVar[int]
+    FORKED_AT_FIELD_NUMBER: _ClassVar[int]
+    RESUMES_FIELD_NUMBER: _ClassVar[int]
+    STUCK_FIELD_NUMBER: _ClassVar[int]
     id: str
     name: str
     digest: str
@@ -575,7 +580,12 @@ class WorkflowInfo(_message.Message):
     fairness_key: str
     queued: bool
     blocks_key: bool
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: _Optional[bool] = ..., blocks_key: _Optional[bool] = ...) -> None: ...
+    input: bytes
+    forked_from: str
+    forked_at: str
+    resumes: int
+    stuck: str
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: _Optional[bool] = ..., blocks_key: _Optional[bool] = ..., input: _Optional[bytes] = ..., forked_from: _Optional[str] = ..., forked_at: _Optional[str] = ..., resumes: _Optional[int] = ..., stuck: _Optional[str] = ...) -> None: ...
 
 class PutDefinitionRequest(_message.Message):
     __slots__ = ("header", "definition")
@@ -980,6 +990,90 @@ class ControlNodeResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     state: NodeState
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., state: _Optional[_Union[NodeState, str]] = ...) -> None: ...
+
+class RedriveWorkflowRequest(_message.Message):
+    __slots__ = ("header", "id", "reason")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    id: str
+    reason: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class RedriveWorkflowResponse(_message.Message):
+    __slots__ = ("header", "redriven")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    REDRIVEN_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    redriven: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., redriven: _Optional[int] = ...) -> None: ...
+
+class ForkWorkflowRequest(_message.Message):
+    __slots__ = ("header", "id", "node", "new_id", "input", "definition", "version")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    NEW_ID_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    DEFINITION_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    id: str
+    node: str
+    new_id: str
+    input: bytes
+    definition: str
+    version: _deployment_pb2.AppVersion
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., new_id: _Optional[str] = ..., input: _Optional[bytes] = ..., definition: _Optional[str] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ...) -> None: ...
+
+class ListApprovalsRequest(_message.Message):
+    __slots__ = ("name", "limit", "next_revision", "next_place")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    NEXT_REVISION_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PLACE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    limit: int
+    next_revision: int
+    next_place: int
+    def __init__(self, name: _Optional[str] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ...) -> None: ...
+
+class PendingDecision(_message.Message):
+    __slots__ = ("workflow_id", "name", "node", "kind", "question", "since_unix_ms", "due_unix_ms", "roles", "quorum", "approved_by")
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    QUESTION_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    DUE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    ROLES_FIELD_NUMBER: _ClassVar[int]
+    QUORUM_FIELD_NUMBER: _ClassVar[int]
+    APPROVED_BY_FIELD_NUMBER: _ClassVar[int]
+    workflow_id: str
+    name: str
+    node: str
+    kind: str
+    question: str
+    since_unix_ms: int
+    due_unix_ms: int
+    roles: _containers.RepeatedScalarFieldContainer[str]
+    quorum: int
+    approved_by: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, workflow_id: _Optional[str] = ..., name: _Optional[str] = ..., node: _Optional[str] = ..., kind: _Optional[str] = ..., question: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., due_unix_ms: _Optional[int] = ..., roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., approved_by: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class ListApprovalsResponse(_message.Message):
+    __slots__ = ("header", "pending", "next_revision", "next_place")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    NEXT_REVISION_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PLACE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    pending: _containers.RepeatedCompositeFieldContainer[PendingDecision]
+    next_revision: int
+    next_place: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Iterable[_Union[PendingDecision, _Mapping]]] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ...) -> None: ...
 
 class UpgradeWorkflowRequest(_message.Message):
     __slots__ = ("header", "id", "definition", "version")

@@ -110,6 +110,21 @@ class WorkflowsStub:
                 request_serializer=coord_dot_v1_dot_workflow__pb2.ControlNodeRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_workflow__pb2.ControlNodeResponse.FromString,
                 _registered_method=True)
+        self.Redrive = channel.unary_unary(
+                '/coord.v1.Workflows/Redrive',
+                request_serializer=coord_dot_v1_dot_workflow__pb2.RedriveWorkflowRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_workflow__pb2.RedriveWorkflowResponse.FromString,
+                _registered_method=True)
+        self.Fork = channel.unary_unary(
+                '/coord.v1.Workflows/Fork',
+                request_serializer=coord_dot_v1_dot_workflow__pb2.ForkWorkflowRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_workflow__pb2.StartWorkflowResponse.FromString,
+                _registered_method=True)
+        self.ListApprovals = channel.unary_unary(
+                '/coord.v1.Workflows/ListApprovals',
+                request_serializer=coord_dot_v1_dot_workflow__pb2.ListApprovalsRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_workflow__pb2.ListApprovalsResponse.FromString,
+                _registered_method=True)
         self.Upgrade = channel.unary_unary(
                 '/coord.v1.Workflows/Upgrade',
                 request_serializer=coord_dot_v1_dot_workflow__pb2.UpgradeWorkflowRequest.SerializeToString,
@@ -215,7 +230,30 @@ class WorkflowsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ControlNode(self, request, context):
-        """Retries, skips or completes a node in the place of its worker.
+        """Retries, skips or completes a node in the place of its worker. A retry also resumes a workflow that has
+        failed, and takes a path such as `part/build` for a node of a child workflow.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Redrive(self, request, context):
+        """Resumes a workflow that has failed or timed out. In a running one, retries all dead tasks that wait for a
+        decision. Both include child workflows. From feature level 8 on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Fork(self, request, context):
+        """Starts a workflow that inherits the results of another one up to a node. From feature level 8 on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListApprovals(self, request, context):
+        """Open approvals and dead tasks that wait for a decision, newest workflow first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -305,6 +343,21 @@ def add_WorkflowsServicer_to_server(servicer, server):
                     servicer.ControlNode,
                     request_deserializer=coord_dot_v1_dot_workflow__pb2.ControlNodeRequest.FromString,
                     response_serializer=coord_dot_v1_dot_workflow__pb2.ControlNodeResponse.SerializeToString,
+            ),
+            'Redrive': grpc.unary_unary_rpc_method_handler(
+                    servicer.Redrive,
+                    request_deserializer=coord_dot_v1_dot_workflow__pb2.RedriveWorkflowRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_workflow__pb2.RedriveWorkflowResponse.SerializeToString,
+            ),
+            'Fork': grpc.unary_unary_rpc_method_handler(
+                    servicer.Fork,
+                    request_deserializer=coord_dot_v1_dot_workflow__pb2.ForkWorkflowRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_workflow__pb2.StartWorkflowResponse.SerializeToString,
+            ),
+            'ListApprovals': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListApprovals,
+                    request_deserializer=coord_dot_v1_dot_workflow__pb2.ListApprovalsRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_workflow__pb2.ListApprovalsResponse.SerializeToString,
             ),
             'Upgrade': grpc.unary_unary_rpc_method_handler(
                     servicer.Upgrade,
@@ -718,6 +771,87 @@ class Workflows:
             '/coord.v1.Workflows/ControlNode',
             coord_dot_v1_dot_workflow__pb2.ControlNodeRequest.SerializeToString,
             coord_dot_v1_dot_workflow__pb2.ControlNodeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Redrive(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Workflows/Redrive',
+            coord_dot_v1_dot_workflow__pb2.RedriveWorkflowRequest.SerializeToString,
+            coord_dot_v1_dot_workflow__pb2.RedriveWorkflowResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Fork(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Workflows/Fork',
+            coord_dot_v1_dot_workflow__pb2.ForkWorkflowRequest.SerializeToString,
+            coord_dot_v1_dot_workflow__pb2.StartWorkflowResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListApprovals(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Workflows/ListApprovals',
+            coord_dot_v1_dot_workflow__pb2.ListApprovalsRequest.SerializeToString,
+            coord_dot_v1_dot_workflow__pb2.ListApprovalsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -17,6 +17,13 @@ def test_invariants_hold(seed: int) -> None:
         run.run(STEPS)
 
 
+@pytest.mark.parametrize("seed", seeds(2, 4, 300))
+def test_resumed_and_forked_workflows_end(seed: int) -> None:
+    run = RandomRun(seed, undo=0.03)
+    if run.is_valid:
+        run.run_with_resumes(STEPS)
+
+
 def test_most_definitions_are_valid() -> None:
     """Or the test above would test nothing."""
     assert sum(RandomRun(seed).is_valid for seed in range(24)) > 12

@@ -41,8 +41,10 @@ from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,
     Decide,
+    ForkWorkflow,
     NodeControl,
     PutDefinition,
+    RedriveWorkflow,
     SignalWorkflow,
     StartWorkflow,
     WorkflowControl,
@@ -51,8 +53,9 @@ from coord.core.workflows.definitions import Approval
 from coord.core.workflows.queries import get_workflow, workflow_nodes
 from tests.support.core_rows import read_rows
 from tests.support.flow_definitions import SIGNALS, commits, definitions, digest_of
-from tests.support.flow_model import TERMINAL, FlowModel
+from tests.support.flow_model import TERMINAL
 from tests.support.flow_records import Flow
+from tests.support.flow_resuming import ResumingModel
 
 LEASE_MS = 86_400_000
 MOST_FLOWS = 4
@@ -66,7 +69,7 @@ class Workflows(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.machine = Machine()
-        self.model = FlowModel()
+        self.model = ResumingModel()
         self.now_ms = self.session_id = 0
         self.tokens: dict[Key, int] = {}
 
@@ -250,6 +253,8 @@ class Workflows(RuleBasedStateMachine):
         ]
         names = asking or list(flow.nodes)
         node = names[at % len(names)]
+        if how is NodeControl.RETRY and not self.is_known(flow):
+            return
         reply = self.do(ControlNode(flow.id, node, how, b"", (("n", 2),)))
         if how is NodeControl.RETRY:
             done = self.model.retry(flow.id, node)
@@ -257,6 +262,32 @@ class Workflows(RuleBasedStateMachine):
             state = "SKIPPED" if how is NodeControl.SKIP else "DONE"
             done = self.model.finish_node(flow.id, node, state, {"n": 2})
         assert done != isinstance(reply, Rejected)
+
+    @rule(pick=PICK)
+    def redrive(self, pick: int) -> None:
+        flow = self.model.flows[self.flow(pick)]
+        if self.is_known(flow):
+            ids = {self.key_of(one): one.serial for one in self.machine.state.tasks.values()}
+            reply = self.do(RedriveWorkflow(flow.id))
+            assert self.model.redrive(flow.id) != isinstance(reply, Rejected), reply
+            for key in self.model.live().keys() & ids.keys():
+                node = self.model.flows[key[0]].working()[key[1]]
+                is_same = node.spec.loop is not None or self.task(key).serial == ids[key]
+                assert is_same or key[2] < 0, f"a resume keeps task ids: {key}"
+
+    @rule(pick=PICK, at=PICK)
+    def fork(self, pick: int, at: int) -> None:
+        flow, new_id = self.model.flows[self.flow(pick)], f"fork{len(self.model.flows)}"
+        if self.is_known(flow) and sum("/" not in one for one in self.model.flows) < MOST_FLOWS:
+            node = list(flow.nodes)[at % len(flow.nodes)]
+            reply = self.do(ForkWorkflow(flow.id, node, new_id))
+            assert self.model.fork(flow.id, node, new_id) != isinstance(reply, Rejected), reply
+
+    def is_known(self, flow: Flow) -> bool:
+        """Return whether the model knows where a workflow and its relatives have stopped."""
+        root = flow.id.partition("/")[0]
+        family = [one for one in self.model.flows.values() if one.id.partition("/")[0] == root]
+        return self.is_exact or not any(one.torn for one in family)
 
     @rule(seconds=st.sampled_from([1, 5, 30]))
     def wait(self, seconds: int) -> None:

@@ -65,6 +65,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
         "worker",
         {"items": [{**TASK, "key": "k", "state": 1}]},
     ),
+    "coord.v1.Journal/Fork": ("submitter", {"task_id": "t1"}),
     "coord.v1.Journal/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Waits/Suspend": ("worker", {**TASK, "key": "k", "timeout_ms": 10}),
     "coord.v1.Waits/Signal": (
@@ -102,6 +103,9 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Workflows/Decide": (KNOWN, {"id": "w1", "node": "n"}),
     "coord.v1.Workflows/Control": ("operator", {"id": "w1", "control": 1}),
     "coord.v1.Workflows/ControlNode": ("operator", {"id": "w1", "node": "n", "control": 1}),
+    "coord.v1.Workflows/Redrive": ("operator", {"id": "w1"}),
+    "coord.v1.Workflows/Fork": ("operator", {"id": "w1", "node": "n"}),
+    "coord.v1.Workflows/ListApprovals": ("reader", {}),
     "coord.v1.Workflows/Upgrade": ("operator", {"id": "w1", "definition": "w"}),
     "coord.v1.Output/Emit": ("worker", {"items": [TASK]}),
     "coord.v1.Cluster/Status": (KNOWN, {}),

@@ -213,6 +213,13 @@ async def _(face: Face, _: Cluster) -> None:
     assert await face.call("tasks.retry", task_id) is TaskState.READY
 
 
+@sample("tasks.fork")
+async def _(face: Face, _: Cluster) -> None:
+    _, task_id = await face.dead()
+    fork = await face.call("tasks.fork", task_id, after=0)
+    assert (await face.call("tasks.get", fork.task_id)).labels == {"forked_from": f"{task_id}:0"}
+
+
 @sample("tasks.redrive")
 async def _(face: Face, _: Cluster) -> None:
     queue, _task_id = await face.dead()

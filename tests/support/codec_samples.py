@@ -27,7 +27,7 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Command
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
-from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.journal.commands import ForkTask, JournalItem, WriteJournal
 from coord.core.kv.commands import (
     CompareResult,
     CompareTarget,
@@ -401,6 +401,12 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             ],
         ),
         MatchTasks("q", (WaitingClaim(RequestId(3, 4, 2), ClaimTasks(("q",), 2, 500, "w")),)),
+    ),
+    K.FORK_TASK: (
+        journal_pb2.ForkTaskRequest(
+            header=HEADER, task_id="t1", after=2, payload=b"p", idempotency_key="k"
+        ),
+        ForkTask("t1", 2, b"p", "k"),
     ),
     K.WRITE_JOURNAL: (
         journal_pb2.WriteJournalRequest(
@@ -810,6 +816,13 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
             version=deployment_pb2.AppVersion(name="2", queues=["q"], types=["t"]),
         ),
         UpgradeWorkflow("w", "d", AppVersion("2", ("q",), ("t",))),
+    ),
+    (
+        K.FORK_WORKFLOW,
+        workflow_pb2.ForkWorkflowRequest(
+            header=HEADER, id="w", node="a", version=deployment_pb2.AppVersion(name="2")
+        ),
+        ForkWorkflow("w", "a", version=AppVersion("2")),
     ),
 ]
 """Those that came with feature level 8."""

@@ -40,7 +40,7 @@ class FlowModel:
         self.now_ms = 0
         self.definitions: dict[str, Definition] = {}  # by digest
         self.flows: dict[str, Flow] = {}
-        self.commits = 0
+        self.commits = self.ends = 0
         self.news: deque[Any] = deque()  # what others are still to be told, the oldest first
 
     # ---- what the world does
@@ -209,6 +209,7 @@ class FlowModel:
             return False
         if how == "DONE":
             node.facts, node.given = facts, True
+        node.why = "OPERATOR"
         if node.child:
             self.news.append((self._stop, self.flows[node.child], "CANCELLED", 0))
         self._drop(flow, node, how, spare=False)
@@ -270,12 +271,13 @@ class FlowModel:
                 on == EdgeKind.SUCCESS and one.state in {"FAILED", "CANCELLED"}
                 for one, on in missed
             )
-            self._end(flow, node, "FAILED" if hurt and needed < len(edges) else "SKIPPED")
+            node.why = "JOIN" if hurt and needed < len(edges) else ""
+            self._end(flow, node, "FAILED" if node.why else "SKIPPED")
 
     def _open(self, flow: Flow, node: ModelNode) -> None:
         if flow.state != "RUNNING" or node.state != "BLOCKED":
             return
-        if any(flow.nodes[name].state in {"BLOCKED", "OPEN"} for name in _named(node.spec)):
+        if any(flow.nodes[name].state in {"BLOCKED", "OPEN"} for name in named_by(node.spec)):
             return
         if node.spec.when is not None and not self._holds(flow, node.spec.when):
             self._end(flow, node, "SKIPPED")
@@ -324,18 +326,44 @@ class FlowModel:
         for node in flow.nodes.values():
             if node.state == "OPEN" and isinstance(node.spec.does, Wait):
                 self._take(flow, node, node.spec.does)
+        self.news.append((self._offer, flow))
+
+    def _offer(self, flow: Flow) -> None:
+        """Let the waits of children take what a workflow has left, one level after the other."""
+        for node in flow.nodes.values():
+            if node.state == "OPEN" and node.child and flow.state in GOES_ON:
+                self.news.append((self.news.append, (self._offer_to, self.flows[node.child])))
+
+    def _offer_to(self, child: Flow) -> None:
+        for node in list(child.nodes.values()) if child.state in GOES_ON else ():
+            if node.state == "OPEN" and isinstance(node.spec.does, Wait):
+                self._take(child, node, node.spec.does)
+        self._offer(child)
+
+    def _signals_for(self, flow: Flow) -> list[tuple[Flow, tuple[str, str]]]:
+        """The signals that a wait may take: its own, and those that no workflow above waits for."""
+        found = [(flow, one) for one in flow.signals]
+        reserved: set[str] = set()
+        while flow.parent is not None:
+            flow = self.flows[flow.parent[0]]
+            waits = [
+                one.spec.does for one in flow.nodes.values() if one.state in {"BLOCKED", "OPEN"}
+            ]
+            reserved |= {name for one in waits if isinstance(one, Wait) for name in one.signals}
+            found += [(flow, one) for one in flow.signals if one[0] not in reserved]
+        return found
 
     def _take(self, flow: Flow, node: ModelNode, wait: Wait) -> None:
-        first: dict[str, tuple[str, str]] = {}
-        for one in flow.signals:
+        first: dict[str, tuple[Flow, tuple[str, str]]] = {}
+        for holder, one in self._signals_for(flow):
             if one[0] in wait.signals:
-                first.setdefault(one[0], one)
+                first.setdefault(one[0], (holder, one))
         if not first or (wait.all and len(first) < len(wait.signals)):
             return
         taken = [first[name] for name in wait.signals] if wait.all else [next(iter(first.values()))]
-        for one in taken:
-            flow.signals.remove(one)
-        node.facts = {"signal": taken[0][0], "timed_out": False}
+        for holder, one in taken:
+            holder.signals.remove(one)
+        node.facts = {"signal": taken[0][1][0], "timed_out": False}
         self._end(flow, node, "DONE")
 
     def _commit(self, flow: Flow, node: ModelNode, unit: int, commit: Commit) -> None:
@@ -348,6 +376,7 @@ class FlowModel:
             prefix += f"/{unit * (node.spec.map.batch or 1)}"
         elif node.spec.loop is not None:
             prefix += f"/{node.iteration}"
+        node.cut |= bool(commit.children) and flow.state not in GOES_ON
         for child in commit.children if flow.state in GOES_ON else ():
             after = tuple(one._replace(node=f"{prefix}/{one.node}") for one in child.after)
             added = child._replace(name=f"{prefix}/{child.name}", after=after)
@@ -376,6 +405,7 @@ class FlowModel:
             self._end(flow, node, node.goal or ("CANCELLED" if how == "CANCELLED" else "FAILED"))
             return
         self._note_commit(node)
+        node.has_result = True
         if not self._added(flow, node) or flow.state not in GOES_ON:
             self._go_on(flow, node)
 
@@ -384,6 +414,7 @@ class FlowModel:
         if loop is None or flow.state not in GOES_ON or self._holds(flow, loop.until):
             self._end(flow, node, "DONE")
         elif node.iteration >= loop.max_iterations:
+            node.why = "LOOP"
             self._end(flow, node, "FAILED")
         else:
             node.again, node.child = True, ""
@@ -391,7 +422,7 @@ class FlowModel:
 
     def _repeat(self, flow: Flow, node: ModelNode) -> None:
         if flow.state == "RUNNING" and node.state == "OPEN" and node.again:
-            node.again = False
+            node.again = node.has_result = False
             node.iteration += 1
             if isinstance(node.spec.does, Child):
                 self._start_child(flow, node)
@@ -407,14 +438,14 @@ class FlowModel:
         failed = sum(
             size
             for size, how in zip(sizes, node.units, strict=False)
-            if how not in {"", "COMPLETED", "GROWS"}
+            if how not in {"", "COMPLETED", "GROWS", "REDO"}
         )
         is_too_many = failed * 1_000 > over.tolerate_permille * node.total
         if not node.goal and is_too_many and not over.finish_all:
             self._drop(flow, node, "FAILED", spare=False)
             return
         self._fill(flow, node)
-        is_whole = len(node.units) == len(sizes) and "GROWS" not in node.units
+        is_whole = len(node.units) == len(sizes) and not {"GROWS", "REDO"} & {*node.units}
         if node.tasks or not (is_whole or node.goal):
             return
         node.goal = node.goal or ("FAILED" if is_too_many else "")
@@ -432,9 +463,13 @@ class FlowModel:
         while (
             flow.state == "RUNNING"
             and not node.goal
-            and len(node.units) < count
+            and (len(node.units) < count or "REDO" in node.units)
             and len(node.tasks) + node.units.count("GROWS") < (over.window or 100)
         ):
+            if "REDO" in node.units:  # of a resumed map
+                unit = node.units.index("REDO")
+                node.tasks[unit], node.units[unit] = ModelTask(), ""
+                continue
             unit, source, batch = len(node.units), flow.nodes[over.over], over.batch or 1
             ends = source.units[unit * batch : (unit + 1) * batch]
             places = range(unit * batch, unit * batch + len(ends))
@@ -466,6 +501,8 @@ class FlowModel:
 
     def _end(self, flow: Flow, node: ModelNode, state: str) -> None:
         node.state, node.due_ms, node.again = state, 0, False
+        self.ends += 1
+        node.ended, node.late = self.ends, flow.state not in GOES_ON
         if state == "DONE" and not node.committed:
             self._note_commit(node)
         if node.parent:
@@ -488,6 +525,7 @@ class FlowModel:
         """Skip what the task of a node has added that has ended without it."""
         for one in self._added(flow, node):
             if flow.state in GOES_ON and not one.goal:
+                one.why = "ADDER"
                 self._drop(flow, one, "SKIPPED", spare=False)
 
     def _close(self, flow: Flow, node: ModelNode, unit: int) -> None:
@@ -503,7 +541,7 @@ class FlowModel:
         node.told = True
         for one in list(flow.nodes.values()):
             name = node.spec.name
-            if name in _named(one.spec) or any(edge.node == name for edge in one.spec.after):
+            if name in named_by(one.spec) or any(edge.node == name for edge in one.spec.after):
                 self._look(flow, one)
 
     def _is_handled(self, flow: Flow, node: ModelNode) -> bool:
@@ -618,7 +656,7 @@ class FlowModel:
             self._end(flow, node, "CANCELLED" if child.state == "CANCELLED" else "FAILED")
             return
         specs = child.definition.nodes
-        named = {name for one in specs for name in (*_named(one), *dict(one.after))}
+        named = {name for one in specs for name in (*named_by(one), *dict(one.after))}
         last = [one.name for one in specs if one.name not in named]
         node.facts = dict(child.nodes[last[0]].facts) if len(last) == 1 else {}
         if node.spec.loop is not None:
@@ -626,7 +664,7 @@ class FlowModel:
         self._go_on(flow, node)
 
 
-def _named(spec: Node) -> set[str]:
+def named_by(spec: Node) -> set[str]:
     """The nodes that have ended in any case when this one opens."""
     left = [one for one in (spec.when, spec.loop and spec.loop.until) if one is not None]
     found = {spec.map.over} if spec.map is not None else set()

@@ -16,7 +16,7 @@ class ModelTask:
     asks: bool = False
 
 
-@dataclass
+@dataclass(eq=False)
 class ModelNode:
     spec: Node
     parent: str = ""  # the node whose task has added this one
@@ -42,6 +42,15 @@ class ModelNode:
     undo_failed: bool = False
     completed: list[str] = field(default_factory=list)  # children that may have to be undone
     given: bool = False  # an operator has given its result and its facts
+    why: str = ""  # JOIN, LOOP, OPERATOR or ADDER, if that is why it has ended
+    ended: int = 0  # its place in the order of ends
+    late: bool = False  # it ended after its workflow had begun to stop
+    has_result: bool = False  # its latest task has completed
+    cut: bool = False  # its task committed nodes too late
+    inherited: bool = False  # by a fork
+
+    def failed_units(self) -> int:
+        return sum(how in {"DEAD", "CANCELLED"} for how in self.units)
 
 
 @dataclass

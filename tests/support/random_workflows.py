@@ -7,9 +7,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
+from coord.core.workflows.definitions import Approval, Wait
+from coord.core.workflows.queries import flow_tables
+from coord.core.workflows.states import TERMINAL, NodeState
 from tests.support.core_scenario import CoreScenario
 
 _NODES = 7
+_ROUNDS = 200
 _COMMITS = (
     "",
     " commit=ok:true",
@@ -23,7 +27,7 @@ _COMMITS = (
 _BY_COMMIT = ("rejected INVALID_ARGUMENT", "rejected LIMIT_EXCEEDED")
 
 
-def random_nodes(random: Random) -> str:
+def random_nodes(random: Random, undo: float = 0.3) -> str:
     """The nodes of a definition. Not all of them are valid."""
     names: list[str] = []
     with_items: list[str] = []
@@ -34,7 +38,7 @@ def random_nodes(random: Random) -> str:
         parts = [name, *_edges(random, before), *_work(random, name, before, with_items)]
         if parts[-1] == name or parts[-1].startswith(("<", "map=")):
             with_items.append(name)
-        if random.random() < 0.3:
+        if random.random() < undo:
             parts.append("undo=q")
         names.append(name)
         nodes.append("/".join(parts))
@@ -62,6 +66,7 @@ def _work(random: Random, name: str, before: list[str], with_items: list[str]) -
         lambda: ["child=c"],
         lambda: ["child=c", "abandon"],
         lambda: [f"loop={name}.ok=true:2"],
+        lambda: ["child=c", f"loop={name}.ok=true:2"],
         lambda: ["ask"],
         lambda: ["queue=q2"],
     ]
@@ -76,7 +81,7 @@ def _work(random: Random, name: str, before: list[str], with_items: list[str]) -
 class RandomRun:
     """One random definition, and what happens to workflows that are started with it."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, undo: float = 0.3) -> None:
         self.random = Random(seed)
         self.scenario = CoreScenario()
         self.lines: list[str] = []
@@ -86,7 +91,7 @@ class RandomRun:
         self.do("open a now=0 ttl=80000000")
         self.do("open b ttl=5000")
         self.do("define name=c nodes=x;y/<x")
-        self.nodes = random_nodes(self.random)
+        self.nodes = random_nodes(self.random, undo)
         self.is_valid = self.do(f"define name=w nodes={self.nodes}")[0].startswith("ok")
 
     def do(self, line: str) -> list[str]:
@@ -103,7 +108,51 @@ class RandomRun:
             else:
                 self.do(self._event())
 
-    def _work(self) -> None:
+    def run_with_resumes(self, steps: int) -> None:
+        """Start a workflow whose tasks often fail, and resume or fork it whenever it has failed.
+        In the end nothing fails any more, and every workflow must end."""
+        random = self.random
+        self.do("start id=w1 name=w input=i")
+        for number in range(steps):
+            flows = flow_tables(self.scenario.machine.state).workflows.values()
+            names = [one.name[1] for one in flows]
+            workflow, node = f"id={random.choice(names)}", f"node=n{random.randrange(_NODES)}"
+            requests = [
+                f"redrive-workflow {workflow}",
+                f"retry-node {workflow} {node}",
+                f"fork-workflow {workflow} {node} new=f{number % 3}",
+                f"{random.choice(['cancel', 'pause', 'resume', 'resume'])}-workflow {workflow}",
+                f"tick +{random.choice([10, 4_000])}",
+                f"skip-node {workflow} {node}",
+            ]
+            if random.random() < 0.6:
+                self._work(failures=0.5)
+            else:
+                self.do(random.choices(requests, [8, 2, 2, 1, 3, 0.5])[0])
+        self._drain()
+
+    def _drain(self) -> None:
+        for _ in range(_ROUNDS):
+            state = self.scenario.machine.state
+            tables = flow_tables(state)
+            running = [one for one in tables.workflows.values() if one.state not in TERMINAL]
+            if not running:
+                return
+            requests = ["claim a queue=q,q2 max=100 ttl=80000000", "tick +5000"]
+            held = [task for task in state.tasks.values() if task.lease is not None]
+            requests[:0] = [f"complete task={one.task_id} token={one.token}" for one in held]
+            for one in running:
+                requests += [f"{verb}-workflow id={one.name[1]}" for verb in ("resume", "redrive")]
+                for place, spec in enumerate(tables.graph(one).nodes):
+                    node = tables.nodes.get((one.serial, place))
+                    is_open = node is not None and node.state is NodeState.OPEN
+                    if is_open and isinstance(spec.does, Wait | Approval):
+                        requests.append(f"complete-node id={one.name[1]} node={spec.name}")
+            for line in requests:
+                self.do(line)
+        raise AssertionError(f"{[one.name[1] for one in running]} never end")
+
+    def _work(self, failures: float = 0.25) -> None:
         """Take some tasks, or end one; a refused commit leaves the token valid."""
         random = self.random
         tasks = self.scenario.machine.state.tasks.values()
@@ -115,7 +164,7 @@ class RandomRun:
             return
         task_id, token = random.choice(held)
         item = f"task={task_id} token={token}"
-        if random.random() < 0.25:
+        if random.random() < failures:
             self.do(f"fail {item} retryable={random.choice(['yes', 'no'])}")
         else:
             refused = self.do(f"complete {item}{random.choice(_COMMITS)}")[-1]
@@ -136,6 +185,8 @@ class RandomRun:
             f"resume-workflow {workflow}",
             f"resume-workflow {workflow}",
             f"retry-node {workflow} {node}",
+            f"redrive-workflow {workflow}",
+            f"fork-workflow {workflow} {node} new=w2{random.choice(['', ' input=k', ' name=w'])}",
             f"start {workflow} name=w input={random.choice('ij')}",
         ]
         rare = [

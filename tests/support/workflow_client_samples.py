@@ -124,10 +124,16 @@ async def _(face: Face, _: Cluster) -> None:
 
 @sample("workflows.retry")
 @sample("workflows.redrive")
+@sample("workflows.approvals")
+@sample("workflows.fork")
 async def _(face: Face, _: Cluster) -> None:
     name, queue = await started(face)
     await face.call("tasks.fail", await claimed(face, queue), "no")
     assert await face.call("workflows.retry", name, "step") is NodeState.OPEN
     await face.call("tasks.fail", await claimed(face, queue), "no")
+    assert [one.node for one in await face.call("workflows.approvals", name)] == ["step"]
     assert await face.call("workflows.redrive", name) == 1
+    await face.call("tasks.complete", await claimed(face, queue))
+    fork = await face.call("workflows.fork", name, "step", new_id=f"{name}-fork")
+    assert fork == (f"{name}-fork", False)
     await face.call("tasks.complete", await claimed(face, queue))

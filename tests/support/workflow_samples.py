@@ -14,7 +14,9 @@ from coord.core.workflows.commands import (
     ControlWorkflow,
     Decide,
     DeleteDefinition,
+    ForkWorkflow,
     PutDefinition,
+    RedriveWorkflow,
     SignalWorkflow,
     StartWorkflow,
     UpgradeWorkflow,
@@ -217,6 +219,16 @@ WORKFLOW_SAMPLES: dict[K, tuple[Message, Command]] = {
     K.UPGRADE_WORKFLOW: (
         pb.UpgradeWorkflowRequest(header=HEADER, id="w1", definition="w"),
         UpgradeWorkflow("w1", "w"),
+    ),
+    K.REDRIVE_WORKFLOW: (
+        pb.RedriveWorkflowRequest(header=HEADER, id="w1", reason="why"),
+        RedriveWorkflow("w1", "why"),
+    ),
+    K.FORK_WORKFLOW: (
+        pb.ForkWorkflowRequest(
+            header=HEADER, id="w1", node="a", new_id="w2", input=b"i", definition="w"
+        ),
+        ForkWorkflow("w1", "a", "w2", b"i", "w"),
     ),
 }
 

@@ -357,6 +357,29 @@ class Tasks:
         """Put one dead or cancelled task back in its queue with fresh attempts."""
         return self._loop.run(self._inner.retry(task_id, timeout_ms=timeout_ms))
 
+    def fork(
+        self,
+        task_id: str,
+        *,
+        after: int,
+        payload: bytes | None = None,
+        idempotency_key: str = "",
+        timeout_ms: int | None = None,
+    ) -> SubmittedTask:
+        """Submit a copy of a task that starts with the first `after` entries of its journal, so the
+        steps and effects recorded there are not repeated. The source can be in any state, and does
+        not change. `payload` replaces its payload. Raises InvalidArgumentError for a task of a
+        workflow, or if the journal is shorter."""
+        return self._loop.run(
+            self._inner.fork(
+                task_id,
+                after=after,
+                payload=payload,
+                idempotency_key=idempotency_key,
+                timeout_ms=timeout_ms,
+            )
+        )
+
     def redrive(self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None) -> int:
         """Put all dead tasks of a queue (up to `limit`) back, and return how many there were."""
         return self._loop.run(self._inner.redrive(queue, limit, timeout_ms=timeout_ms))

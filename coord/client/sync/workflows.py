@@ -18,6 +18,7 @@ from coord.client.workflow_types import (
     DefinitionInfo,
     FactValue,
     NodeState,
+    PendingDecision,
     StartedWorkflow,
     StoredDefinition,
     Workflow,
@@ -271,6 +272,20 @@ class Workflows:
         """Explain what nodes wait for that are not done and not running; at most 100 of them."""
         return self._loop.run(self._inner.explain(workflow_id, stale=stale, timeout_ms=timeout_ms))
 
+    def approvals(
+        self,
+        name: str = "",
+        *,
+        limit: int = 100,
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[PendingDecision]:
+        """Return what waits for a person, newest workflow first: open approvals, and dead tasks
+        with `on_exhausted: ask`. `name` filters by the name of the definition."""
+        return self._loop.run(
+            self._inner.approvals(name, limit=limit, stale=stale, timeout_ms=timeout_ms)
+        )
+
     def signal(
         self,
         workflow_id: str,
@@ -356,14 +371,50 @@ class Workflows:
     def retry(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> NodeState:
-        """Have the dead task of a node done again, if the node waits for a decision about it
-        (`on_exhausted: ask`)."""
+        """Run a node again, and return its state. In a running workflow, the node must have a dead
+        task that waits for a decision (`on_exhausted: ask`). A workflow that has failed or timed
+        out is resumed, as by `redrive`. "part/build" names a node of the child workflow of node
+        "part". Raises FailedPreconditionError, which says what to do instead."""
         return self._loop.run(self._inner.retry(workflow_id, node, reason, timeout_ms=timeout_ms))
 
     def redrive(self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None) -> int:
-        """Do what `retry` does for all nodes that wait for such a decision, and return how many
-        dead tasks they had."""
+        """Resume a workflow that has failed or timed out. What succeeded is kept. Failed and
+        cancelled nodes run again with their task ids and journals. In a running workflow, retry all
+        dead tasks that wait for a decision. Both include child workflows.
+
+        Returns how many tasks, waits and approvals run again; 0 if there was nothing to do. Raises
+        FailedPreconditionError (WORKFLOW_ENDED) if the workflow cannot be resumed, for example
+        because compensation has run: see `fork`."""
         return self._loop.run(self._inner.redrive(workflow_id, reason, timeout_ms=timeout_ms))
+
+    def fork(
+        self,
+        workflow_id: str,
+        node: str,
+        *,
+        new_id: str = "",
+        input: object = None,  # noqa: A002
+        definition: AnyDefinition | None = None,
+        timeout_ms: int | None = None,
+    ) -> StartedWorkflow:
+        """Start a new workflow that inherits the results of this one, except those of `node` and of
+        all nodes that depend on it. Nodes that were compensated or did not succeed run again too.
+        The source can be in any state, and does not change.
+
+        `input` replaces the whole input of the node (None: it stays; b"null" for JSON's null).
+        `definition` is a newer one of the same name, in any form that `start` takes. The same fork
+        again under the same `new_id` returns the first one. Raises NotFoundError when the source is
+        no longer kept, and FailedPreconditionError when a result that the fork needs is gone."""
+        return self._loop.run(
+            self._inner.fork(
+                workflow_id,
+                node,
+                new_id=new_id,
+                input=input,
+                definition=definition,
+                timeout_ms=timeout_ms,
+            )
+        )
 
     def skip(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None

@@ -141,6 +141,9 @@ def task_from(info: pb.TaskInfo) -> Task:
         gang=gang_of(info),
         waits_for=tuple(info.waits_for),
         relatives=relatives_in(info),
+        workflow_id=info.workflow.workflow_id,
+        node=info.workflow.node,
+        input=info.input,
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.client.transport.channel import ClientMethod
-from coord.pb import output_pb2, wait_pb2
+from coord.pb import journal_pb2, output_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 
 _SERVICE = "/coord.v1.Tasks/"
@@ -33,3 +33,6 @@ DELETE_QUEUE = ClientMethod(_SERVICE + "DeleteQueue", pb.DeleteQueueRequest, pb.
 EMIT = ClientMethod("/coord.v1.Output/Emit", output_pb2.EmitRequest, output_pb2.EmitResponse)
 SUSPEND = ClientMethod("/coord.v1.Waits/Suspend", wait_pb2.SuspendRequest, wait_pb2.SuspendResponse)
 SIGNAL = ClientMethod("/coord.v1.Waits/Signal", wait_pb2.SignalRequest, wait_pb2.SignalResponse)
+FORK_TASK = ClientMethod(
+    "/coord.v1.Journal/Fork", journal_pb2.ForkTaskRequest, journal_pb2.ForkTaskResponse
+)

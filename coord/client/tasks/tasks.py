@@ -31,6 +31,7 @@ from coord.client.tasks.held import HeldTasks
 from coord.client.tasks.methods import (
     CANCEL_TASK,
     EXPLAIN,
+    FORK_TASK,
     GET_TASK,
     LIST_TASKS,
     REDRIVE,
@@ -57,7 +58,7 @@ from coord.client.types import (
     takes_task_options,
 )
 from coord.client.values import data_of
-from coord.pb import common_pb2, wait_pb2
+from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 
 _Submits = Batcher[pb.TaskSpec, SubmittedTask]
@@ -337,6 +338,32 @@ class Tasks(HeldTasks):
             return pb.RetryTaskRequest(header=header, task_id=task_id)
 
         return TaskState((await self._core.write(RETRY_TASK, build, timeout_ms)).state)
+
+    async def fork(
+        self,
+        task_id: str,
+        *,
+        after: int,
+        payload: bytes | None = None,
+        idempotency_key: str = "",
+        timeout_ms: int | None = None,
+    ) -> SubmittedTask:
+        """Submit a copy of a task that starts with the first `after` entries of its journal, so
+        the steps and effects recorded there are not repeated. The source can be in any state, and
+        does not change. `payload` replaces its payload. Raises InvalidArgumentError for a task of a
+        workflow, or if the journal is shorter."""
+
+        def build(header: common_pb2.RequestHeader) -> journal_pb2.ForkTaskRequest:
+            return journal_pb2.ForkTaskRequest(
+                header=header,
+                task_id=task_id,
+                after=after,
+                payload=payload,
+                idempotency_key=idempotency_key,
+            )
+
+        reply = await self._core.write(FORK_TASK, build, timeout_ms)
+        return SubmittedTask(reply.task_id, reply.revision, reply.existed)
 
     async def redrive(
         self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None

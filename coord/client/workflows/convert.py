@@ -12,6 +12,7 @@ from coord.client.workflow_types import (
     FactValue,
     NodeReason,
     NodeState,
+    PendingDecision,
     Workflow,
     WorkflowEdge,
     WorkflowEvent,
@@ -111,6 +112,11 @@ def workflow_from(info: pb.WorkflowInfo, nodes: Iterable[pb.WorkflowNode] = ()) 
         blocks_key=info.blocks_key,
         version=info.version,
         no_result=info.no_result,
+        input=info.input,
+        forked_from=info.forked_from,
+        forked_at=info.forked_at,
+        resumes=info.resumes,
+        stuck=info.stuck,
     )
 
 
@@ -152,6 +158,13 @@ def event_from(event: pb.WorkflowEvent) -> WorkflowEvent:
     """Return an event of a history."""
     values: Any = {field.name: getattr(event, field.name) for field in event.DESCRIPTOR.fields}
     return WorkflowEvent(**values)
+
+
+def pending_from(one: pb.PendingDecision) -> PendingDecision:
+    """Return a node that waits for a person."""
+    values: Any = {field.name: getattr(one, field.name) for field in one.DESCRIPTOR.fields}
+    lists = {"roles": tuple(one.roles), "approved_by": tuple(one.approved_by)}
+    return PendingDecision(**(values | lists))
 
 
 def explanation_from(reply: pb.ExplainWorkflowResponse) -> WorkflowExplanation:

@@ -45,3 +45,10 @@ CONTROL_NODE = ClientMethod(_SERVICE + "ControlNode", pb.ControlNodeRequest, pb.
 UPGRADE_WORKFLOW = ClientMethod(
     _SERVICE + "Upgrade", pb.UpgradeWorkflowRequest, pb.UpgradeWorkflowResponse
 )
+REDRIVE_WORKFLOW = ClientMethod(
+    _SERVICE + "Redrive", pb.RedriveWorkflowRequest, pb.RedriveWorkflowResponse
+)
+FORK_WORKFLOW = ClientMethod(_SERVICE + "Fork", pb.ForkWorkflowRequest, pb.StartWorkflowResponse)
+LIST_APPROVALS = ClientMethod(
+    _SERVICE + "ListApprovals", pb.ListApprovalsRequest, pb.ListApprovalsResponse, alone=True
+)

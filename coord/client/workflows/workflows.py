@@ -5,9 +5,9 @@ from __future__ import annotations
 import builtins
 import uuid
 from collections.abc import AsyncGenerator, Iterable, Mapping
+from functools import partial
 from typing import Any, Final
 
-from coord.client.context import ClientContext
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
@@ -17,35 +17,33 @@ from coord.client.types import ClaimedTask, TaskHandle
 from coord.client.values import data_of
 from coord.client.workflow_types import (
     Between,
-    DefinitionInfo,
     FactValue,
     NodeState,
+    PendingDecision,
     StartedWorkflow,
-    StoredDefinition,
     Workflow,
     WorkflowEvent,
     WorkflowExplanation,
     WorkflowNode,
     WorkflowState,
 )
-from coord.client.workflows import methods
+from coord.client.workflows import methods, recovery
 from coord.client.workflows.convert import (
-    definition_from,
     event_from,
     explanation_from,
     fact_messages,
+    pending_from,
     search_messages,
     version_message,
     workflow_from,
 )
 from coord.client.workflows.definitions import (
     AnyDefinition,
-    NewDefinition,
     definition_of,
-    new_definition,
     version_of,
 )
 from coord.client.workflows.ending import check_has_result
+from coord.client.workflows.stored import StoredDefinitions
 from coord.client.workflows.upgrading import Upgrade
 from coord.client.workflows.waiting import Waiter
 from coord.pb import common_pb2
@@ -53,82 +51,13 @@ from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
 
 _PAGE: Final = 1_000
-_RETRIED_AT_ONCE: Final = 200  # dead tasks of one node
 
 
-class Workflows:
+class Workflows(StoredDefinitions):
     """Start workflows, follow them, and step in. Every method takes `timeout_ms` (default: the
     client's) and raises CoordError; the error tells whether the operation may have happened.
 
     Inputs, signals and answers are bytes as they are, and anything else as JSON."""
-
-    def __init__(self, core: ClientContext) -> None:
-        self._core = core
-
-    # ---- definitions
-
-    async def put(
-        self, definition: NewDefinition, *, timeout_ms: int | None = None
-    ) -> StoredDefinition:
-        """Store a definition under its digest, with all that it needs. Doing it again changes
-        nothing. It can have any form that `start` takes. Raises InvalidArgumentError or
-        DefinitionError for a definition with a mistake."""
-        bundle = new_definition(definition)
-        for one in bundle.needs:
-            await self._put(one.definition, timeout_ms)
-        return await self._put(bundle.definition, timeout_ms)
-
-    async def _put(
-        self, definition: pb.WorkflowDefinition, timeout_ms: int | None
-    ) -> StoredDefinition:
-        def build(header: common_pb2.RequestHeader) -> pb.PutDefinitionRequest:
-            return pb.PutDefinitionRequest(header=header, definition=definition)
-
-        reply = await self._core.write(methods.PUT_DEFINITION, build, timeout_ms)
-        return StoredDefinition(reply.digest, reply.version)
-
-    async def get_definition(
-        self, definition: str, *, stale: Stale | None = None, timeout_ms: int | None = None
-    ) -> DefinitionInfo:
-        """Return a definition by its digest, or the newest one of a name. Raises NotFoundError when
-        there is none."""
-        request = pb.GetDefinitionRequest(definition=definition)
-        reply = await self._core.read(methods.GET_DEFINITION, request, timeout_ms, stale=stale)
-        return definition_from(reply.info, reply.definition)
-
-    async def list_definitions(
-        self,
-        limit: int = 1_000,
-        after: str = "",
-        *,
-        stale: Stale | None = None,
-        timeout_ms: int | None = None,
-    ) -> builtins.list[DefinitionInfo]:
-        """Return the newest definition of each name behind the name `after`, in order."""
-        deadline = self._core.deadline(timeout_ms)
-        if stale is not None:
-            stale.begin()
-        found: builtins.list[DefinitionInfo] = []
-        while True:
-            request = pb.ListDefinitionsRequest(
-                limit=min(limit - len(found), _PAGE),
-                after_name=found[-1].name if found else after,
-            )
-            reply = await self._core.ask(methods.LIST_DEFINITIONS, request, deadline, stale)
-            found += [definition_from(one) for one in reply.definitions]
-            if not reply.more or not reply.definitions or len(found) >= limit:
-                return found
-
-    async def delete_definition(self, digest: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a definition. Workflows that were started with it keep it. Raises NotFoundError
-        when there is none."""
-
-        def build(header: common_pb2.RequestHeader) -> pb.DeleteDefinitionRequest:
-            return pb.DeleteDefinitionRequest(header=header, digest=digest)
-
-        await self._core.write(methods.DELETE_DEFINITION, build, timeout_ms)
-
-    # ---- workflows
 
     async def start(
         self,
@@ -386,6 +315,29 @@ class Workflows:
         reply = await self._core.read(methods.EXPLAIN_WORKFLOW, request, timeout_ms, stale=stale)
         return explanation_from(reply)
 
+    async def approvals(
+        self,
+        name: str = "",
+        *,
+        limit: int = 100,
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[PendingDecision]:
+        """Return what waits for a person, newest workflow first: open approvals, and dead tasks
+        with `on_exhausted: ask`. `name` filters by the name of the definition."""
+        deadline = self._core.deadline(timeout_ms)
+        if stale is not None:
+            stale.begin()
+        found: builtins.list[PendingDecision] = []
+        request = pb.ListApprovalsRequest(name=name)
+        while True:
+            request.limit = min(limit - len(found), _PAGE)
+            reply = await self._core.ask(methods.LIST_APPROVALS, request, deadline, stale)
+            found += [pending_from(one) for one in reply.pending]
+            if not reply.next_revision or len(found) >= limit:
+                return found
+            request.next_revision, request.next_place = reply.next_revision, reply.next_place
+
     # ---- stepping in
 
     async def signal(
@@ -478,22 +430,47 @@ class Workflows:
     async def retry(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> NodeState:
-        """Have the dead task of a node done again, if the node waits for a decision about it
-        (`on_exhausted: ask`)."""
-        return await self._control_node(
-            workflow_id, node, pb.NODE_CONTROL_RETRY, reason, timeout_ms
-        )
+        """Run a node again, and return its state. In a running workflow, the node must have a dead
+        task that waits for a decision (`on_exhausted: ask`). A workflow that has failed or timed
+        out is resumed, as by `redrive`. "part/build" names a node of the child workflow of node
+        "part". Raises FailedPreconditionError, which says what to do instead."""
+        control = pb.NODE_CONTROL_RETRY
+        request = partial(self._control_node, workflow_id, node, control, reason, timeout_ms)
+        return await recovery.after_cleanup(self, request, timeout_ms)
 
     async def redrive(
         self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> int:
-        """Do what `retry` does for all nodes that wait for such a decision, and return how many
-        dead tasks they had."""
-        found = await self.get(workflow_id, timeout_ms=timeout_ms)
-        for node in found.nodes:
-            for _ in range(0, node.asks, _RETRIED_AT_ONCE):
-                await self.retry(workflow_id, node.name, reason, timeout_ms=timeout_ms)
-        return sum(node.asks for node in found.nodes)
+        """Resume a workflow that has failed or timed out. What succeeded is kept. Failed and
+        cancelled nodes run again with their task ids and journals. In a running workflow, retry all
+        dead tasks that wait for a decision. Both include child workflows.
+
+        Returns how many tasks, waits and approvals run again; 0 if there was nothing to do. Raises
+        FailedPreconditionError (WORKFLOW_ENDED) if the workflow cannot be resumed, for example
+        because compensation has run: see `fork`."""
+        return await recovery.redrive(self._core, self, workflow_id, reason, timeout_ms)
+
+    async def fork(
+        self,
+        workflow_id: str,
+        node: str,
+        *,
+        new_id: str = "",
+        input: object = None,  # noqa: A002 - as in `start`
+        definition: AnyDefinition | None = None,
+        timeout_ms: int | None = None,
+    ) -> StartedWorkflow:
+        """Start a new workflow that inherits the results of this one, except those of `node` and of
+        all nodes that depend on it. Nodes that were compensated or did not succeed run again too.
+        The source can be in any state, and does not change.
+
+        `input` replaces the whole input of the node (None: it stays; b"null" for JSON's null).
+        `definition` is a newer one of the same name, in any form that `start` takes. The same fork
+        again under the same `new_id` returns the first one. Raises NotFoundError when the source is
+        no longer kept, and FailedPreconditionError when a result that the fork needs is gone."""
+        data = None if input is None else data_of(input)
+        request = pb.ForkWorkflowRequest(id=workflow_id, node=node, new_id=new_id, input=data)
+        return await recovery.fork(self._core, self, request, definition, timeout_ms)
 
     async def skip(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None

@@ -35,6 +35,8 @@ new level. The level never goes down.
               workflows have exit handlers, compensate their completed children, see the facts of
               these and can repeat them, and a map can finish all items before it fails;
               runs are pinned to versions of applications; workers can reject a task's payload;
+              failed workflows are resumed, and workflows and tasks forked; a completed task with a
+              journal keeps its payload; signals reach child workflows; histories record retries;
               a waiting claim is refused for its caller before its session
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays

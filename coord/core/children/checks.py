@@ -46,9 +46,10 @@ def _check_link(tables: ChildTables, child: int, link: Link) -> None:
         due = _is_due(tables, JobKind.RELEASE, link.parent, child)
         invariant(due, "a child is released when its parent cannot run", where)
     if parent is not None and parent.state is CANCELLED and link.called and runs:
-        retried = (
-            not link.is_workflow and tables.tasks.tasks[child].mod_revision > parent.mod_revision
-        )
+        if link.is_workflow:
+            retried = tables.flows.workflows[child].resumes > 0
+        else:
+            retried = tables.tasks.tasks[child].mod_revision > parent.mod_revision
         due = retried or _is_due(tables, JobKind.CANCEL, link.parent, child)
         invariant(due, "a called child is cancelled with its parent", where)
 

@@ -16,7 +16,7 @@ from coord.core.base.bounds import (
 )
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.journal.commands import EntryState, JournalItem, WriteJournal
+from coord.core.journal.commands import EntryState, ForkTask, JournalItem, WriteJournal
 from coord.core.tasks.bounds import check_report
 
 _WRITTEN: Final = (EntryState.STEP, EntryState.BEGUN, EntryState.DONE, EntryState.NOT_DONE)
@@ -45,4 +45,13 @@ def _write(command: WriteJournal, level: int) -> Rejected | None:
     return check_items("items", command.items, _item)
 
 
-BOUNDS: Final[dict[type, Check]] = {WriteJournal: _write}
+def _fork(command: ForkTask, level: int) -> Rejected | None:
+    return (
+        validate_name("task_id", command.task_id)
+        or check_range("after", command.after, 0, MAX_TOKEN)
+        or check_bytes("payload", command.payload or b"", LIMITS.max_payload_bytes)
+        or validate_name("idempotency_key", command.idempotency_key, empty_allowed=True)
+    )
+
+
+BOUNDS: Final[dict[type, Check]] = {WriteJournal: _write, ForkTask: _fork}

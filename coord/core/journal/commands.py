@@ -1,4 +1,4 @@
-"""The command of journals, and its reply."""
+"""The commands of journals, and their replies."""
 
 from __future__ import annotations
 
@@ -41,6 +41,17 @@ class JournalItem:
 @dataclass(slots=True)
 class WriteJournal:
     items: list[JournalItem]
+
+
+@dataclass(slots=True)
+class ForkTask:
+    """Submit a copy of a task with the first `after` entries of its journal. `payload` None: that
+    of the source."""
+
+    task_id: str
+    after: int
+    payload: bytes | None = None
+    idempotency_key: str = ""
 
 
 class Written(NamedTuple):

@@ -6,9 +6,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from coord.core.domain import Cost
-from coord.core.journal.commands import WriteJournal
+from coord.core.journal.commands import ForkTask, WriteJournal
+from coord.core.journal.queries import journal_of
 from coord.core.state import State
 from coord.core.tasks.cost import charges_us
+from coord.core.tasks.records import serial_of
 
 _ITEM_US: Final = 17
 
@@ -17,4 +19,9 @@ def _write(state: State, namespace: str, command: WriteJournal) -> int:
     return sum([_ITEM_US + charges_us(item.report) for item in command.items])
 
 
-COSTS: Final[Mapping[type, Cost]] = {WriteJournal: _write}
+def _fork(state: State, namespace: str, command: ForkTask) -> int:
+    journal = journal_of(state).journals.get(serial_of(command.task_id))
+    return _ITEM_US * (2 + (0 if journal is None else journal.last))
+
+
+COSTS: Final[Mapping[type, Cost]] = {WriteJournal: _write, ForkTask: _fork}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.mixing import Mix, mix_bytes, mix_plain
-from coord.core.journal.commands import WriteJournal
+from coord.core.journal.commands import ForkTask, WriteJournal
 
 
 def _write(crc: int, m: WriteJournal) -> int:
@@ -17,4 +17,9 @@ def _write(crc: int, m: WriteJournal) -> int:
     return crc
 
 
-DIGESTS: Final[dict[type, Mix]] = {WriteJournal: _write}
+def _fork(crc: int, m: ForkTask) -> int:
+    named = (m.task_id, m.after, m.idempotency_key, m.payload is None)
+    return mix_bytes(mix_plain(crc, named), m.payload or b"")
+
+
+DIGESTS: Final[dict[type, Mix]] = {WriteJournal: _write, ForkTask: _fork}

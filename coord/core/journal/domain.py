@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.core.base.refusal import Reason
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.domain import Chore, Domain, Steps, Trim
+from coord.core.domain import Chore, Domain, Steps, Trim, always
 from coord.core.journal.access import ACCESS
 from coord.core.journal.bounds import BOUNDS
 from coord.core.journal.checks import check, check_step, mark
-from coord.core.journal.commands import EntryState, JournalWritten, WriteJournal, Written
+from coord.core.journal.commands import EntryState, ForkTask, JournalWritten, WriteJournal, Written
 from coord.core.journal.cost import COSTS
 from coord.core.journal.digests import DIGESTS
+from coord.core.journal.forking import FORK, fork_task, refusal_text, settle_source
 from coord.core.journal.handlers import (
     has_left_journals,
     rebuild,
@@ -45,18 +47,19 @@ def _items_size(reply: JournalWritten) -> int:
 JOURNAL: Final = Domain(
     "journal",
     tables=make_tables,
-    handlers={WriteJournal: write_journal},
+    handlers={WriteJournal: write_journal, ForkTask: fork_task},
     access=ACCESS,
     bounds=BOUNDS,
     digests=DIGESTS,
-    settle={WriteJournal: settle_held},
+    settle={WriteJournal: settle_held, ForkTask: settle_source},
+    sentences={(Reason.INVALID_ARGUMENT, FORK): refusal_text},
     rebuild=rebuild,
     trims={WriteJournal: (Trim(CHARGES_LEVEL, _without_charges),)},
     check=check,
     size=tables_size,
     replies={40: ReplyKind(Written), 41: ReplyKind(JournalWritten, _items_size)},
     costs=COSTS,
-    grows={WriteJournal: _adds},
+    grows={WriteJournal: _adds, ForkTask: always},
     refused_last=frozenset({WriteJournal}),
     chore=Chore(3, has_left_journals, remove_left_journals),
     steps=Steps(mark, check_step),

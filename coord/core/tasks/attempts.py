@@ -39,7 +39,7 @@ from coord.core.tasks.refusals import (
     task_not_claimed,
     task_not_found,
 )
-from coord.core.tasks.retrying import MAX_OVERLOADS, give_up, retry
+from coord.core.tasks.retrying import MAX_OVERLOADS, give_up, retry, try_again
 from coord.core.tasks.sizes import task_size
 from coord.core.tasks.states import COMPLETED, DEAD
 from coord.core.tasks.tables import TaskTables
@@ -270,8 +270,7 @@ def lose_lease(
     if is_dead:
         give_up(ctx, tables, queue, task)
     else:
-        queue.retried_total += 1
-        requeue(ctx, tables, queue, task, delay_ms)
+        try_again(ctx, tables, queue, task, delay_ms)
     ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, token)
 
 

@@ -81,7 +81,7 @@ def _check_task(state: State, task: Task) -> None:
     elif is_compact(state.task_tables, task) or (task.finished and _has_owner(task)):
         armed = state.ctx.timers.deadline_of(TASK_TIMER, task.serial)
         invariant(armed is None, "a line, a workflow or a parent forgets a task", where)
-        compact = task.state is not TaskState.COMPLETED or not task.payload
+        compact = task.state is not TaskState.COMPLETED or not task.payload or task.journal_size > 0
         invariant(compact, "completed task is compact", where)
     elif task.finished:
         armed = state.ctx.timers.deadline_of(TASK_TIMER, task.serial)

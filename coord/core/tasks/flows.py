@@ -70,8 +70,16 @@ class Flows(Protocol):
         """A dead or cancelled task is about to be put back."""
         ...
 
+    def attempt_failed(self, ctx: Context, task: Task) -> None:
+        """An attempt has failed, and the task is about to return to its queue."""
+        ...
+
     def place_of(self, task: Task) -> TaskPlace:
         """Return the place of a task, for readers."""
+        ...
+
+    def is_running(self, serial: int) -> bool:
+        """Return whether the workflow with this serial has yet to end."""
         ...
 
     def outermost(self, task: Task) -> int:

@@ -177,10 +177,12 @@ def task_page_start(
 def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
     """A task as it is shown."""
     now_ms = max(now_ms, state.now_ms)
-    lease = task.lease
+    lease, spec, is_dropped = task.lease, spec_of(task), is_compact(state.task_tables, task)
+    if is_dropped:  # only a fork may still use it
+        spec.payload = b""
     return TaskInfo(
         task_id=task.task_id,
-        spec=_spec_of(task),
+        spec=spec,
         state=task.state,
         attempt=task.attempt,
         create_revision=task.serial,
@@ -198,14 +200,15 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         submitted_unix_ms=task.submitted_wall_ms,
         finished_unix_ms=task.finished_wall_ms,
         lost_leases=task.lost_leases,
-        payload_dropped=is_compact(state.task_tables, task),
+        payload_dropped=is_dropped,
         overloads=task.overloads,
         waits_for=task.wait.names if task.wait and task.state is TaskState.SUSPENDED else (),
         place=None if task.flow is None else state.task_tables.flows.place_of(task),
     )
 
 
-def _spec_of(task: Task) -> TaskSpec:
+def spec_of(task: Task) -> TaskSpec:
+    """Return what a task was submitted with, with the defaults filled in."""
     options, hints = task.options, task.hints or NO_HINTS
     return TaskSpec(
         queue=task.queue[1],

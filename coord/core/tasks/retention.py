@@ -25,13 +25,14 @@ from coord.core.base.timers import Timers
 from coord.core.cluster.settings import level_1_since
 from coord.core.tasks.account import add_size, leave_journal, resize, take_off
 from coord.core.tasks.kinds import RETENTION_TIMER, TASK_TIMER
-from coord.core.tasks.records import Queue, Retained, Task, Tombstone
+from coord.core.tasks.records import UNKNOWN_ATTEMPT, Queue, Retained, Task, Tombstone
 from coord.core.tasks.sizes import task_size, tombstone_size
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 
 RESULT_MS: Final = 600_000
 KEY_MS: Final = 3_600_000
+_FORK_LEVEL: Final = 8
 
 
 def is_compact(tables: TaskTables, task: Task) -> bool:
@@ -43,6 +44,12 @@ def is_compact(tables: TaskTables, task: Task) -> bool:
     if since is None:
         since = tables.compact_after = level_1_since(tables.settings)
     return since is not None and task.mod_revision > since
+
+
+def has_payload(tables: TaskTables, task: Task) -> bool:
+    """Return whether a task still has its payload. A completed one with a journal keeps it, so that
+    it can be forked. Its `last_attempt` then stays set, since an empty payload would not tell."""
+    return not is_compact(tables, task) or task.last_attempt is not None
 
 
 def kept_ms(task: Task) -> int:
@@ -86,9 +93,11 @@ def keep_for_parent(ctx: Context, tables: TaskTables, queue: Queue, task: Task) 
 
 
 def _compact(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    task.payload = b""
     task.checkpoint = b""
-    task.last_attempt = None
+    if task.journal_size and ctx.level >= _FORK_LEVEL:
+        task.last_attempt = UNKNOWN_ATTEMPT  # see `has_payload`
+    else:
+        task.payload, task.last_attempt = b"", None
     resize(tables, queue, task, task_size(task, compact=True))
     ctx.timers.disarm(TASK_TIMER, task.serial)
     if task.options.not_before_wall_ms:

@@ -40,7 +40,14 @@ def retry(
         delay_ms += _jitter_ms(task, delay_ms)
         if len(tables.retries):
             delay_ms += _turn_in_ms(ctx, tables, queue.name)
+    try_again(ctx, tables, queue, task, delay_ms)
+
+
+def try_again(ctx: Context, tables: TaskTables, queue: Queue, task: Task, delay_ms: int) -> None:
+    """Count a failed attempt as a retry, and return the task to its queue."""
     queue.retried_total += 1
+    if task.flow is not None:
+        tables.flows.attempt_failed(ctx, task)
     requeue(ctx, tables, queue, task, delay_ms)
 
 
@@ -85,8 +92,7 @@ def give_up(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     if not queue.paused:
         queue.paused = True
         retries_for_edit(tables, queue.name).paused_by = task.serial
-    queue.retried_total += 1
-    requeue(ctx, tables, queue, task, 0)
+    try_again(ctx, tables, queue, task, 0)
     task.attempt = 0
     task.lost_leases = 0
     task.overloads = 0

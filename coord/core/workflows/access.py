@@ -18,7 +18,10 @@ from coord.core.workflows.commands import (
     ControlWorkflow,
     Decide,
     DeleteDefinition,
+    ForkWorkflow,
+    NodeControl,
     PutDefinition,
+    RedriveWorkflow,
     SignalWorkflow,
     StartWorkflow,
     UpgradeWorkflow,
@@ -27,6 +30,8 @@ from coord.core.workflows.commits import queues_of
 from coord.core.workflows.definitions import ArgumentKind, digests_of
 from coord.core.workflows.graph import NO_NODE
 from coord.core.workflows.lookup import find_definition, find_workflow
+from coord.core.workflows.resuming import outermost_stopped
+from coord.core.workflows.states import RESUME_LEVEL
 from coord.core.workflows.tables import FlowTables
 
 
@@ -96,6 +101,18 @@ def _both(state: State, namespace: str, command: UpgradeWorkflow) -> Iterable[Sp
     return (span_of_workflow(state, namespace, command.id), definition)
 
 
+def _resumed(
+    state: State, namespace: str, command: RedriveWorkflow | ControlNode
+) -> Iterable[Span]:
+    """Resuming a child also resumes the workflows around it that have failed with it."""
+    tables, spans = _tables(state), [span_of_workflow(state, namespace, command.id)]
+    found = find_workflow(tables, namespace, command.id)
+    resumes = isinstance(command, RedriveWorkflow) or command.control == NodeControl.RETRY
+    if found is not None and found.goal and resumes and state.level >= RESUME_LEVEL:
+        spans.append(only(tables.stored(outermost_stopped(tables, found)).definition.name))
+    return spans
+
+
 def _name(command: PutDefinition) -> str:
     return command.definition.name
 
@@ -109,7 +126,7 @@ def _id(command: Any) -> str:
     return workflow_id
 
 
-def _node(command: Decide | ControlNode) -> str:
+def _node(command: Decide | ControlNode | ForkWorkflow) -> str:
     return f"{command.id}/{command.node}"
 
 
@@ -118,6 +135,7 @@ def _always(command: Decide) -> bool:
 
 
 _MANAGES: Final = (Need(Verb.MANAGE, Thing.WORKFLOW, _workflow),)
+_RESUMES: Final = (Need(Verb.MANAGE, Thing.WORKFLOW, _resumed),)
 _PATH: Final = "coord.v1.Workflows/"
 
 ACCESS: Final[dict[type, Access]] = {
@@ -133,6 +151,10 @@ ACCESS: Final[dict[type, Access]] = {
     SignalWorkflow: Access(f"{_PATH}Signal", (Need(Verb.SUBMIT, Thing.WORKFLOW, _workflow),), _id),
     Decide: Access(f"{_PATH}Decide", (), _node, _always),
     ControlWorkflow: Access(f"{_PATH}Control", _MANAGES, _id),
-    ControlNode: Access(f"{_PATH}ControlNode", _MANAGES, _node),
+    ControlNode: Access(f"{_PATH}ControlNode", _RESUMES, _node),
+    RedriveWorkflow: Access(f"{_PATH}Redrive", _RESUMES, _id),
+    ForkWorkflow: Access(
+        f"{_PATH}Fork", (*_MANAGES, Need(Verb.SUBMIT, Thing.WORKFLOW, _workflow)), _node
+    ),
     UpgradeWorkflow: Access(f"{_PATH}Upgrade", (Need(Verb.MANAGE, Thing.WORKFLOW, _both),), _id),
 }

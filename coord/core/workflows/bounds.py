@@ -31,8 +31,10 @@ from coord.core.workflows.commands import (
     ControlWorkflow,
     Decide,
     DeleteDefinition,
+    ForkWorkflow,
     NodeControl,
     PutDefinition,
+    RedriveWorkflow,
     SignalWorkflow,
     StartWorkflow,
     UpgradeWorkflow,
@@ -123,6 +125,22 @@ def _upgrade(command: UpgradeWorkflow, level: int) -> Rejected | None:
     )
 
 
+def _redrive(command: RedriveWorkflow, level: int) -> Rejected | None:
+    limit = LIMITS.max_error_bytes
+    return validate_name("id", command.id) or check_utf8_size("reason", command.reason, limit)
+
+
+def _fork(command: ForkWorkflow, level: int) -> Rejected | None:
+    return (
+        validate_name("id", command.id)
+        or validate_name("node", command.node)
+        or validate_name("new_id", command.new_id, empty_allowed=True)
+        or validate_name("definition", command.definition, empty_allowed=True)
+        or check_app_version(command.version)
+        or check_bytes("input", command.input or b"", LIMITS.max_payload_bytes)
+    )
+
+
 BOUNDS: Final[dict[type, Check]] = {
     PutDefinition: _put,
     DeleteDefinition: _delete,
@@ -132,4 +150,6 @@ BOUNDS: Final[dict[type, Check]] = {
     ControlWorkflow: _control,
     ControlNode: _control_node,
     UpgradeWorkflow: _upgrade,
+    RedriveWorkflow: _redrive,
+    ForkWorkflow: _fork,
 }

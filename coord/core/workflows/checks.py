@@ -18,7 +18,14 @@ from coord.core.workflows.kinds import NODE_TIMER, WORKFLOW_TIMER
 from coord.core.workflows.opening import DEFAULT_WINDOW
 from coord.core.workflows.rebuilding import counted_size
 from coord.core.workflows.records import FlowNode, Undo, Workflow
-from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
+from coord.core.workflows.states import (
+    GOES_ON,
+    NOT_ENDED,
+    TERMINAL,
+    UNDONE,
+    NodeState,
+    WorkflowState,
+)
 from coord.core.workflows.tables import FlowTables, LineName
 from coord.core.workflows.transitions import due_of, unended_needs
 from coord.core.workflows.turns import is_in_line, is_queued, line_name
@@ -180,6 +187,7 @@ def _check_edges(tables: FlowTables, workflow: Workflow, nodes: dict[int, FlowNo
         holds = found.held >= needed_of(spec) and not unended_needs(tables, workflow, place)
         has_opened = found.state in {NodeState.OPEN, NodeState.DONE} and not found.goal
         if has_opened and is_settled:  # after an upgrade, its edges are decided anew
+            holds = holds or workflow.resumes > 0  # a failure that opened it may have been retried
             invariant(holds or _by_operator(found), "a node opens when its join holds", where)
         elif spec.name and found.state is NodeState.BLOCKED and is_settled:
             invariant(not holds or is_paused, "a node does not open late", where)
@@ -242,6 +250,7 @@ class Marks(NamedTuple):
     workflows: dict[int, WorkflowState]
     nodes: dict[tuple[int, int], NodeState]
     signals: dict[tuple[int, int], bool]  # whether each was taken
+    resumes: dict[int, int]
 
 
 def mark(state: State) -> Marks:
@@ -251,20 +260,25 @@ def mark(state: State) -> Marks:
         {serial: one.state for serial, one in tables.workflows.items()},
         {key: one.state for key, one in tables.nodes.items()},
         {key: one.taken for key, one in tables.signals.items()},
+        {serial: one.resumes for serial, one in tables.workflows.items()},
     )
-
-
-_UNDONE = frozenset({NodeState.COMPENSATING, NodeState.COMPENSATED, NodeState.COMPENSATION_FAILED})
 
 
 def check_step(before: Marks, after: Marks) -> None:
     """Raise InvariantViolation for a step that cannot be."""
+    resumed = {one for one, count in before.resumes.items() if after.resumes.get(one, 0) > count}
     for serial, was in before.workflows.items():
         now_is = after.workflows.get(serial, was)
-        invariant(was not in TERMINAL or now_is is was, "an end is final", (serial, was, now_is))
+        may_resume = serial in resumed and was is not WorkflowState.COMPLETED
+        invariant(
+            was not in TERMINAL or now_is is was or may_resume,
+            "an end is final",
+            (serial, was, now_is),
+        )
     for key, state in before.nodes.items():
         now = after.nodes.get(key, state)
-        may = now is state or state in NOT_ENDED or now in _UNDONE
+        may = now is state or state in NOT_ENDED or now in UNDONE
+        may = may or (key[0] in resumed and state not in UNDONE)
         invariant(may, "a node ends once", (key, state, now))
     for key, taken in before.signals.items():
         stays = not taken or after.signals.get(key, True)

@@ -113,6 +113,34 @@ class UpgradeWorkflow:
     version: AppVersion | None = None  # for what it starts from now on; from level 8 on
 
 
+@dataclass(slots=True)
+class RedriveWorkflow:
+    """Resume a failed workflow, or retry the dead tasks of a running one."""
+
+    id: str
+    reason: str = ""
+
+
+@dataclass(slots=True)
+class ForkWorkflow:
+    """Start a workflow with the outcomes of `id` before `node`. Without a `new_id`, one is made.
+    `input` replaces that of the node. `definition`: empty for that of the source."""
+
+    id: str
+    node: str
+    new_id: str = ""
+    input: bytes | None = None
+    definition: str = ""
+    version: AppVersion | None = None  # that has written the definition
+
+
+class WorkflowRedriven(NamedTuple):
+    """`redriven`: the tasks, waits and approvals that run again."""
+
+    redriven: int
+    revision: int
+
+
 class DefinitionPut(NamedTuple):
     digest: str
     version: int

@@ -46,7 +46,7 @@ from coord.core.workflows.records import Added, EventKind, FlowNode, Job, Lists,
 from coord.core.workflows.refusals import bad_commit, definition_not_found
 from coord.core.workflows.signals import deliver
 from coord.core.workflows.sizes import NODE_BYTES, items_size
-from coord.core.workflows.states import GOES_ON
+from coord.core.workflows.states import GOES_ON, RESUME_LEVEL
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import By
 
@@ -214,6 +214,8 @@ def carry_out(ctx: Context, tables: FlowTables, task: Task, commit: Commit, by: 
         promise_tasks(tables, workflow, _tasks_of(tables, workflow, place, commit))
         if commit.children:
             _add_nodes(ctx, tables, workflow, task.flow, node, commit.children, by)
+    elif commit.children and ctx.level >= RESUME_LEVEL:
+        node.cut = True
     if commit.items or not (commit.items_in_result or commit.children):
         _keep_items(ctx, tables, workflow, task.flow, commit.items)
     for name, value, signal_id in commit.signals:

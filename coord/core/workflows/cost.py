@@ -11,11 +11,15 @@ from coord.core.tasks.cost import MAP_ITEM_US
 from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,
+    ForkWorkflow,
+    NodeControl,
     PutDefinition,
+    RedriveWorkflow,
     StartWorkflow,
 )
-from coord.core.workflows.lookup import find_definition
+from coord.core.workflows.lookup import find_definition, find_workflow
 from coord.core.workflows.queries import flow_tables
+from coord.core.workflows.resuming import MAX_SURVEYED
 from coord.core.workflows.tables import graph_of
 
 _NODE_US: Final = 12
@@ -42,7 +46,19 @@ def _control(state: State, namespace: str, command: ControlWorkflow) -> int:
 
 
 def _control_node(state: State, namespace: str, command: ControlNode) -> int:
+    if command.control == NodeControl.RETRY:
+        return _whole_graph(state, namespace, command)
     return _USUAL_STEPS * _STEP_US + len(command.items) * MAP_ITEM_US
+
+
+def _whole_graph(
+    state: State, namespace: str, command: RedriveWorkflow | ForkWorkflow | ControlNode
+) -> int:
+    """A resume and a fork read every node, and the results of all tasks."""
+    tables = flow_tables(state)
+    found = find_workflow(tables, namespace, command.id)
+    rows = 0 if found is None else tables.graph(found).count + found.tasks
+    return _USUAL_STEPS * _STEP_US + min(rows, MAX_SURVEYED) * _NODE_US
 
 
 COSTS: Final[Mapping[type, Cost]] = {
@@ -50,4 +66,6 @@ COSTS: Final[Mapping[type, Cost]] = {
     StartWorkflow: _start,
     ControlWorkflow: _control,
     ControlNode: _control_node,
+    RedriveWorkflow: _whole_graph,
+    ForkWorkflow: _whole_graph,
 }

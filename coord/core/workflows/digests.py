@@ -11,7 +11,9 @@ from coord.core.workflows.commands import (
     ControlWorkflow,
     Decide,
     DeleteDefinition,
+    ForkWorkflow,
     PutDefinition,
+    RedriveWorkflow,
     SignalWorkflow,
     StartWorkflow,
     UpgradeWorkflow,
@@ -56,6 +58,15 @@ def _upgrade(crc: int, m: UpgradeWorkflow) -> int:
     return mix_plain(crc, (m.id, m.definition, *(m.version or ())))
 
 
+def _redrive(crc: int, m: RedriveWorkflow) -> int:
+    return mix_plain(crc, (m.id, m.reason))
+
+
+def _fork(crc: int, m: ForkWorkflow) -> int:
+    told = (m.id, m.node, m.new_id, m.definition, m.input is None, *(m.version or ()))
+    return mix_bytes(mix_plain(crc, told), m.input or b"")
+
+
 DIGESTS: Final[dict[type, Mix]] = {
     PutDefinition: _put,
     DeleteDefinition: _delete,
@@ -65,4 +76,6 @@ DIGESTS: Final[dict[type, Mix]] = {
     ControlWorkflow: _control,
     ControlNode: _control_node,
     UpgradeWorkflow: _upgrade,
+    RedriveWorkflow: _redrive,
+    ForkWorkflow: _fork,
 }

@@ -19,12 +19,15 @@ from coord.core.workflows.commands import (
     Decide,
     DefinitionPut,
     DeleteDefinition,
+    ForkWorkflow,
     NodeChanged,
     PutDefinition,
+    RedriveWorkflow,
     SignalWorkflow,
     StartWorkflow,
     UpgradeWorkflow,
     WorkflowChanged,
+    WorkflowRedriven,
     WorkflowSignalled,
     WorkflowStarted,
     WorkflowUpgraded,
@@ -32,6 +35,7 @@ from coord.core.workflows.commands import (
 from coord.core.workflows.cost import COSTS
 from coord.core.workflows.digests import DIGESTS
 from coord.core.workflows.evaluation import follow, go_on, has_left
+from coord.core.workflows.forking import fork_workflow
 from coord.core.workflows.handlers import (
     control_workflow,
     delete_definition,
@@ -46,6 +50,7 @@ from coord.core.workflows.levels import TRIMS
 from coord.core.workflows.operating import control_node, node_due
 from coord.core.workflows.rebuilding import rebuild
 from coord.core.workflows.records import Job
+from coord.core.workflows.resuming import redrive_workflow
 from coord.core.workflows.sentences import SENTENCES
 from coord.core.workflows.settling import settle_node, settle_workflow
 from coord.core.workflows.tables import FlowTables
@@ -79,6 +84,8 @@ WORKFLOWS: Final = Domain(
         ControlWorkflow: control_workflow,
         ControlNode: control_node,
         UpgradeWorkflow: upgrade_workflow,
+        RedriveWorkflow: redrive_workflow,
+        ForkWorkflow: fork_workflow,
     },
     access=ACCESS,
     bounds=BOUNDS,
@@ -91,6 +98,8 @@ WORKFLOWS: Final = Domain(
         ControlWorkflow: settle_workflow,
         ControlNode: settle_node,
         UpgradeWorkflow: settle_workflow,
+        RedriveWorkflow: settle_workflow,
+        ForkWorkflow: settle_workflow,
     },
     rebuild=rebuild,
     check=check,
@@ -103,9 +112,15 @@ WORKFLOWS: Final = Domain(
         63: ReplyKind(WorkflowChanged),
         64: ReplyKind(NodeChanged),
         65: ReplyKind(WorkflowUpgraded),
+        170: ReplyKind(WorkflowRedriven),
     },
     costs=COSTS,
-    grows={PutDefinition: always, StartWorkflow: always, SignalWorkflow: always},
+    grows={
+        PutDefinition: always,
+        StartWorkflow: always,
+        SignalWorkflow: always,
+        ForkWorkflow: always,
+    },
     due={WORKFLOW_TIMER: workflow_due, NODE_TIMER: node_due},
     chore=Chore(4, has_left, go_on),
     follow=Follow(_jobs, follow),

@@ -8,6 +8,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.tasks.halting import halt, is_halted
 from coord.core.workflows.compensation import undo_next
+from coord.core.workflows.descending import offer_items, offer_nodes, redrive_items, redrive_nodes
 from coord.core.workflows.exit_handlers import start_next_handler
 from coord.core.workflows.forgetting import forget_workflow
 from coord.core.workflows.gathering import gather
@@ -18,7 +19,8 @@ from coord.core.workflows.opening import fill_map, look_again, open_node, repeat
 from coord.core.workflows.outcomes import count_unit, settle_single
 from coord.core.workflows.pausing import pause_nodes, pause_tasks, resume_nodes, resume_tasks
 from coord.core.workflows.records import Job, Workflow
-from coord.core.workflows.states import GOES_ON, NodeState
+from coord.core.workflows.reopening import continue_nodes, reopen_child
+from coord.core.workflows.states import GOES_ON, TERMINAL, NodeState
 from coord.core.workflows.stopping import drop_added, stop_nodes, stop_tasks
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import FAILURES, complete
@@ -160,6 +162,9 @@ def _stop_child(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) 
     child = tables.workflows.get(tables.nodes[workflow.serial, job.node].workflow)
     if child is not None and child.state in GOES_ON:
         stop_child(ctx, tables, workflow, job.node, child)
+    elif child is not None and child.state in TERMINAL and workflow.resumes:
+        # The parent was stopped again before it had resumed this child.
+        tables.jobs.append(Job(JobKind.CHILD_ENDED, workflow.serial, job.node, child.serial))
     return 1
 
 
@@ -235,4 +240,10 @@ _JOBS: Final[Mapping[JobKind, _Do]] = {
     JobKind.DROP: _drop,
     JobKind.COMPLETE: _complete,
     JobKind.HANDLERS: _handlers,
+    JobKind.REOPEN_CHILD: reopen_child,
+    JobKind.CONTINUE: continue_nodes,
+    JobKind.REDRIVE: redrive_nodes,
+    JobKind.REDRIVE_ITEMS: redrive_items,
+    JobKind.OFFER: offer_nodes,
+    JobKind.OFFER_ITEMS: offer_items,
 }

@@ -22,7 +22,16 @@ from coord.core.workflows.queries import flow_tables, state_of
 from coord.core.workflows.reasons import no_result_reason, whole_reason
 from coord.core.workflows.records import FlowNode, Undo, Why, Workflow
 from coord.core.workflows.refusals import workflow_not_found
-from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
+from coord.core.workflows.resuming import has_failed, plan_resume
+from coord.core.workflows.sentences import command, not_resumable_text
+from coord.core.workflows.states import (
+    GOES_ON,
+    NOT_ENDED,
+    RESUME_LEVEL,
+    TERMINAL,
+    NodeState,
+    WorkflowState,
+)
 from coord.core.workflows.transitions import unended_needs
 from coord.core.workflows.turns import is_queued, turn_text
 
@@ -105,7 +114,23 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
         text += f"; {turn}"
     if waiting > MAX_EXPLAINED:
         text += f"; {MAX_EXPLAINED} of {waiting} others are explained"
-    return text + "."
+    advice = _advice(state, workflow)
+    return f"{text}. {advice}." if advice else f"{text}."
+
+
+def _advice(state: State, workflow: Workflow) -> str:
+    """Return how to continue a workflow that has failed. It runs the checks of a resume, so it
+    never advises one that would be refused."""
+    tables = flow_tables(state)
+    if workflow.state not in TERMINAL or not has_failed(tables, workflow):
+        return ""
+    if state.level < RESUME_LEVEL:
+        return f"Resuming it needs feature level {RESUME_LEVEL}"
+    plan = plan_resume(tables, workflow)
+    if not isinstance(plan, Rejected):
+        return f"Resume it with {command('redrive', plan[0].name[1])}"
+    values = dict(plan.metadata)
+    return not_resumable_text(values).replace("w", "W", 1) if "obstacle" in values else ""
 
 
 _Said = tuple[str, tuple[str, ...]]
@@ -131,7 +156,7 @@ def _why(
             return _why_child_undone(state, workflow, place), ()
         return _why_task(state, workflow, _latest_of(state, workflow, place), undo, now_ms, caller)
     if node.asks:
-        return _why_asking(state, workflow, node), ()
+        return _why_asking(state, workflow, graph.nodes[place].name, node), ()
     does = graph.nodes[place].does
     if node.children:
         added = [
@@ -188,12 +213,13 @@ def _why_handlers(
     return found
 
 
-def _why_asking(state: State, workflow: Workflow, node: FlowNode) -> str:
+def _why_asking(state: State, workflow: Workflow, node_name: str, node: FlowNode) -> str:
     dead, name = (int(Why.TASK), task_id_of(node.task)), workflow.name[1]
     why = whole_reason(state, flow_tables(state), workflow, dead)
     if node.task not in state.tasks:
-        return f"{why}, and went with its queue; decide with coord workflow skip or complete {name}"
-    return f"{why}; decide with coord workflow retry, skip or complete {name}"
+        skip = command("skip", name, node_name)
+        return f"{why}, and was deleted with its queue; run {skip}, or complete the node"
+    return f"{why}; run {command('retry', name, node_name)}, or skip or complete the node"
 
 
 def _has_ended(state: State, workflow: Workflow, place: int) -> bool:

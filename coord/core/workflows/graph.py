@@ -159,6 +159,10 @@ class Graph:
         after; `NO_NODE` if there are several, or none."""
         return self._last_of([place for place in self.children[parent] if place >= first])
 
+    def starts_workflows(self, place: int) -> bool:
+        """Return whether a node starts a child workflow, or one for each item."""
+        return isinstance(self.nodes[place].does, Child)
+
     def _last_of(self, places: Iterable[int]) -> int:
         found = [place for place in places if not self.successors[place]]
         return found[0] if len(found) == 1 else NO_NODE

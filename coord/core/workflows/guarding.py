@@ -89,7 +89,7 @@ def tasks_of_commit(tables: FlowTables, workflow: Workflow, place: int, commit: 
     count = sum([max(1, tasks_of_node(tables, workflow, node)) for node in commit.children])
     if commit.items:
         graph = tables.graph(workflow)
-        count += _tasks_over(tables, workflow, graph, place, len(commit.items))
+        count += tasks_over(tables, workflow, graph, place, len(commit.items))
         count -= tasks_over_items(tables, workflow, place)
     return count
 
@@ -97,7 +97,7 @@ def tasks_of_commit(tables: FlowTables, workflow: Workflow, place: int, commit: 
 def tasks_over_items(tables: FlowTables, workflow: Workflow, place: int) -> int:
     """Return how many tasks were promised for the items that a node has now."""
     items = tables.items.get((workflow.serial, place)) or ()
-    return _tasks_over(tables, workflow, tables.graph(workflow), place, len(items))
+    return tasks_over(tables, workflow, tables.graph(workflow), place, len(items))
 
 
 def tasks_of_items(tables: FlowTables, workflow: Workflow, graph: Graph) -> int:
@@ -107,16 +107,14 @@ def tasks_of_items(tables: FlowTables, workflow: Workflow, graph: Graph) -> int:
     items = {key[1]: len(tables.items[key]) for key in tables.items.keys_between(*bounds)}
     return sum(
         [
-            _tasks_over(tables, workflow, graph, place, count)
+            tasks_over(tables, workflow, graph, place, count)
             for place, count in items.items()
             if place < len(graph.nodes) and graph.parents[place] == NO_NODE
         ]
     )
 
 
-def _tasks_over(
-    tables: FlowTables, workflow: Workflow, graph: Graph, place: int, items: int
-) -> int:
+def tasks_over(tables: FlowTables, workflow: Workflow, graph: Graph, place: int, items: int) -> int:
     """Return how many tasks the maps over a node have, and those over their results."""
     count = 0
     left = [(place, items)] if items else []

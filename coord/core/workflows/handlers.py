@@ -119,7 +119,7 @@ def start_workflow(
         return _known(tables, known, stored, command)
     if isinstance(stored, Rejected):
         return stored
-    refused = check_workflow_room(ctx, tables) or _check_tasks(ctx, tables, stored)
+    refused = check_workflow_room(ctx, tables) or check_tasks(ctx, tables, stored)
     if refused is not None:
         return refused
     caller = serial_of(command.parent.task_id) if command.parent and command.parent.called else 0
@@ -161,7 +161,7 @@ def _known(
     return WorkflowStarted(known.name[1], True, known.serial)
 
 
-def _check_tasks(ctx: Context, tables: FlowTables, stored: Stored) -> Rejected | None:
+def check_tasks(ctx: Context, tables: FlowTables, stored: Stored) -> Rejected | None:
     """Return why the tasks of a definition cannot be made, as far as that is known now."""
     specs = [node.does for node in graph_of(stored).nodes if isinstance(node.does, TaskSpec)]
     for spec in (*specs, *stored.definition.cleanup.handlers()):

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
+from coord.core.tasks.causes import error_text
 from coord.core.tasks.commands import TaskState
 from coord.core.tasks.commits import Commit
 from coord.core.tasks.flows import Halt, TaskPlace
@@ -18,9 +21,11 @@ from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.outcomes import task_ended
 from coord.core.workflows.records import EventKind, Job, Workflow
 from coord.core.workflows.refusals import node_not_open, workflow_ended
-from coord.core.workflows.states import GOES_ON, NodeState, WorkflowState
+from coord.core.workflows.states import GOES_ON, RESUME_LEVEL, TERMINAL, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import ITSELF, By
+
+_MAX_ERROR: Final = 200  # characters in the history
 
 
 class Hooks:
@@ -92,11 +97,12 @@ class Hooks:
         if is_handler(task):
             return exit_handlers.check_retry(self._tables, task)
         assert task.flow is not None
-        serial, place, _ = task.flow
+        serial, place, unit = task.flow
         workflow, node = self._tables.workflows[serial], self._tables.nodes[serial, place]
         if workflow.state not in GOES_ON:
             return workflow_ended(workflow)
-        if node.state is NodeState.OPEN and node.asks and task.state is TaskState.DEAD:
+        asks = node.state is NodeState.OPEN and node.asks and not node.is_to_redo(unit)
+        if asks and task.state is TaskState.DEAD:
             return None
         name = self._tables.graph(workflow).nodes[place].name
         return node_not_open(workflow, name, node.state.name, "asks")
@@ -118,6 +124,18 @@ class Hooks:
         note(ctx, self._tables, workflow, EventKind.RETRIED, place, user_of(ctx), detail=detail)
         node.mod_revision = ctx.revision
 
+    def attempt_failed(self, ctx: Context, task: Task) -> None:
+        """Record in the history of its workflow that a task gets another attempt."""
+        assert task.flow is not None
+        if ctx.level < RESUME_LEVEL:
+            return
+        workflow = self._tables.workflows.edit(task.flow.workflow)
+        error = error_text(task).partition("\n")[0][:_MAX_ERROR]
+        detail = f"attempt {task.attempt} of {task.task_id}: {error}".removesuffix(": ")
+        worker = "" if task.lease is None else task.lease.worker
+        kind = EventKind.RETRYING
+        note(ctx, self._tables, workflow, kind, task.flow.node, worker, task.token, detail)
+
     def place_of(self, task: Task) -> TaskPlace:
         """Return the place of a task, for readers."""
         if is_handler(task):
@@ -131,6 +149,10 @@ class Hooks:
             index = (~unit if undoes else unit) * (spec.map.batch or 1)
         iteration = 0 if node is None else node.iteration
         return TaskPlace(workflow.name[1], spec.name, index, iteration, undoes)
+
+    def is_running(self, serial: int) -> bool:
+        """Return whether the workflow with this serial has yet to end."""
+        return self._tables.workflows[serial].state not in TERMINAL
 
     def outermost(self, task: Task) -> int:
         """Return the serial of the task's workflow, or of the outermost workflow around it."""

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from coord.core.tasks.records import Task
@@ -44,6 +45,7 @@ MAX_INPUT_BYTES: Final = 65_536
 MAX_INPUT_RESULTS: Final = 1_000
 """The results in lists that are handed out with a task, for the same reason."""
 
+_MAX_SEARCHED: Final = 20_000  # tasks of a workflow, for the earlier rounds of a loop
 _OTHERS_LEVEL: Final = 7
 """The feature level from which on a loop keeps its other arguments."""
 
@@ -84,6 +86,9 @@ def input_of(
     spec, parent = graph.nodes[place], graph.parents[place]
     if node.iteration > 1:
         return _of_next_time(tables, workflow, place, node, level)
+    for name, given in workflow.inputs:
+        if name == spec.name:
+            return Input(given)
     if spec.args is not None:
         return Input(spec.args)
     made = node.task if is_partial(spec) else 0
@@ -171,11 +176,30 @@ def _with_item(one: Argument, rows: list[Row], is_single: bool) -> Argument:
     return Argument(ArgumentKind.VALUE, one.name, value=value, in_list=one.in_list)
 
 
-def input_of_task(tables: FlowTables, task: Task, level: int) -> Input:
-    """Return what the task of a workflow works on."""
+def as_first_handed_out(tables: FlowTables, task: Task) -> FlowNode | None:
+    """Return the node of a task as it was in that task's round, if the node is a loop. None if
+    that is no longer known."""
     assert task.flow is not None
     serial, place, unit = task.flow
-    workflow, node = tables.workflows[serial], tables.nodes[serial, place]
+    node = tables.nodes.get((serial, place))
+    if node is None or unit < 0 or node.iteration <= 1 or node.task == task.serial:
+        return node
+    workflow = tables.workflows[serial]
+    if place in tables.graph(workflow).children or len(workflow.made) > _MAX_SEARCHED:
+        return None
+    made = [tables.tasks.tasks.get(one) for one in workflow.made if one < task.serial]
+    earlier = [one.serial for one in made if one is not None and one.flow == task.flow]
+    before = earlier[-1] if earlier else 0
+    return replace(node, task=task.serial, iteration=len(earlier) + 1, before=before)
+
+
+def input_of_task(
+    tables: FlowTables, task: Task, level: int, node: FlowNode | None = None
+) -> Input:
+    """Return what the task of a workflow works on. `node`: see `as_first_handed_out`."""
+    assert task.flow is not None
+    serial, place, unit = task.flow
+    workflow, node = tables.workflows[serial], node or tables.nodes[serial, place]
     if unit < 0:
         return _value(result_to_undo(tables, workflow, place, node, ~unit))
     if tables.graph(workflow).nodes[place].map is None:
@@ -233,6 +257,10 @@ def input_size(tables: FlowTables, task: Task, level: int) -> int:
     workflow = tables.workflows[serial]
     graph = tables.graph(workflow)
     spec = graph.nodes[place]
+    if workflow.inputs and unit >= 0 and tables.nodes[serial, place].iteration <= 1:
+        given = dict(workflow.inputs).get(spec.name)
+        if given is not None:
+            return len(given)
     is_plain = spec.loop is None and not spec.input
     if unit >= 0 and is_plain and spec.map is None and spec.args is None and spec.after:
         node = tables.nodes.get((serial, graph.places[spec.after[0].node]))

@@ -34,3 +34,9 @@ class JobKind(IntEnum):
     COMPLETE = 19  # all nodes of a workflow have ended
     HANDLERS = 70  # start the next handler of a workflow that has ended
     GATHER = 60  # gather the lists of a map from the cursor `at` on, and then open it
+    REOPEN_CHILD = 30  # resume the workflow that a node of a resumed workflow waits for
+    REDRIVE = 31  # retry dead tasks that wait for a decision, also in children, from `node` on
+    REDRIVE_ITEMS = 32
+    OFFER = 33  # offer unread signals to the waits of child workflows, from `node` on
+    OFFER_ITEMS = 34
+    CONTINUE = 35  # a resumed workflow has got the turn at its concurrency key

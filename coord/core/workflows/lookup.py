@@ -37,3 +37,27 @@ def place_here(tables: FlowTables, workflow: Workflow, node: str) -> int | Rejec
     """Return the place of a node."""
     place = tables.graph(workflow).places.get(node)
     return node_not_found(workflow, node) if place is None else place
+
+
+def node_within(tables: FlowTables, workflow: Workflow, path: str) -> tuple[Workflow, int] | None:
+    """Return the workflow and the place of a node. A path such as "part/build" or "parts/3/build"
+    leads into a child workflow."""
+    while path not in (places := tables.graph(workflow).places):
+        names = path.split("/")
+        count = next((at for at in range(len(names), 0, -1) if "/".join(names[:at]) in places), 0)
+        node = tables.nodes.get((workflow.serial, places.get("/".join(names[:count]), -1)))
+        if node is None:
+            return None
+        serial, rest = node.workflow, names[count:]
+        if (
+            node.tasks
+            and rest[0].isascii()
+            and rest[0].isdigit()
+            and int(rest[0]) < len(node.tasks)
+        ):
+            serial, rest = node.tasks[int(rest[0])], rest[1:]
+        child = tables.workflows.get(serial)
+        if child is None or not child.retention_ms:
+            return None
+        workflow, path = child, "/".join(rest)
+    return workflow, places[path]

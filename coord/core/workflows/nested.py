@@ -32,7 +32,7 @@ from coord.core.workflows.starting import (
     create_workflow,
     free_name,
 )
-from coord.core.workflows.states import GOES_ON, NodeState, WorkflowState
+from coord.core.workflows.states import GOES_ON, RESUME_LEVEL, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import end_node, stop
 
@@ -145,6 +145,8 @@ def child_ended(
             if workflow.undoable:
                 ctx.next_revision()  # its own place in the order of compensation
             failed = "" if result is not None else child.name[1]
+            if failed and not node.goal and ctx.level >= RESUME_LEVEL:
+                node.task = child.serial
             count_unit(ctx, tables, workflow, place, node, unit, failed)
     elif node.workflow == child.serial and is_done:
         _child_completed(ctx, tables, workflow, place, node, child)

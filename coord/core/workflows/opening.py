@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.commits import drop_items
 from coord.core.workflows.computed import SLEEP, options_of, task_of_node, values_of_node
 from coord.core.workflows.definitions import Approval, Wait
@@ -31,6 +32,7 @@ from coord.core.workflows.nested import start_child
 from coord.core.workflows.outcomes import decide, is_over, settle_map
 from coord.core.workflows.records import EventKind, FlowNode, Job, Why, Workflow
 from coord.core.workflows.refusals import reason_of
+from coord.core.workflows.reopening import redo_units
 from coord.core.workflows.repeating import refuse_call
 from coord.core.workflows.signals import begin_wait
 from coord.core.workflows.states import GOES_ON, NodeState, WorkflowState
@@ -169,8 +171,11 @@ def repeat(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> 
     is_idle = not (node.live or node.asks or node.children or node.workflow)
     if workflow.state is not WorkflowState.RUNNING or node.state is not NodeState.OPEN:
         return
-    if spec.loop is None or not is_idle:
+    if spec.loop is None or not is_idle or is_queued(workflow):
         return
+    last = tables.tasks.tasks.get(node.task)
+    if last is not None and last.state is not COMPLETED:
+        return  # the workflow was resumed, and this round is about to run again
     if node.iteration >= spec.loop.max_iterations or is_over(tables, workflow, spec.loop):
         return  # its end is already under way
     if not isinstance(spec.does, TaskSpec):
@@ -215,8 +220,12 @@ def fill_map(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -
     over, steps = spec.map, 0
     if workflow.state is not WorkflowState.RUNNING or over is None or node.tasks is None:
         return 1
+    if is_queued(workflow):
+        return 1
     window, batch = over.window or DEFAULT_WINDOW, over.batch or 1
-    while _has_room(workflow, node, window):
+    if node.redo:
+        steps = redo_units(ctx, tables, workflow, place, node, window)
+    while not node.redo and _has_room(workflow, node, window):
         if steps >= ctx.steps_left:
             tables.jobs.append(Job(JobKind.FILL, workflow.serial, place))
             return steps
@@ -226,7 +235,7 @@ def fill_map(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -
         steps += 1
         if refused is not None:
             decide(tables, workflow, place, node, NodeState.FAILED, reason_of(refused))
-    if node.state is NodeState.OPEN and (node.goal or node.next == node.total):
+    if node.state is NodeState.OPEN and (node.goal or (node.next == node.total and not node.redo)):
         settle_map(ctx, tables, workflow, place, node)
     return max(1, steps)
 

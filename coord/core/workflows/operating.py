@@ -14,12 +14,13 @@ from coord.core.workflows.commits import give_items
 from coord.core.workflows.definitions import Approval, Wait
 from coord.core.workflows.evaluation import follow
 from coord.core.workflows.history import user_of
-from coord.core.workflows.lookup import place_here, workflow_here
+from coord.core.workflows.lookup import node_within, place_here, workflow_here
 from coord.core.workflows.records import FlowNode, Why, Workflow
-from coord.core.workflows.refusals import node_not_open, workflow_ended
+from coord.core.workflows.refusals import node_not_found, node_not_open, workflow_ended
+from coord.core.workflows.resuming import retry_ended, retry_in_children
 from coord.core.workflows.signals import time_out_wait
 from coord.core.workflows.sizes import results_size
-from coord.core.workflows.states import GOES_ON, NodeState
+from coord.core.workflows.states import GOES_ON, RESUME_LEVEL, NodeState
 from coord.core.workflows.stopping import end_early
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import By
@@ -33,6 +34,8 @@ def control_node(ctx: Context, tables: FlowTables, command: ControlNode) -> Reje
     found = workflow_here(ctx, tables, command.id)
     if isinstance(found, Rejected):
         return found
+    if command.control == NodeControl.RETRY and ctx.level >= RESUME_LEVEL:
+        return _retry_anywhere(ctx, tables, found, command)
     place = place_here(tables, found, command.node)
     if isinstance(place, Rejected):
         return place
@@ -58,6 +61,23 @@ def control_node(ctx: Context, tables: FlowTables, command: ControlNode) -> Reje
     return NodeChanged(int(node.state), node.mod_revision)
 
 
+def _retry_anywhere(
+    ctx: Context, tables: FlowTables, outer: Workflow, command: ControlNode
+) -> Rejected | NodeChanged:
+    """Retry a node of a workflow or of one of its children, and resume what has failed."""
+    found = node_within(tables, outer, command.node)
+    if found is None:
+        return node_not_found(outer, command.node)
+    workflow, place = found
+    graph = tables.graph(workflow)
+    if workflow.state not in GOES_ON:
+        return retry_ended(ctx, tables, workflow, place, command.reason)
+    if graph.starts_workflows(place):
+        return retry_in_children(ctx, tables, workflow, place)
+    node = tables.nodes.get((workflow.serial, place)) or FlowNode()
+    return _retry(ctx, tables, workflow, place, node, graph.nodes[place].name)
+
+
 def _retry(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, name: str
 ) -> Rejected | NodeChanged:
@@ -65,8 +85,8 @@ def _retry(
     if not node.asks:
         return node_not_open(workflow, name, node.state.name, "asks")
     tasks, left = tables.tasks, _REVIVED_AT_ONCE
-    for serial in [node.task] if node.tasks is None else node.tasks:
-        task = tasks.tasks.get(serial)
+    for unit, serial in enumerate([node.task] if node.tasks is None else node.tasks):
+        task = None if node.is_to_redo(unit) else tasks.tasks.get(serial)
         if task is not None and task.state is DEAD and node.asks and left:
             revive(ctx, tasks, tasks.queues.edit(task.queue), tasks.tasks.edit(serial))
             left -= 1

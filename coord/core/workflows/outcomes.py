@@ -198,7 +198,7 @@ def settle_map(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode
 ) -> None:
     """Go on with a map after one of its tasks has ended, or end it."""
-    if node.next < node.total and not node.goal:
+    if (node.next < node.total or node.redo) and not node.goal:
         tables.jobs.append(Job(JobKind.FILL, workflow.serial, place))
         return
     if node.live or node.asks or (node.grown and not node.goal):

@@ -76,6 +76,9 @@ class WorkflowInfo(NamedTuple):
     blocks_key: bool = False
     version: str = ""
     no_result: str = ""
+    forked_from: str = ""
+    forked_at: str = ""
+    resumes: int = 0
 
 
 class DefinitionInfo(NamedTuple):
@@ -152,6 +155,9 @@ def workflow_info(state: State, workflow: Workflow, *, bare: bool = False) -> Wo
         blocks_key=blocks_key(workflow),
         version=version_of(tables, workflow),
         no_result=no_result_reason(state, tables, workflow) if has_result else "",
+        forked_from=workflow.forked_from,
+        forked_at=workflow.forked_at,
+        resumes=workflow.resumes,
     )
 
 
@@ -210,7 +216,7 @@ def node_info(state: State, workflow: Workflow, place: int) -> NodeInfo:
         tuple([task.task_id for task in tasks]),
         tasks[-1].attempt if tasks else 0,
         node.facts,
-        node_reason(state, tables, workflow, node),
+        node_reason(state, tables, workflow, place),
         node.total,
         node.done,
         node.failed,

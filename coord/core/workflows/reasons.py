@@ -10,9 +10,13 @@ from coord.core.tasks.records import serial_of, task_id_of
 from coord.core.workflows.records import FlowNode, Reason, Why, Workflow
 from coord.core.workflows.results import without_result
 from coord.core.workflows.states import NodeState, WorkflowState
+from coord.core.workflows.graph import SUCCESS
+from coord.core.workflows.lookup import find_workflow
 from coord.core.workflows.tables import FlowTables
 
 _MAX_ERROR: Final = 500
+_MAX_JOINS: Final = 100
+_NO_FAILURE: Final = frozenset({Why.NONE, Why.OPERATOR, Why.ADDER, Why.STOPPED})
 
 _TEXTS: Final = {
     Why.NONE: "",
@@ -51,28 +55,46 @@ def reason_text(reason: Reason) -> str:
 
 
 def whole_reason(state: State, tables: FlowTables, workflow: Workflow, reason: Reason) -> str:
-    """Return a reason in words, with what lies behind it: the reason of the node, and the error of
-    its task."""
+    """Return a reason in words, followed by its causes down to the error of a task: through nodes,
+    joins, maps and child workflows."""
     why, detail = reason
     text = reason_text(reason)
     if why == Why.NODE:
-        place = tables.graph(workflow).places.get(detail, -1)
-        node = tables.nodes.get((workflow.serial, place))
-        behind = "" if node is None else node_reason(state, tables, workflow, node)
+        behind = node_reason(state, tables, workflow, tables.graph(workflow).places.get(detail, -1))
     elif why == Why.TASK:
         task = state.tasks.get(serial_of(detail))
         behind = "" if task is None else error_text(task).partition("\n")[0][:_MAX_ERROR]
+    elif why == Why.CHILD:
+        child = find_workflow(tables, workflow.name[0], detail)
+        is_own = child is not None and child.parent[0] == workflow.serial
+        behind = _child_reason(state, tables, child) if is_own else ""
     else:
         behind = ""
     return f"{text}: {behind}" if behind else text
 
 
-def node_reason(state: State, tables: FlowTables, workflow: Workflow, node: FlowNode) -> str:
-    """Return why a node did not succeed. A map also names the latest task that failed."""
+def _child_reason(state: State, tables: FlowTables, child: Workflow | None) -> str:
+    return "" if child is None else whole_reason(state, tables, child, child.why)
+
+
+def node_reason(state: State, tables: FlowTables, workflow: Workflow, place: int) -> str:
+    """Return why a node did not succeed. A join names the first failure that led to it, and a map
+    its latest failed item."""
+    node = tables.nodes.get((workflow.serial, place))
+    if node is None:
+        return ""
+    if node.why[0] == Why.JOIN and (cause := _cause_of_join(tables, workflow, place)) != place:
+        text = f"upstream node {tables.graph(workflow).nodes[cause].name} failed"
+        return f"{text}: {node_reason(state, tables, workflow, cause)}"
     text = whole_reason(state, tables, workflow, node.why)
     if node.why[0] != Why.ITEMS or not node.task:
         return text
     latest = (int(Why.TASK), task_id_of(node.task))
+    if tables.graph(workflow).starts_workflows(place):
+        child = tables.workflows.get(node.task)
+        if child is None:
+            return text
+        latest = (int(Why.CHILD), child.name[1])
     return f"{text}: {whole_reason(state, tables, workflow, latest)}"
 
 
@@ -87,3 +109,21 @@ def no_result_reason(state: State, tables: FlowTables, workflow: Workflow) -> st
     how = "failed" if node.state is NodeState.FAILED else f"was {node.state.name.lower()}"
     why = node_reason(state, tables, owner, node)
     return f"the output node {name}{where} {how}" + (f": {why}" if why else "")
+
+
+def _cause_of_join(tables: FlowTables, workflow: Workflow, place: int) -> int:
+    """Follow failed joins upstream to the node that failed first."""
+    graph, nodes, serial = tables.graph(workflow), tables.nodes, workflow.serial
+    for _ in range(_MAX_JOINS):
+        if nodes[serial, place].why[0] != Why.JOIN:
+            return place
+        before = [graph.places[name] for name, on in graph.nodes[place].after if on == SUCCESS]
+        failed = [
+            (node.mod_revision, one)
+            for one in before
+            if (node := nodes.get((serial, one))) is not None and node.why[0] not in _NO_FAILURE
+        ]
+        if not failed:
+            break
+        place = min(failed)[1]
+    return place

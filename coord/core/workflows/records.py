@@ -168,6 +168,11 @@ class Workflow:
     turn: Turn | None = None
     fairness_key: str = ""  # of its tasks that have none of their own
     version: str = ""  # see `coord.core.workflows.versioning`
+    stopped: int = 0  # the revision at which it began to stop; from level 8 on
+    resumes: int = 0  # how often it was resumed after its end
+    forked_from: str = ""  # the id of its source
+    forked_at: str = ""  # the name of the node
+    inputs: tuple[tuple[str, bytes], ...] = ()  # that forks have given to nodes, by their names
     # ---- derived
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes
@@ -235,8 +240,14 @@ class FlowNode:
     tail_before: int = -1  # of a loop: `tail` as of the time before
     is_list: bool = False  # `results` is a list, however long
     call: int = 0  # a hash of what it does and its input, if a task has added it; from level 7 on
+    redo: int = 0  # of a resumed map: its last tasks, which have yet to be checked for a retry
+    cut: bool = False  # its task committed nodes that were dropped, because the workflow stopped
     # ---- derived
     tasks: list[int] | None = None  # of a map: serials, in the order of their items; 0: none
+
+    def is_to_redo(self, unit: int) -> bool:
+        """Return whether a resumed map has yet to reach one of its tasks."""
+        return self.tasks is not None and unit >= len(self.tasks) - self.redo
 
 
 @dataclass(slots=True)
@@ -282,6 +293,11 @@ class EventKind(IntEnum):
     ADMITTED = 51
     FACT_MISSING = 60  # a condition was decided without this fact
     FACT_MISTYPED = 61  # a condition has compared this fact with a value of another type
+    REDRIVEN = 30  # the workflow was resumed after its end
+    REOPENED = 31  # a node lost its outcome with that
+    FORKED = 32
+    INHERITED = 33  # a node of a fork took its outcome from the source
+    RETRYING = 34  # an attempt of a task failed, and another one follows
 
 
 class Event(NamedTuple):
@@ -356,6 +372,11 @@ def _workflow_row(w: Workflow) -> Row:
         w.turn and tuple(w.turn),
         w.fairness_key,
         w.version,
+        w.stopped,
+        w.resumes,
+        w.forked_from,
+        w.forked_at,
+        w.inputs,
     )
 
 
@@ -376,6 +397,7 @@ def decode_workflow(row: GivenRow) -> tuple[int, Workflow]:
     workflow = Workflow(*values)
     workflow.handlers = _handlers_in(workflow.handlers)
     workflow.turn = workflow.turn and Turn(*workflow.turn)
+    workflow.inputs = tuple([(name, value) for name, value in workflow.inputs])
     return row[0], workflow
 
 
@@ -424,6 +446,8 @@ def _node_row(n: FlowNode) -> Row:
         n.tail_before,
         n.is_list,
         n.call,
+        n.redo,
+        n.cut,
     )
 
 

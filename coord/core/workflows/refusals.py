@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from enum import StrEnum
 from typing import Final
 
 from coord.core.base.refusal import Reason, Rejected, refuse
@@ -17,6 +18,27 @@ RENAMED: Final = "renamed"
 OTHERS: Final = "others"
 OPTION: Final = "option"
 _OF_PROBLEMS: Final = {"missing": Why.NO_VALUE, "key": Why.BAD_KEY, "delay": Why.BAD_DELAY}
+RESUME: Final = "resume"
+FORK: Final = "fork"
+
+
+class Obstacle(StrEnum):
+    """Why a workflow cannot be resumed. The values are in the metadata of the refusal."""
+
+    FINAL = "final"
+    STOPPING = "stopping"
+    HANDLERS = "handlers"
+    COMPENSATING = "compensating"
+    COMPENSATED = "compensated"
+    HANDLED = "handled"
+    KEPT = "kept"
+    PURGED = "purged"
+    CUT = "cut"
+    LOOP = "loop"
+    GUARD = "guard"
+    OPTION = "option"
+    LISTS = "lists"
+    TOO_LARGE = "too_large"
 
 
 def workflow_not_found(name: str) -> Rejected:
@@ -138,5 +160,31 @@ def others_decide(workflow: Workflow, node: str, user: str, roles: Iterable[str]
         ("of", OTHERS),
         ("roles", " or ".join(roles)),
         ("user", user),
+        ("workflow", workflow.name[1]),
+    )
+
+
+def not_resumable(workflow: Workflow, obstacle: Obstacle, subject: str, fork: str) -> Rejected:
+    """The refusal of a resume. `subject`: the node or workflow that the obstacle concerns. `fork`:
+    the node from which to fork instead."""
+    return refuse(
+        Reason.WORKFLOW_ENDED,
+        ("fork", fork),
+        ("obstacle", obstacle.value),
+        ("of", RESUME),
+        ("state", workflow.state.name),
+        ("subject", subject),
+        ("workflow", workflow.name[1]),
+    )
+
+
+def bad_fork(workflow: Workflow, why: str, node: str, instead: str = "") -> Rejected:
+    """The refusal of a fork because of one node. `why`: a key of the sentences."""
+    return refuse(
+        Reason.NODE_NOT_OPEN,
+        ("instead", instead),
+        ("node", node),
+        ("of", FORK),
+        ("why", why),
         ("workflow", workflow.name[1]),
     )

@@ -73,14 +73,15 @@ def results_of(
     node = tables.nodes.get((workflow.serial, source))
     if node is None:
         return []
-    if node.results is not None:
-        own: list[Result] = list(enumerate(node.results))
-        return own[first : first + limit]
-    if node.tasks is None:
+    if node.results is None and node.tasks is None:
         result = _single(tables, node)
         return [] if result is None or first else [(0, result)]
     over = tables.graph(workflow).nodes[source].map
     batch = 1 if over is None else over.batch or 1
+    if node.results is not None:
+        own = enumerate(node.results[first : first + limit], first)
+        return [(unit * batch, result) for unit, result in own]
+    assert node.tasks is not None
     units = range(first, min(first + limit, len(node.tasks)))
     return [(unit * batch, result_of_unit(tables, workflow, source, node, unit)) for unit in units]
 

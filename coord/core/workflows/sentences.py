@@ -7,16 +7,55 @@ from typing import Final
 
 from coord.core.base.refusal import Reason
 from coord.core.base.sentences import Case, Sentence, Values
-from coord.core.workflows.refusals import BUSY, COMMIT, EARLY, GUARD, OPTION, OTHERS, RENAMED
+from coord.core.workflows.refusals import (
+    BUSY,
+    COMMIT,
+    EARLY,
+    FORK,
+    GUARD,
+    OPTION,
+    OTHERS,
+    RENAMED,
+    RESUME,
+    Obstacle,
+)
 
 _WANTED: Final = {
     "open": "only one that has not ended is skipped or completed",
-    "asks": "only a dead task that its node asks about is retried (on_exhausted: ask)",
+    "asks": "there is nothing to retry; while a workflow runs, only a dead task with"
+    " on_exhausted: ask is retried",
     "handled": "the new definition needs a node that comes after this failure",
     "tasks": "its dead tasks went with their queue; skip or complete it",
     "approval": "only an open approval takes decisions",
     "upgrade": "an upgrade changes only nodes that have not opened",
     "ending": "a handler runs again only for the latest ending of its workflow",
+}
+_OBSTACLES: Final = {
+    Obstacle.FINAL: "it is {state}",
+    Obstacle.COMPENSATING: "its compensation is running",
+    Obstacle.COMPENSATED: "compensation has run in {where}",
+    Obstacle.HANDLED: "workflow {0!a} has already continued without it",
+    Obstacle.PURGED: "a task or child workflow of node {0!a} was purged",
+    Obstacle.CUT: "the nodes that the task of {0!a} added while it was stopping were dropped",
+    Obstacle.LOOP: "loop {0!a} has used up its max_iterations",
+    Obstacle.GUARD: "a guard would stop node {0!a} again",
+    Obstacle.OPTION: "its data has no valid value for a key, label or delay of node {0!a}",
+    Obstacle.LISTS: "map {0!a} would get the same unusable lists again",
+    Obstacle.TOO_LARGE: "it has more than {0} nodes and items to examine",
+}
+_FORK: Final = "start a new run with {}"
+_INSTEAD: Final[dict[str, str]] = {
+    Obstacle.COMPENSATING: "{} starts a new run, which repeats the compensated nodes",
+    Obstacle.COMPENSATED: "{} starts a new run, which repeats the compensated nodes",
+    Obstacle.TOO_LARGE: "start a new workflow",
+}
+_FORKS: Final = {
+    "added": "node {0!a} was added by a task; fork from the node that added it with {1}",
+    "removed": "the new definition has no node {0!a}",
+    "input": "the input of node {0!a} cannot be replaced, because it is a map, a wait, an approval,"
+    " a task without arguments or a loop with several; fork from the node before it",
+    "purged": "the result of node {0!a} was purged with its queue; fork from a point that runs that"
+    " node again, or start a new workflow",
 }
 _COMMITS: Final = {
     "part": "this task is a part of its node (of a map, or a compensation), so it commits no {}",
@@ -44,7 +83,50 @@ def _node_not_found(values: Values) -> str:
 
 def _workflow_ended(values: Values) -> str:
     name, state = values["workflow"], values["state"]
-    return f"workflow {name!a} is {state}: it takes nothing any more; start another one"
+    text = f"workflow {name!a} is {state}, so it no longer accepts this request"
+    if state in {"failed", "timed_out"}:
+        return f"{text}; {command('explain', name)} shows how to continue it"
+    return text
+
+
+def command(verb: str, *words: str) -> str:
+    """Return a command of `coord workflow` in backticks, ready to paste into a shell."""
+    return f"`coord workflow {verb} {' '.join([_quoted(word) for word in words])}`"
+
+
+def _quoted(word: str) -> str:
+    if word.isascii() and all(one.isalnum() or one in "-_./:@+=," for one in word):
+        return word
+    return "'" + word.replace("'", "'\\''") + "'"
+
+
+def not_resumable_text(values: Values) -> str:
+    """Return why a workflow cannot be resumed, and what to do instead."""
+    name, obstacle, subject = values["workflow"], values["obstacle"], values["subject"]
+    fork = command("fork", name, values["fork"])
+    if obstacle == Obstacle.STOPPING:
+        return f"workflow {name!a} is still stopping its tasks: try again when it has ended"
+    if obstacle == Obstacle.HANDLERS:
+        return (
+            f"workflow {name!a} can be resumed once the handlers of {subject!a} have finished or"
+            " their tasks are cancelled"
+        )
+    if obstacle == Obstacle.KEPT:
+        return (
+            f"node {subject!a} is not what stopped workflow {name!a}: resume the workflow with"
+            f" {command('redrive', name)}, or run the node again in a new one with {fork}"
+        )
+    where = "it" if subject == name else f"its child {subject!a}"
+    why = _OBSTACLES[Obstacle(obstacle)].format(subject, where=where, state=values["state"].lower())
+    return (
+        f"workflow {name!a} cannot be resumed: {why}; {_INSTEAD.get(obstacle, _FORK).format(fork)}"
+    )
+
+
+def _bad_fork(values: Values) -> str:
+    name, node = values["workflow"], values["node"]
+    instead = command("fork", name, values["instead"])
+    return f"workflow {name!a} cannot be forked: {_FORKS[values['why']].format(node, instead)}"
 
 
 def _node_not_open(values: Values) -> str:
@@ -96,7 +178,7 @@ def _conflict(values: Values) -> str:
 def _renamed(values: Values) -> str:
     return (
         f"workflow {values['workflow']!a} has a definition with the name {values['name']!a}: an"
-        " upgrade keeps that name"
+        " upgrade or a fork keeps that name"
     )
 
 
@@ -125,6 +207,8 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.DEFINITION_NOT_FOUND: _definition_not_found,
     Reason.NODE_NOT_FOUND: _node_not_found,
     Reason.WORKFLOW_ENDED: _workflow_ended,
+    (Reason.WORKFLOW_ENDED, RESUME): not_resumable_text,
+    (Reason.NODE_NOT_OPEN, FORK): _bad_fork,
     Reason.NODE_NOT_OPEN: _node_not_open,
     (Reason.NODE_NOT_OPEN, BUSY): _busy,
     (Reason.NODE_NOT_OPEN, EARLY): _too_early,

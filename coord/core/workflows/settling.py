@@ -10,6 +10,8 @@ from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,
     Decide,
+    ForkWorkflow,
+    RedriveWorkflow,
     SignalWorkflow,
     StartWorkflow,
     UpgradeWorkflow,
@@ -28,7 +30,7 @@ _OfWorkflow = StartWorkflow | SignalWorkflow | ControlWorkflow | UpgradeWorkflow
 def settle_workflow(
     ctx: Context,
     tables: FlowTables,
-    command: _OfWorkflow | Decide | ControlNode,
+    command: _OfWorkflow | Decide | ControlNode | RedriveWorkflow | ForkWorkflow,
     session_id: int,
 ) -> None:
     """Bring up to date the workflow that a request names, and the parent of a new one."""

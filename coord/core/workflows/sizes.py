@@ -21,6 +21,8 @@ def workflow_size(one: Workflow) -> int:
     """Return the size of a workflow without its nodes."""
     size = WORKFLOW_BYTES + len(one.input) + len(one.name[1]) + parts_size(one.parts)
     size += len(one.fairness_key) + (0 if one.turn is None else _TURN_BYTES + len(one.turn.key))
+    for _, given in one.inputs:
+        size += len(given)
     for name, value in one.attributes:
         size += ITEM_BYTES + len(name) + (len(value) if isinstance(value, str) else 0)
     return size

@@ -5,7 +5,8 @@ RUNNING, PAUSED -> COMPLETED
 
 BLOCKED -> OPEN -> DONE | FAILED | CANCELLED; BLOCKED -> SKIPPED | FAILED
 DONE, FAILED, CANCELLED -> COMPENSATING -> COMPENSATED | COMPENSATION_FAILED
-FAILED -> OPEN, if an operator has it done again"""
+FAILED, TIMED_OUT -> RUNNING, if an operator resumes it; so do the children that it had cancelled
+FAILED, CANCELLED -> OPEN | BLOCKED, when its workflow is resumed"""
 
 from __future__ import annotations
 
@@ -51,7 +52,15 @@ TERMINAL: Final = frozenset(
         WorkflowState.TIMED_OUT,
     }
 )
-"""Nothing more happens to such a workflow, but being forgotten."""
+"""Nothing more happens to such a workflow by itself, but being forgotten."""
 
 NOT_ENDED: Final = frozenset({NodeState.BLOCKED, NodeState.OPEN})
 """The node may still get another outcome."""
+UNDONE: Final = frozenset(
+    {NodeState.COMPENSATING, NodeState.COMPENSATED, NodeState.COMPENSATION_FAILED}
+)
+"""The compensation of the node has begun."""
+
+RESUME_LEVEL: Final = 8
+"""From this feature level on, workflows are resumed and forked, signals reach child workflows, and
+histories record failed attempts."""

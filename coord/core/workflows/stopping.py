@@ -84,7 +84,7 @@ def _stop_one(
 ) -> bool:
     """Cancel one task, or one workflow of a map. Return whether there was something to do."""
     task, child = tables.tasks.tasks.get(serial), tables.workflows.get(serial)
-    if child is not None and child.state in GOES_ON:
+    if child is not None and child.state in GOES_ON and not child.abandoned:
         stop_child(ctx, tables, workflow, place, child)
         return True
     spares = workflow.state is WorkflowState.CANCELLING and workflow.revoked_ms > 0

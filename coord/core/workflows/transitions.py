@@ -16,7 +16,14 @@ from coord.core.workflows.history import note
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.kinds import NODE_TIMER, WORKFLOW_TIMER
 from coord.core.workflows.records import NO_REASON, EventKind, FlowNode, Job, Reason, Why, Workflow
-from coord.core.workflows.states import GOES_ON, NOT_ENDED, TERMINAL, NodeState, WorkflowState
+from coord.core.workflows.states import (
+    GOES_ON,
+    NOT_ENDED,
+    RESUME_LEVEL,
+    TERMINAL,
+    NodeState,
+    WorkflowState,
+)
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.turns import blocks_key, leave_line
 
@@ -143,6 +150,8 @@ def _stop(
     workflow.revoked_ms = ctx.now_ms + grace_ms if grace_ms else 0
     tables.halted.add(workflow.serial)
     note(ctx, tables, workflow, EventKind.STOPPING, -1, by.actor, by.token, why[1])
+    if ctx.level >= RESUME_LEVEL:
+        workflow.stopped = ctx.revision
     arm(ctx, workflow)
     tables.jobs.append(Job(JobKind.STOP, workflow.serial))
 

@@ -81,6 +81,8 @@ def _begin_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     if workflow.state in TERMINAL:
         return
     note(ctx, tables, workflow, EventKind.ADMITTED, detail=workflow.turn.key)
+    if workflow.resumes:
+        tables.jobs.append(Job(JobKind.CONTINUE, workflow.serial))
     tables.jobs.append(Job(JobKind.START, workflow.serial))
     if workflow.ended or workflow.open:  # an operator has decided about nodes meanwhile
         tables.jobs.append(Job(JobKind.RESUME, workflow.serial))

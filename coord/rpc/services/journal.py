@@ -36,6 +36,7 @@ class JournalService:
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
         yield Method(f"{_PATH}Write", self.write, needs=None, writes=True)
+        yield from self._backend.table(_PATH, {"Fork": JournalKind.FORK_TASK})
         yield Method(
             f"{_PATH}Read",
             self.read,

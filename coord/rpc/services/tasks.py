@@ -7,6 +7,7 @@ from operator import attrgetter
 
 from google.protobuf.message import Message
 
+from coord.codec.task_inputs import input_shown
 from coord.codec.tasks import TaskKind
 from coord.core.base.access import Spans, Thing
 from coord.core.base.limits import LIMITS
@@ -131,8 +132,13 @@ class TaskService:
             queries.get_task(state, request.task_id, self._backend.clock.now_ms(), call.namespace)
         )
         relatives = relatives_of(state, info.create_revision, self._backend.rules.caller(call))
-        await call.room(len(info.spec.payload) + len(info.checkpoint) + len(info.result))
+        given = b""
+        if info.place is not None and not request.omit_payload:
+            given = input_shown(state, state.tasks[info.create_revision])
+        size = len(info.spec.payload) + len(info.checkpoint) + len(info.result)
+        await call.room(size + len(given))
         shown = task_info(info, omit_payload=request.omit_payload)
+        shown.input = given
         show_relatives(relatives, shown)
         return self._backend.show(pb.GetTaskResponse(task=shown))
 

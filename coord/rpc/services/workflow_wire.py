@@ -7,9 +7,12 @@ from typing import Any, Final, TypeVar
 
 from google.protobuf.message import Message
 
+from coord.codec.task_inputs import bounded
+from coord.codec.workflow_inputs import composed
 from coord.codec.workflow_nodes import put_facts
 from coord.core.base.limits import LIMITS
 from coord.core.state import State
+from coord.core.workflows.attention import budget_blocker
 from coord.core.workflows.explain import NodeReason
 from coord.core.workflows.queries import (
     DefinitionInfo,
@@ -17,6 +20,7 @@ from coord.core.workflows.queries import (
     NodeInfo,
     NodeShape,
     WorkflowInfo,
+    flow_tables,
     get_workflow,
     node_shape,
     workflow_nodes,
@@ -30,8 +34,8 @@ M = TypeVar("M", bound=Message)
 
 _MAX_NODES: Final = 1_000  # of one page
 
-MAX_WORKFLOW_BYTES: Final = MAX_PAGE_BYTES + 2 * LIMITS.max_payload_bytes
-"""The size of the largest response: a page and one item that is larger, or a result."""
+MAX_WORKFLOW_BYTES: Final = MAX_PAGE_BYTES + 3 * LIMITS.max_payload_bytes
+"""The size of the largest response: a page and one item that is larger, a result and an input."""
 
 
 def fitting(messages: Iterable[M], more: bool) -> tuple[list[M], bool]:
@@ -68,6 +72,19 @@ def workflow_message(info: WorkflowInfo) -> pb.WorkflowInfo:
         message.handlers.add(**_plain(one._asdict(), "facts"), kind="handler")
     put_facts(info.attributes, message.attributes)
     return message
+
+
+def show_input(state: State, message: pb.WorkflowInfo) -> None:
+    """Add to a message what its workflow was started with."""
+    workflow = flow_tables(state).workflows[message.create_revision]
+    message.input = bounded(composed(workflow.parts) if workflow.parts else workflow.input)
+
+
+def show_stuck(state: State, message: pb.WorkflowInfo) -> None:
+    """Add to a message the budget that its workflow waits for, if there is one."""
+    tables = flow_tables(state)
+    workflow = tables.workflows.get(message.create_revision)
+    message.stuck = "" if workflow is None else budget_blocker(state, tables, workflow)
 
 
 def node_message(info: NodeInfo, shape: NodeShape) -> pb.WorkflowNode:

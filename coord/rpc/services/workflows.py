@@ -19,6 +19,7 @@ from coord.core.tasks.access import span_of_task
 from coord.core.tasks.queries import check_held
 from coord.core.workflows import queries
 from coord.core.workflows.access import span_of_definition, span_of_workflow, works_on
+from coord.core.workflows.attention import Cursor, Pending, pending_step
 from coord.core.workflows.attributes import Between, Ranges
 from coord.core.workflows.checking import check_attributes
 from coord.core.workflows.explain import explain_workflow
@@ -37,6 +38,8 @@ from coord.rpc.services.workflow_wire import (
     fitting,
     reason_message,
     result_message,
+    show_input,
+    show_stuck,
     workflow_message,
     workflow_response,
 )
@@ -49,6 +52,8 @@ _COMMANDS: Final = {
     "Control": WorkflowKind.CONTROL_WORKFLOW,
     "ControlNode": WorkflowKind.CONTROL_NODE,
     "Upgrade": WorkflowKind.UPGRADE_WORKFLOW,
+    "Redrive": WorkflowKind.REDRIVE_WORKFLOW,
+    "Fork": WorkflowKind.FORK_WORKFLOW,
 }
 _CHECKED: Final = {
     "PutDefinition": WorkflowKind.PUT_DEFINITION,
@@ -56,6 +61,7 @@ _CHECKED: Final = {
     "Decide": WorkflowKind.DECIDE,
 }
 _MAX_PAGE_ITEMS: Final = 1_000
+_EXAMINED_AT_ONCE: Final = 50  # workflows of a list, for exhausted budgets
 
 
 def _definition_of(state: State, namespace: str, call: Call) -> Iterable[Span]:
@@ -120,6 +126,8 @@ class WorkflowService:
         yield self._read(
             "List", self.list_workflows, _reads(named(pb.ListWorkflowsRequest, "name"))
         )
+        by_name = _reads(named(pb.ListApprovalsRequest, "name"))
+        yield self._read("ListApprovals", self.list_approvals, by_name)
         yield self._read("Results", self.results, _READS_RESULTS)
         yield self._read("History", self.history, _reads(_workflow_in(pb.HistoryRequest)))
         yield self._read("Explain", self.explain, _reads(_workflow_in(pb.ExplainWorkflowRequest)))
@@ -173,7 +181,11 @@ class WorkflowService:
         """Return a workflow with a page of its nodes."""
         request = call.parse(pb.GetWorkflowRequest)
         state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
-        return self._backend.show(workflow_response(state, request, call.namespace))
+        response = workflow_response(state, request, call.namespace)
+        if not request.after_node:
+            show_input(state, response.workflow)
+            show_stuck(state, response.workflow)
+        return self._backend.show(response)
 
     async def list_workflows(self, call: Call) -> bytes:
         """Return workflows, newest first, a page at a time."""
@@ -199,7 +211,29 @@ class WorkflowService:
                 break
             await asyncio.sleep(0)  # a step looks at a bounded number of workflows
         page, more = fitting(map(workflow_message, found), before > 0)
+        for count, message in enumerate(page, 1):
+            show_stuck(backend.state, message)
+            if count % _EXAMINED_AT_ONCE == 0:
+                await asyncio.sleep(0)
         return backend.show(pb.ListWorkflowsResponse(workflows=page, more=more))
+
+    async def list_approvals(self, call: Call) -> bytes:
+        """Return the nodes that wait for a person, a page at a time."""
+        request, backend = call.parse(pb.ListApprovalsRequest), self._backend
+        limit = _page(await backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES), request.limit)
+        cursor: Cursor | None = Cursor(request.next_revision, request.next_place)
+        found: list[tuple[Cursor, Pending]] = []
+        while cursor is not None and len(found) < limit:
+            some, cursor = pending_step(backend.state, call.namespace, request.name, cursor)
+            found += some
+            await asyncio.sleep(0)
+        page, _ = fitting((pb.PendingDecision(**one._asdict()) for _, one in found[:limit]), False)
+        if len(page) < len(found):
+            cursor = found[len(page) - 1][0]
+        serial, place = cursor or Cursor()
+        return backend.show(
+            pb.ListApprovalsResponse(pending=page, next_revision=serial, next_place=place)
+        )
 
     async def results(self, call: Call) -> bytes:
         """Return a page of the results of a node."""

@@ -88,6 +88,7 @@ def test_options_and_fields_have_the_same_types() -> None:
         if name.endswith("_ms") and name != "not_before_unix_ms":
             assert options.pop(name) == known[name] | timedelta
     assert options.pop("retry_jitter_permille") == int | float
+    assert options.pop("on_exhausted") == int | typing.Literal["dead", "pause", "ask"]
     assert options == {name: known[name] for name in options}
 
 

@@ -131,6 +131,9 @@ def test_numbers_are_for_ever() -> None:
         "UPGRADE_WORKFLOW": 167,
         "SET_DEPLOYMENT": 175,
         "MOVE_RUNS": 176,
+        "REDRIVE_WORKFLOW": 170,
+        "FORK_WORKFLOW": 171,
+        "FORK_TASK": 172,
     }
 
 

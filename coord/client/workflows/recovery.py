@@ -1,0 +1,114 @@
+"""Resumes and forks of workflows."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final, Protocol, TypeVar
+
+from coord.client.context import ClientContext
+from coord.client.transport.errors import CoordError, FailedPreconditionError
+from coord.client.transport.retry import end_of_wait
+from coord.client.workflow_types import (
+    NodeState,
+    StartedWorkflow,
+    Workflow,
+    WorkflowState,
+)
+from coord.client.workflows import methods
+from coord.client.workflows.convert import (
+    version_message,
+)
+from coord.client.workflows.definitions import (
+    AnyDefinition,
+    definition_of,
+    version_of,
+)
+from coord.client.workflows.stored import StoredDefinitions
+from coord.pb import common_pb2
+from coord.pb import workflow_pb2 as pb
+from coord.workflow.bundle import Bundle
+
+_CLEANUP_WAIT_MS: Final = 10_000
+_RETRIED_AT_ONCE: Final = 200  # dead tasks of one node
+_TRANSIENT: Final = frozenset({"stopping", "handlers"})
+
+_T = TypeVar("_T")
+
+
+class _Workflows(Protocol):
+    async def get(self, workflow_id: str, *, timeout_ms: int | None) -> Workflow: ...
+
+    async def wait(
+        self, workflow_id: str, *, wait_ms: int | None, timeout_ms: int | None, for_handlers: bool
+    ) -> Workflow: ...
+
+    async def retry(
+        self, workflow_id: str, node: str, reason: str, *, timeout_ms: int | None
+    ) -> NodeState: ...
+
+
+async def after_cleanup(
+    workflows: _Workflows, request: Callable[[], Awaitable[_T]], timeout_ms: int | None
+) -> _T:
+    """Make a request that resumes a workflow. If that is still cancelling its tasks or running its
+    handlers, wait a moment for it to finish."""
+    end = end_of_wait(min(timeout_ms or _CLEANUP_WAIT_MS, _CLEANUP_WAIT_MS))
+    assert end is not None
+    while True:
+        try:
+            return await request()
+        except FailedPreconditionError as error:
+            if error.metadata.get("obstacle") not in _TRANSIENT or end.remaining_ms <= 0:
+                raise
+            busy, wait_ms = error.metadata["subject"], end.remaining_ms
+        await workflows.wait(busy, wait_ms=wait_ms, timeout_ms=timeout_ms, for_handlers=True)
+
+
+async def redrive(
+    core: ClientContext,
+    workflows: _Workflows,
+    workflow_id: str,
+    reason: str,
+    timeout_ms: int | None,
+) -> int:
+    """Redrive a workflow. An older cluster only retries dead tasks, one node at a time."""
+
+    def build(header: common_pb2.RequestHeader) -> pb.RedriveWorkflowRequest:
+        return pb.RedriveWorkflowRequest(header=header, id=workflow_id, reason=reason)
+
+    request = partial(core.write, methods.REDRIVE_WORKFLOW, build, timeout_ms)
+    try:
+        return (await after_cleanup(workflows, request, timeout_ms)).redriven
+    except CoordError as error:
+        if error.reason not in {"LEVEL_TOO_LOW", "UNIMPLEMENTED"}:
+            raise
+        found = await workflows.get(workflow_id, timeout_ms=timeout_ms)
+        if found.state in {WorkflowState.FAILED, WorkflowState.TIMED_OUT}:
+            raise
+    for node in found.nodes:
+        for _ in range(0, node.asks, _RETRIED_AT_ONCE):
+            await workflows.retry(workflow_id, node.name, reason, timeout_ms=timeout_ms)
+    return sum(node.asks for node in found.nodes)
+
+
+async def fork(
+    core: ClientContext,
+    definitions: StoredDefinitions,
+    request: pb.ForkWorkflowRequest,
+    definition: AnyDefinition | None,
+    timeout_ms: int | None,
+) -> StartedWorkflow:
+    """Fork a workflow. A new definition is stored first."""
+    found = "" if definition is None else definition_of(definition)
+    if isinstance(found, Bundle):
+        found = (await definitions.put(found, timeout_ms=timeout_ms)).digest
+    version = version_message(version_of(definition))
+
+    def build(header: common_pb2.RequestHeader) -> pb.ForkWorkflowRequest:
+        whole = pb.ForkWorkflowRequest(header=header, definition=found, version=version)
+        whole.MergeFrom(request)
+        return whole
+
+    reply = await core.write(methods.FORK_WORKFLOW, build, timeout_ms)
+    return StartedWorkflow(reply.id, reply.existed)
