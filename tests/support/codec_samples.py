@@ -79,7 +79,7 @@ from coord.core.tasks.commands import (
 )
 from coord.core.tasks.spending import Charges
 from coord.core.waits.commands import SignalTask, WaitTask
-from coord.core.workflows.commands import StartWorkflow, UpgradeWorkflow
+from coord.core.workflows.commands import ForkWorkflow, StartWorkflow, UpgradeWorkflow
 from coord.pb import (
     auth_pb2,
     cluster_pb2,

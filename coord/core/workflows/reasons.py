@@ -7,11 +7,11 @@ from typing import Final
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of, task_id_of
-from coord.core.workflows.records import FlowNode, Reason, Why, Workflow
-from coord.core.workflows.results import without_result
-from coord.core.workflows.states import NodeState, WorkflowState
 from coord.core.workflows.graph import SUCCESS
 from coord.core.workflows.lookup import find_workflow
+from coord.core.workflows.records import Reason, Why, Workflow
+from coord.core.workflows.results import without_result
+from coord.core.workflows.states import NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
 
 _MAX_ERROR: Final = 500
@@ -107,7 +107,7 @@ def no_result_reason(state: State, tables: FlowTables, workflow: Workflow) -> st
     node, name = tables.nodes[owner.serial, place], tables.graph(owner).nodes[place].name
     where = "" if owner.serial == workflow.serial else f" of workflow {owner.name[1]}"
     how = "failed" if node.state is NodeState.FAILED else f"was {node.state.name.lower()}"
-    why = node_reason(state, tables, owner, node)
+    why = node_reason(state, tables, owner, place)
     return f"the output node {name}{where} {how}" + (f": {why}" if why else "")
 
 
