@@ -23,6 +23,7 @@ from chaos.sim.invariants import Violation
 from chaos.sim.journals import Deeds
 from chaos.sim.order import check_order
 from chaos.sim.plan import MAX_RATE
+from chaos.sim.resumes import was_resumed
 from chaos.sim.rules import Credentials
 from chaos.sim.waits import Signals
 from coord.core.state import State
@@ -45,7 +46,7 @@ class _Grant:
 class Promises:
     """The history of one run. Times are in seconds."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, resumes: bool = False) -> None:
         self.events: list[HistoryEvent] = []
         self.submitted: dict[str, bytes] = {}
         self.completed: dict[str, bytes] = {}
@@ -56,6 +57,8 @@ class Promises:
         self.families = Families()
         self.credentials = Credentials()
         self._grants: dict[tuple[str, str], _Grant] = {}
+        self._resumes = resumes
+        self._early: list[tuple[str, range, Violation]] = []  # only a resume excuses these grants
 
     def record(
         self,
@@ -88,10 +91,13 @@ class Promises:
         safe_until = asked_at + lease_ms / 1000 / MAX_RATE
         if known is not None and known.token != token:
             if token > known.token and told_at < known.safe_until:
-                raise Violation(
+                violation = Violation(
                     f"{what} went to client {client} at {told_at:.3f}; client {known.client} had "
                     f"it until {known.safe_until:.3f} at the least"
                 )
+                if not self._resumes or what[0] != "task":
+                    raise violation
+                self._early.append((what[1], range(known.token, token), violation))
             if token < known.token and asked_at > known.told_at:
                 raise Violation(f"the tokens of {what} fall from {known.token} to {token}")
             if token < known.token:
@@ -125,6 +131,9 @@ class Promises:
             task = tasks[task_id]
             if task.state is not TaskState.COMPLETED or task.result != result:
                 raise Violation(f"the acknowledged completion of {task_id} was lost")
+        for task_id, revisions, violation in self._early:
+            if not was_resumed(state, tasks[task_id], revisions):
+                raise violation
         self.deeds.check_state(state)
         self.signals.check_state(state)
         self.flows.check_state(state)

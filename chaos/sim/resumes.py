@@ -19,7 +19,9 @@ from coord.codec.row import Kind
 from coord.codec.workflow_nodes import canonical
 from coord.codec.workflows import WorkflowKind
 from coord.core.state import State
+from coord.core.tasks.records import Task
 from coord.core.workflows.queries import EventInfo, WorkflowInfo, flow_tables, node_results
+from coord.core.workflows.records import EventKind
 from coord.core.workflows.states import RESUME_LEVEL
 from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
@@ -70,6 +72,14 @@ class Resuming:
             retry = pb.ControlNodeRequest(id=workflow_id, node=node, control=pb.NODE_CONTROL_RETRY)
             return WorkflowKind.CONTROL_NODE, retry
         return WorkflowKind.REDRIVE_WORKFLOW, pb.RedriveWorkflowRequest(id=workflow_id)
+
+
+def was_resumed(state: State, task: Task, revisions: range) -> bool:
+    """Return whether the workflow of a task was resumed at one of these revisions. Its stop has
+    then cancelled the task, which ends a lease early."""
+    tables = flow_tables(state)
+    log = () if task.flow is None else tables.workflows[task.flow.workflow].log
+    return any(one in revisions and tables.events[one].kind == EventKind.REDRIVEN for one in log)
 
 
 def resume_mistakes(state: State, flow: WorkflowInfo, events: Sequence[EventInfo]) -> Iterator[str]:

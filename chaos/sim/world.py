@@ -72,7 +72,7 @@ class World:
         self.invariants = Invariants(build)
         self.bounds = Bounds()
         self.ages = Ages()
-        self.promises = Promises()
+        self.promises = Promises(resumes=plan.profile == "resume")
         self.result = SimResult(plan)
         self.nodes: dict[str, SimNode] = {
             node_id: self._make_node(node_id) for node_id in plan.all_ids
