@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.sizes import ITEM_BYTES, labels_size
-from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.needs import ORDERED, Needs
 from coord.core.scheduling.tables import SchedulingTables
 from coord.core.scheduling.workers import Worker
 
@@ -16,6 +16,7 @@ FLOOR_BYTES: Final = 250
 KEY_BYTES: Final = 1_000  # of a limit: something is in use of it, or was spent
 WAITING_KEY_BYTES: Final = 1_500  # ready tasks need it
 _LANE_BYTES: Final = 1_300
+_LINE_BYTES: Final = 800  # of an ordered key
 
 
 def tables_size(tables: SchedulingTables) -> int:
@@ -45,4 +46,5 @@ def needs_size(needs: Needs) -> int:
     task has gets a lane of its own."""
     if not (needs.concurrency_key or needs.fairness_key):
         return 0
-    return _LANE_BYTES + len(needs.concurrency_key) + len(needs.fairness_key)
+    line = _LINE_BYTES if needs.concurrency_strategy in ORDERED else 0
+    return _LANE_BYTES + line + len(needs.concurrency_key) + len(needs.fairness_key)
