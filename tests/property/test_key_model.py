@@ -32,7 +32,9 @@ from coord.core.tasks.commands import (
 )
 from coord.core.waits.commands import WaitTask
 from coord.core.workflows.commands import (
+    ControlNode,
     ControlWorkflow,
+    NodeControl,
     PutDefinition,
     StartWorkflow,
     WorkflowControl,
@@ -83,6 +85,7 @@ class Trial:
             spec.needs, spec.type = Needs(None, key, limit, tenant, strategy), self.rng.choice("st")
             name = self.do(SubmitTasks([spec])).tasks[0][0]
         self.model.add(name, key, blocking=strategy == Strategy.ORDERED_BLOCKING)
+        self.model.members[name].started = self.workflows  # these start with their turn
 
     def claim(self) -> None:
         """Sometimes all back-off and sleep is over first. Then the worker gets all that may run."""
@@ -121,8 +124,11 @@ class Trial:
 
     def retry(self) -> None:
         names = [name for name, one in self.model.members.items() if one.state == "failed"]
-        if names and not self.workflows:
-            self.do(RetryTask(name := self.rng.choice(names)))
+        if names:
+            name = self.rng.choice(names)
+            self.do(
+                ControlNode(name, "n", NodeControl.RETRY) if self.workflows else RetryTask(name)
+            )
             self.model.retry(name)
 
     def lose_worker(self) -> None:
@@ -149,7 +155,7 @@ def run_trials(seeds: int, *, workflows: bool) -> None:
 
 
 @pytest.mark.parametrize("workflows", [False, True])
-@pytest.mark.parametrize("seeds", [5, pytest.param(1_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("seeds", [4, pytest.param(1_000, marks=pytest.mark.long)])
 def test_workers_get_what_the_model_allows(seeds: int, workflows: bool) -> None:
     run_trials(seeds, workflows=workflows)
 

@@ -20,7 +20,7 @@ from coord.core.workflows.handlers import check_tasks
 from coord.core.workflows.history import note, user_of
 from coord.core.workflows.items import maps_returned_lists, put_lists
 from coord.core.workflows.jobs import JobKind
-from coord.core.workflows.keys import keys_for
+from coord.core.workflows.keys import keys_for, take_over_key
 from coord.core.workflows.lookup import definition_here, find_workflow, workflow_here
 from coord.core.workflows.records import (
     EventKind,
@@ -111,6 +111,7 @@ def fork_workflow(
         _put_node(ctx, tables, fork, graph.places[name], one)
     _copy_signals(tables, source, fork)
     promise_tasks(tables, fork, tasks)
+    take_over_key(ctx, tables, source, fork)
     ctx.steps_left -= len(inherited)
     return WorkflowStarted(fork.name[1], False, fork.serial)
 

@@ -18,7 +18,16 @@ from coord.core.workflows.records import Parts, Stored, Turn, Why, Workflow
 from coord.core.workflows.states import GOES_ON, WorkflowState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import arm, stop
-from coord.core.workflows.turns import is_in_line, join_line, leave_line, line_of
+from coord.core.workflows.turns import (
+    begin_turn,
+    blocks_key,
+    is_in_line,
+    is_queued,
+    join_line,
+    leave_line,
+    line_name,
+    line_of,
+)
 
 _GRACE_MS: Final = 10_000  # of a workflow that makes way, as for any cancel
 _LOOKED_AT: Final = 64  # members of a line, when a strategy is applied
@@ -100,3 +109,18 @@ def release_key(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     workflow.ended_ms = ctx.now_ms  # its retention begins now
     workflow.mod_revision = ctx.next_revision()
     arm(ctx, workflow)
+
+
+def take_over_key(ctx: Context, tables: FlowTables, source: Workflow, fork: Workflow) -> None:
+    """Give a new fork the turn of a source that blocks its key, so that it runs before the newer
+    workflows that the source has kept waiting. `fork` comes from `edit`."""
+    if not blocks_key(source) or fork.turn is None or fork.state not in GOES_ON:
+        return
+    name = line_name(tables, source)
+    if name != line_name(tables, fork) or source.serial not in tables.lines.get(name).holders:
+        return
+    if is_queued(fork):
+        tables.lines.remove(name, fork.serial)
+        tables.lines.add(name, fork.serial, waits=False)
+        begin_turn(ctx, tables, fork)
+    release_key(ctx, tables, tables.workflows.edit(source.serial))

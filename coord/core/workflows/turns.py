@@ -72,10 +72,11 @@ def leave_line(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     name = line_name(tables, workflow)
     tables.lines.remove(name, workflow.serial)
     for serial in tables.lines.admit(name, limit_of):
-        _begin_turn(ctx, tables, tables.workflows.edit(serial))
+        begin_turn(ctx, tables, tables.workflows.edit(serial))
 
 
-def _begin_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
+def begin_turn(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
+    """Start or continue a workflow, which comes from `edit`, that has become a holder."""
     assert workflow.turn is not None
     workflow.turn = workflow.turn._replace(waits=False)
     if workflow.state in TERMINAL:
@@ -103,4 +104,5 @@ def turn_text(tables: FlowTables, workflow: Workflow) -> str:
 
 
 def _remedy(blocking: Workflow) -> str:
-    return f"`coord workflow cancel {blocking.name[1]}` releases the key"
+    name = blocking.name[1]
+    return f"recover that run, or skip it with `coord workflow cancel {name}`"

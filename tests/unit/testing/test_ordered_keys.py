@@ -256,6 +256,18 @@ async def test_a_failed_workflow(cluster: LocalCluster, strategy: str) -> None:
     assert desk.done == [2]
 
 
+async def test_a_fork_takes_over_the_turn_of_a_blocking_run(cluster: LocalCluster) -> None:
+    desk = Desk("ordered_blocking")
+    desk.broken = {1}
+    first, second = await desk.support.start(ticket(1)), await desk.support.start(ticket(2))
+    cluster.work(desk.agent)
+    await cluster.advance(10)
+    desk.broken = set()
+    await first.fork("answer")
+    await second.result()
+    assert (desk.done, (await first.info()).blocks_key) == ([1, 2], False)
+
+
 async def test_a_start_without_the_key_is_refused_and_null_is_no_key(cluster: LocalCluster) -> None:
     desk, flows = Desk(), cluster.client.workflows
     wrong: list[Any] = [b'{"number": 1}', b"no JSON", b'{"customer": [1]}', b"[" * 5_000]
