@@ -136,9 +136,9 @@ class Promises:
                 raise violation
         self.deeds.check_state(state)
         self.signals.check_state(state)
+        check_order(state)
         self.flows.check_state(state)
         self.families.check_state(state)
-        check_order(state)
         types = [task.type for task in tasks.values() if _is_first_of_its_type(task)]
         if len(set(types)) != len(types):
             twice = next(one for one in types if types.count(one) > 1)
