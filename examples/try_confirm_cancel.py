@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from agentnode import Agent, Node, PermanentError, Retry
+from agentnode import Agent, Node, PermanentError
 from coord.client import WorkflowFailedError
 from examples.playground import playground
 
@@ -26,7 +26,7 @@ async def try_hold(city: str, what: str) -> str:
     return f"{what} in {city}"
 
 
-@agent.task(retry=Retry(20))
+@agent.task(max_attempts=20, on_exhausted="ask")
 async def confirm(hold: str) -> str:
     """Once one hold is confirmed, all must be. So a failure waits for an operator."""
     return f"confirmed {hold}"

@@ -98,6 +98,21 @@ async def test_holds_are_confirmed_only_if_all_succeed(capsys: pytest.CaptureFix
     assert not venice.node("confirm_flight").task_ids
 
 
+async def test_a_failing_confirmation_cancels_no_hold() -> None:
+    async with LocalCluster() as cluster:
+        handle = await try_confirm_cancel.reserve_trip.start("Lisbon")
+        for kind in ("try_hold", "try_hold", "confirm"):
+            (claim,) = await cluster.client.tasks.claim(["holds"])
+            assert claim.type == kind
+            await cluster.client.tasks.complete(claim, b'"hold"')
+        (claim,) = await cluster.client.tasks.claim(["holds"])
+        await cluster.client.tasks.fail(claim, "provider is down", retryable=False)
+        cluster.work(try_confirm_cancel.agent)
+        await cluster.advance(hours=1)
+        assert await handle.redrive() == 1
+        assert "confirmed" in await handle.result()
+
+
 @pytest.mark.parametrize(("order", "paid"), [("20", NodeState.DONE), ("21", NodeState.SKIPPED)])
 async def test_a_refund_waits_for_a_person(order: str, paid: NodeState) -> None:
     async with LocalCluster() as cluster:

@@ -41,9 +41,9 @@ def test_the_model_catches_a_missing_exit_handler(monkeypatch):
         run_sagas(monkeypatch, 300)
 
 
-@pytest.mark.parametrize("examples", [5, pytest.param(1_000, marks=pytest.mark.long)])
-def test_sagas_do_what_the_model_does(monkeypatch, examples):
-    run_sagas(monkeypatch, examples)
+@pytest.mark.long
+def test_sagas_do_what_the_model_does(monkeypatch):
+    run_sagas(monkeypatch, 1_000)
 
 
 def run_sagas(monkeypatch, examples):

@@ -8,7 +8,14 @@ from typing import Any
 import pytest
 
 from agentnode import Agent, Context, Node, PermanentError, Result, days, delay
-from coord.client import NodeState, NotFoundError, Workflow, WorkflowFailedError, WorkflowState
+from coord.client import (
+    CoordError,
+    NodeState,
+    NotFoundError,
+    Workflow,
+    WorkflowFailedError,
+    WorkflowState,
+)
 from coord.testing import LocalCluster
 
 
@@ -81,6 +88,40 @@ async def test_nested_and_mapped_children_are_undone_in_reverse(
     assert (child.state, child.nodes[0].state) == (WorkflowState.COMPLETED, NodeState.COMPENSATED)
     explained = await cluster.client.workflows.explain("w/middle")
     assert "its parent has compensated it" in explained.summary
+
+
+async def test_a_compensated_child_needs_a_fork_instead_of_a_resume(
+    cluster: LocalCluster, shop: Bookings
+) -> None:
+    @shop.agent.workflow()
+    def root() -> Node[str]:
+        return shop.fail_after(shop.leaf.node("a"))
+
+    await run(cluster, shop, root)
+    shop.broken.clear()
+    with pytest.raises(CoordError, match="coord workflow fork w leaf"):
+        await root.handle("w").redrive()
+    assert await (await root.handle("w").fork("fail")).result() == "fail+"
+    assert (shop.booked, shop.undone) == (["a", "a", "fail"], ["a+"])
+
+
+async def test_a_resumed_map_runs_only_its_failed_items(
+    cluster: LocalCluster, shop: Bookings
+) -> None:
+    @shop.agent.workflow()
+    def root() -> Node[Any]:
+        return shop.book.map(["x", "y", "z"], window=1, finish_all=True)
+
+    shop.broken = {"x", "z"}
+    await run(cluster, shop, root)
+    shop.broken, handle = {"x"}, root.handle("w")
+    await handle.redrive()
+    with pytest.raises(WorkflowFailedError, match="x is broken"):
+        await handle.result()
+    shop.broken = set()
+    await handle.redrive()
+    assert [*await handle.result()] == ["x+", "y+", "z+"]
+    assert shop.booked == ["y", "z", "x"]
 
 
 async def test_a_spawned_child_is_undone(cluster: LocalCluster, shop: Bookings) -> None:

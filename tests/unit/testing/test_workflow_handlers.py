@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from agentnode import Agent, Budget, Context, Node, PermanentError, WorkflowEnd, hours
+from agentnode import Agent, Budget, Context, Node, PermanentError, WorkflowEnd, delay, hours
 from coord.cli.workflow_views import whole_json, workflow_row
 from coord.client import (
     CoordError,
@@ -234,6 +234,29 @@ async def test_children_run_their_own_handlers(cluster: LocalCluster, shop: Shop
         ("p1/order", "completed", {"item": "pen", "count": 3}),
         ("p2/order", "cancelled", {"item": "ink", "count": 3}),
     ]
+
+
+async def test_a_handler_runs_on_the_version_of_its_workflow(cluster: LocalCluster) -> None:
+    def release(version: str) -> tuple[Agent, Any]:
+        agent = Agent(version=version)
+
+        @agent.task()
+        async def tidy() -> str:
+            return version
+
+        @agent.workflow(on_exit=tidy)
+        def nap() -> Node[None]:
+            return delay(hours(1))
+
+        cluster.work(agent)
+        return agent, nap
+
+    (_, nap), _ = release("1"), release("2")
+    handle = await nap.start()
+    await cluster.settle()
+    await cluster.client.deployments.set("2")
+    (handler,) = await handle.wait_for_handlers()
+    assert (await cluster.client.tasks.get(handler.task_ids[0])).result == b'"1"'
 
 
 class Visit(BaseModel):
