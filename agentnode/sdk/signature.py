@@ -10,6 +10,7 @@ Several are an object with their names; a list in their order is read too. See
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import json
 import typing
@@ -111,6 +112,15 @@ class TaskSignature:
         except ValueError as error:
             raise TypeError(str(error)) from None
         return payload
+
+    def has_same_arguments(self, earlier: bytes, payload: bytes) -> bool:
+        """Return whether a payload that an earlier signature wrote means what `payload` does now.
+        It may lack parameters and fields that have a default."""
+        for form in (PayloadForm.NAMED, PayloadForm.SINGLE):
+            with contextlib.suppress(ValueError, TypeError):
+                if self.payload(self.given(*self._reader.read(earlier, form))) == payload:
+                    return True
+        return False
 
     def _written(self, name: str, write: Callable[[Any], bytes], value: object) -> bytes:
         try:

@@ -25,7 +25,16 @@ from agentnode.sdk.options import Concurrency, keys_of_workflow
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
 from agentnode.values import ValueType
-from coord.client import AppVersion, Between, Client, UpgradeResult, WorkflowState
+from coord.client import (
+    AppVersion,
+    Between,
+    Client,
+    FailedPreconditionError,
+    NotFoundError,
+    PermissionDeniedError,
+    UpgradeResult,
+    WorkflowState,
+)
 from coord.workflow.builder import Mappable
 from coord.workflow.bundle import Bundle
 from coord.workflow.problems import did_you_mean
@@ -127,9 +136,10 @@ class WorkflowFunction(Generic[P, R]):
     ) -> WorkflowHandle[R]:
         """Start a workflow with these arguments: `await research.start("raft", id="research-42")`.
 
-        The same start again, under the same `id`, returns the workflow that runs. `attributes` are
-        for `client.workflows.list`. The workflow and its results are kept for `retention_ms` after
-        its end (0: a day). Raises TypeError if the function does not take the arguments."""
+        The same start again, under the same `id`, returns the first run, whatever has been
+        deployed since. `attributes` are for `client.workflows.list`. The workflow and its results
+        are kept for `retention_ms` after its end (0: a day). Raises TypeError if the function does
+        not take the arguments."""
         payload, bundle = self._payload(args, kwargs), self.definition
         client = await self._connections.client()
         async with limits_defined(client, self._drawn[0].prerequisites):
@@ -142,10 +152,28 @@ class WorkflowFunction(Generic[P, R]):
                 retention_ms=to_ms(retention_ms),
                 version=self.app_version,
             )
-            started = await submit_as_child(start, keyed=bool(id))
+            try:
+                started = await submit_as_child(start, keyed=bool(id))
+            except FailedPreconditionError as error:
+                differs = error.metadata.get("field")
+                if differs != "input" or not await self._is_repeat(client, id, payload, attributes):
+                    raise
+                return WorkflowHandle(id, self._connections, self.result_type, existed=True)
         return WorkflowHandle(
             started.workflow_id, self._connections, self.result_type, existed=started.existed
         )
+
+    async def _is_repeat(
+        self, client: Client, workflow_id: str, payload: bytes, attributes: Mapping[str, Any] | None
+    ) -> bool:
+        """Return whether a start is that of an existing workflow, although a deploy has changed how
+        its arguments are written."""
+        try:
+            first = await client.workflows.get(workflow_id, without_nodes=True)
+        except (NotFoundError, PermissionDeniedError):
+            return False
+        is_alike = first.name == self.name and first.attributes == (attributes or {})
+        return is_alike and self._signature.has_same_arguments(first.input, payload)
 
     def as_child(self, *args: Any, **kwargs: Any) -> ChildKind[R]:
         """Return the workflow with these arguments as `ctx.call` and `ctx.start` run it."""

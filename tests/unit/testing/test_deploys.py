@@ -65,6 +65,23 @@ async def test_the_same_id_returns_the_first_run_after_a_deploy(cluster):
         await release("").flow.start(id="order-7")
 
 
+async def test_the_same_arguments_are_a_repeat_after_defaults_were_added(cluster):
+    await GOOD.reply.start(HI, id="field")
+    newer = mailer(tone=(str, "warm"))
+    assert (await newer.reply.start(newer.Draft(text="hi"), id="field")).existed
+    for given, attributes in ({"tone": "cold"}, {}), ({}, {"a": 1}):
+        with pytest.raises(FailedPreconditionError):
+            await newer.reply.start(
+                newer.Draft(text="hi", **given), id="field", attributes=attributes
+            )
+    describe = Agent().workflow(name="flow")
+    await describe(lambda name: wait_for("go")).start("ann", id="parameter")
+    wider = describe(lambda name, language="en": wait_for("go"))
+    assert (await wider.start("ann", id="parameter")).existed
+    with pytest.raises(FailedPreconditionError, match="input"):
+        await wider.start("ann", "de", id="parameter")
+
+
 # ---- payloads that do not fit
 
 
