@@ -623,6 +623,7 @@ READS: dict[str, tuple[Any, ...]] = {
     "limits.keys": ("stale",),
     "limits.get_key": ("stale", "ada"),
     "workers.list": (),
+    "deployments.list": (),
     "workers.explain": ("WORKER",),
     "locks.get": ("stale",),
     "locks.waiters": ("stale",),

@@ -86,7 +86,9 @@ def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:
     """Return the source's options, without its delay, its gang and the worker it was pinned to."""
     spec, needs = spec_of(source), source.needs
     if needs is not None:
-        demands = needs.demands and needs.demands._replace(gang=0, gang_size=0, pin=0)
+        demands = needs.demands and needs.demands._replace(
+            gang=0, gang_size=0, pin=0, rejections=None
+        )
         needs = needs._replace(
             demands=demands if any(demands or ()) else None,
             affinity_over=False,

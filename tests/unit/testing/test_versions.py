@@ -148,7 +148,7 @@ async def test_a_large_move_takes_several_entries_and_keeps_the_order(cluster):
     assert (await cluster.client.tasks.explain(tasks[-1].task_id)).ahead == 400
 
 
-async def test_a_dead_task_is_retried_on_the_version_to_which_it_was_moved(cluster):
+async def test_failed_runs_are_retried_on_the_version_to_which_they_were_moved(cluster):
     broken = Agent(version="3")
 
     @broken.task()
@@ -158,10 +158,13 @@ async def test_a_dead_task_is_retried_on_the_version_to_which_it_was_moved(clust
     cluster.work(broken)
     await work(cluster, ONE)
     task = await stamp.submit([])
+    flow = await broken.workflow(name="two")(lambda: stamp.node(stamp.node([]))).start()
     await cluster.advance(1)
     await cluster.client.deployments.move("3", "1")
     await cluster.client.tasks.retry(task.task_id)
-    assert await task.result() == ["1"]
+    await flow.redrive()
+    check_state(cluster)
+    assert [await task.result(), await flow.result()] == [["1"], ["1", "1"]]
 
 
 async def test_applications_on_one_queue_do_not_affect_each_other(cluster):
