@@ -42,7 +42,8 @@ _EXIT_FORKED = 70
 
 
 class Runner(Protocol):
-    """The interface of a runner: it runs one attempt and returns how it ended."""
+    """The interface of a runner: it runs one attempt and returns how it ended. It may have an
+    attribute `version`, which is that of its application."""
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         """Return when the handler has ended, also after `held` was cancelled.
@@ -55,10 +56,6 @@ class Runner(Protocol):
 
     def types(self, queues: Sequence[str]) -> Sequence[str]:
         """Return the types of tasks that it can run for a worker of these queues; none = all."""
-
-    @property
-    def version(self) -> str:
-        """The version of the application; "" if it has none."""
 
 
 class RegistryRunner:
@@ -78,6 +75,7 @@ class RegistryRunner:
 
     @property
     def version(self) -> str:
+        """The version of the application; "" if it has none."""
         return self._registry.version
 
     def timeout_ms(self, held: HeldTask) -> int:

@@ -96,6 +96,7 @@ class ExecRunner:
 
     @property
     def version(self) -> str:
+        """The version of the command; "" if it has none."""
         return self._version
 
     def types(self, queues: Sequence[str]) -> Sequence[str]:

@@ -101,8 +101,8 @@ class Worker:
             self._work, checkpoint_delay_ms=config.checkpoint_delay_ms, keeper=keeper
         )
         self._settlement = Settlement(client, self._work, self._heartbeats)
-        types = runner.types(config.queues)
-        self._offer = Offer(client.workers, types, config.labels, config.resources, runner.version)
+        types, version = runner.types(config.queues), getattr(runner, "version", "")
+        self._offer = Offer(client.workers, types, config.labels, config.resources, version)
         self._stop = asyncio.Event()
         self._stop_now = asyncio.Event()
         self._attempts: set[asyncio.Task[None]] = set()

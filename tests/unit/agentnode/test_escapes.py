@@ -233,8 +233,6 @@ async def test_a_runner_that_raises_fails_the_attempt() -> None:
         def timeout_ms(self, _: object) -> int:
             return 0
 
-        version = ""
-
         def types(self, _: object) -> tuple[str, ...]:
             return ()
 

@@ -44,6 +44,7 @@ GIVEN = {
     "serial": "7f",
 }
 EXTRA = {
+    "coord deployment move": ["--unpin"],
     "coord kv del": ["k"],
     "coord kv txn": ["--then", "get k"],
     "coord limit set": ["--rate", "1/s"],
@@ -51,6 +52,7 @@ EXTRA = {
     "coord task submit": ["--queue", "q"],
     "coord user set": ["--no-roles"],
     "coord workflow decide": ["--approve"],
+    "coord workflow upgrade": ["--all"],
 }
 
 
