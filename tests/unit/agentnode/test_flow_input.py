@@ -36,7 +36,7 @@ async def worked(agent: Agent | Registry, part: pb.WorkflowPart, payload: bytes 
     registry = agent.registry if isinstance(agent, Agent) else agent
     task = client.tasks.add(payload, workflow=part)
     async with running_worker(client, registry):
-        await eventually(lambda: bool(task.state == "completed" or task.errors))
+        await eventually(lambda: bool(task.state == "completed" or task.errors or task.reasons))
     return task
 
 
@@ -104,8 +104,8 @@ async def test_too_many_results_are_told() -> None:
     async def join(one: int, two: int) -> None: ...
 
     task = await worked(agent, place(*(single(name, b"1") for name in "abc")))
-    assert "it takes 2 arguments, not 3" in task.errors[0][0]
-    assert not task.errors[0][1]  # another attempt would get the same
+    assert "it takes 2 arguments, not 3" in task.reasons[0]
+    assert not task.errors  # another version of the handler may take them
 
 
 async def test_results_of_a_map_come_as_results() -> None:
