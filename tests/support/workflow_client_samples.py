@@ -13,6 +13,7 @@ from tests.support.client_samples import READS, Cluster, Face, new, sample
 READS |= {
     "workflows.get": ("stale",),
     "workflows.list": (),
+    "workflows.approvals": (),
     "workflows.results": ("stale", "step"),
     "workflows.each_result": ("stale", "step"),
     "workflows.history": ("stale",),
