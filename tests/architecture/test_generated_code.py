@@ -11,6 +11,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("generator", ["gen_proto", "gen_sync_client"])
 def test_what_is_generated_is_up_to_date(generator: str) -> None:
     verdict = subprocess.run(

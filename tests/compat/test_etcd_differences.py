@@ -178,6 +178,7 @@ ETCD_ENDS: dict[str, tuple[Call, str, str]] = {
 }
 
 
+@pytest.mark.slow
 @needs_etcd
 async def test_what_differs_on_purpose(etcd: str) -> None:
     async with both(etcd) as (theirs, ours):

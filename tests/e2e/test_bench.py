@@ -124,7 +124,7 @@ def test_a_bare_loop_is_measured_beside_it(tmp_path: Path) -> None:
     assert min(ratios.values()) > 0
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_steady_work_while_the_leader_is_killed_is_measured(tmp_path: Path) -> None:
     """What it says of a system that loses or doubles work: tests/unit/bench/test_sustained.py."""
     [found] = medians(tmp_path, "--scenario", "sustained")["sustained"]
@@ -159,7 +159,7 @@ def test_scheduling_is_measured(tmp_path: Path) -> None:
     assert all(row["us_each"] > 0 for row in found["placement"])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_output_of_running_tasks_is_measured(tmp_path: Path) -> None:
     (found,) = medians(tmp_path, "--scenario", "streams")["streams"]
     assert (found["missing"], found["per_second"] > 0) == (0, True)
@@ -189,7 +189,7 @@ def test_the_page_of_results_is_made_of_parts_measured_before(tmp_path: Path) ->
     ET.parse(tmp_path / "docs/img/bench-latency.svg")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ctrl_c_leaves_nothing_behind(tmp_path: Path) -> None:
     bench = subprocess.Popen(
         [str(ROOT / "scripts/bench"), "--scenario", "cycle", "--rounds", "100"],

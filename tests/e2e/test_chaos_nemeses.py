@@ -43,6 +43,7 @@ async def cluster(shared: ClusterUnderTest) -> AsyncIterator[ClusterUnderTest]:
     assert (len(digests), complaint) == (3, "")
 
 
+@pytest.mark.long
 async def test_processes_are_killed_paused_and_restarted(cluster: ClusterUnderTest) -> None:
     assert await writes(cluster)
     pids = {node_id: cluster.pid(node_id) for node_id in cluster.node_ids}

@@ -117,6 +117,7 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     assert run.nothing_is_left()
 
 
+@pytest.mark.long
 def test_an_interrupt_heals_stops_and_still_reports(tmp_path: Path) -> None:
     run = ChaosRun(
         tmp_path,
@@ -186,6 +187,7 @@ def test_nothing_outlives_a_harness_that_was_killed(tmp_path: Path, network: str
         time.sleep(0.05)
 
 
+@pytest.mark.long
 def test_a_matrix_plays_its_runs_and_writes_about_them(tmp_path: Path) -> None:
     out = tmp_path / "out"
     ended = subprocess.run(

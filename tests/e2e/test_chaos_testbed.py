@@ -39,7 +39,7 @@ def test_faults_last_for_their_block_and_nothing_is_left() -> None:
     assert not Path(directory).exists()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_example_of_a_tested_agent() -> None:
     ended = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "examples/tested_agent"],

@@ -16,7 +16,7 @@ from coord.localcluster.processes import ProcessState
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_every_node_is_replaced(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c", nodes=1, base_port=free_base_port(5), secure=True)
     await asyncio.to_thread(cluster.up)

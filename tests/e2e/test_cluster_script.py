@@ -185,6 +185,7 @@ def test_one_node_down_status_and_the_rest_go_on(shell: Shell) -> None:
     assert len({node["digest"] for node in digest["nodes"]}) == 1
 
 
+@pytest.mark.long
 def test_pause_resume_restart_and_logs(shell: Shell) -> None:
     assert shell.cluster("pause", "n1").returncode == 0
     assert " paused " in shell.cluster("status").stdout

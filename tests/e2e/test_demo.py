@@ -68,7 +68,7 @@ def test_the_demo_survives_the_loss_of_its_leader(
     assert left_behind(tmp_path) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ctrl_c_leaves_nothing_behind(tmp_path: Path) -> None:
     demo = subprocess.Popen(
         [str(ROOT / "scripts/demo"), "--report", str(tmp_path / "report.md"), "--agents", "1"],

@@ -15,6 +15,7 @@ from tests.support.faults import acknowledged_more, endpoints, equal_digests
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [1, pytest.param(50, marks=pytest.mark.long)])
 async def test_killing_the_leader_any_node_or_all_nodes_loses_nothing(
     default_cluster: LocalCluster, rounds: int

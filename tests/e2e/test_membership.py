@@ -101,6 +101,7 @@ async def removed(client: Client, node_id: str) -> None:
             await client.cluster.remove_member(node_id)
 
 
+@pytest.mark.long
 @pytest.mark.timeout(600)
 async def test_a_cluster_grows_survives_two_losses_and_gives_up_its_leader(
     cluster: LocalCluster,

@@ -36,6 +36,7 @@ def terminate(pid: int) -> int:
     return os.waitstatus_to_exitcode(status)
 
 
+@pytest.mark.slow
 async def test_a_leader_that_is_asked_to_go_hands_over_first(cluster: LocalCluster) -> None:
     load = AcknowledgedLoad(endpoints(cluster), submitters=1, workers=1)
     load.start()

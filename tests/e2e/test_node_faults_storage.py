@@ -59,6 +59,7 @@ TORN: dict[str, Callable[[bytes], bytes]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name",
     [
@@ -109,6 +110,7 @@ async def test_a_journal_damaged_in_the_middle_is_refused_and_the_advice_works(
     await equal_digests(cluster)
 
 
+@pytest.mark.slow
 def test_two_nodes_never_share_a_data_directory(cluster: LocalCluster) -> None:
     pids = cluster.pids
     line = serve_refused(config_of(cluster, "n1"))

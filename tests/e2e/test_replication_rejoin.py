@@ -52,7 +52,7 @@ async def test_a_follower_that_loses_its_data_under_load_rejoins(
     await equal_digests(cluster)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_a_new_cluster_waits_for_all_its_members(default_cluster: LocalCluster) -> None:
     cluster = default_cluster
     await asyncio.to_thread(cluster.down, 0)

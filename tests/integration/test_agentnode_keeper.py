@@ -98,7 +98,7 @@ def keepers(process: AgentProcess) -> list[psutil.Process]:
     return []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_24_handlers_that_compute_lose_no_lease_of_three_seconds(
     client: Client, queue: str, run: list[str], tmp_path: Path
 ) -> None:

@@ -97,6 +97,7 @@ async def test_worker_commits_every_task_once(client: Client, endpoints: str, qu
     assert all(task.attempt == 1 for task in done)
 
 
+@pytest.mark.slow
 async def test_run_serves_the_hello_example(
     client: Client, endpoints: str, queue: str, tmp_path: Path
 ) -> None:
@@ -139,6 +140,7 @@ async def test_exec_runs_any_language(
     assert dead.attempt == 1
 
 
+@pytest.mark.slow
 async def test_sigterm_finishes_what_runs_and_takes_nothing_new(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:
@@ -175,6 +177,7 @@ async def test_drain_time_out_gives_the_task_back_with_its_checkpoint(
     assert (result["attempt"], result["before"]) == (1, 1)
 
 
+@pytest.mark.slow
 async def test_second_sigterm_ends_a_stubborn_handler_at_once(
     client: Client, queue: str, folder: Path, run: list[str]
 ) -> None:

@@ -168,6 +168,7 @@ async def test_results_come_back_as_the_annotations_say(
     assert "queues=['web', 'llm', 'default']" in worker.log
 
 
+@pytest.mark.slow
 async def test_a_handler_process_has_a_client_and_its_charges_outlive_it(
     node: LocalNode, app: Any, worker: AgentProcess
 ) -> None:
@@ -179,6 +180,7 @@ async def test_a_handler_process_has_a_client_and_its_charges_outlive_it(
         assert (await client.limits.get("usd")).spent == 111
 
 
+@pytest.mark.slow
 async def test_a_handler_submits_tasks_to_the_cluster_that_it_serves(
     node: LocalNode, app: Any, worker: AgentProcess
 ) -> None:
@@ -211,6 +213,7 @@ async def test_tasks_that_fail_are_cancelled_or_take_long(
             await app.wait.handle("t99999").result()
 
 
+@pytest.mark.slow
 async def test_output_is_read_while_the_function_runs(
     node: LocalNode, app: Any, worker: AgentProcess
 ) -> None:
@@ -312,6 +315,7 @@ def first_program(file: Path) -> str:
     return text if file.suffix == ".py" else text.partition("```python\n")[2].partition("```")[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "said"),
     [

@@ -145,6 +145,7 @@ async def test_a_dev_that_is_killed_takes_its_nodes_and_its_temporary_files_alon
         await eventually(lambda: not [n for n in os.listdir(tmp_path) if "coord-dev" in n])
 
 
+@pytest.mark.slow
 async def test_other_nodes_or_ports_than_the_data_has_are_refused(tmp_path: Path) -> None:
     base_port = free_base_port(1)
     data = tmp_path / "data"

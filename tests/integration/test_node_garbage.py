@@ -190,6 +190,7 @@ async def test_connections_that_break(node: LoneNode) -> None:
     await still_serves(node)
 
 
+@pytest.mark.slow
 async def test_messages_that_are_too_large(node: LoneNode) -> None:
     large = bytes(12 * 1024 * 1024)
     async with grpc.aio.insecure_channel(node.address) as channel:

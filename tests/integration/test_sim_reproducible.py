@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 MORE = [
+    ("--seeds", "3:4", "--engine", "stock", "--profile", "only-torn"),
     ("--seeds", "3:4", "--profile", "everything"),
     ("--seeds", "5:6", "--nodes", "5", "--profile", "snapshots"),
     ("--seeds", "7:8", "--profile", "power"),
@@ -35,7 +36,6 @@ def _history(path: Path, hash_seed: str, *arguments: str) -> bytes:
     "arguments",
     [
         ("--seeds", "6:7", "--profile", "workflows"),
-        ("--seeds", "3:4", "--engine", "stock", "--profile", "only-torn"),
         *[pytest.param(arguments, marks=pytest.mark.long) for arguments in MORE],
     ],
     ids=" ".join,

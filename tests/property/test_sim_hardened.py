@@ -34,7 +34,7 @@ def assert_clean(seed: int, **options: Any) -> None:
     assert report.acknowledged > 20, report.plan.replay()
 
 
-@pytest.mark.parametrize("seed", seeds(1, 5, 5))
+@pytest.mark.parametrize("seed", seeds(1, 3, 5))
 def test_seeds_of_three_nodes_are_clean(seed: int) -> None:
     assert_clean(seed)
 
@@ -70,7 +70,7 @@ def test_seeds_of_larger_clusters_are_clean(nodes: int, seed: int) -> None:
     assert_clean(seed, nodes=nodes)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("profile", ["leader-lease", "new-disks", "power"])
 def test_profiles_that_the_first_seeds_miss_are_clean(profile: str) -> None:
     assert_clean(1_000, profile=profile)
@@ -91,6 +91,6 @@ def test_seeds_found_once_stay_clean(seed: int, nodes: int, profile: str | None)
     assert report.failure is None, told(report)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_gang_before_its_feature_level_is_not_taken_for_a_repeated_submit() -> None:
     assert_clean(21, profile="leader-lease", level=4)

@@ -149,6 +149,7 @@ def _family(process: AgentProcess) -> Iterator[psutil.Process]:
     yield from (parent, *parent.children(recursive=True))
 
 
+@pytest.mark.slow
 async def test_handlers_get_a_token_of_their_own_and_leave_none_behind(
     admin: Client, bot: str, tmp_path: Path
 ) -> None:
@@ -184,6 +185,7 @@ async def test_commands_in_any_language_get_a_token_of_their_own(
         assert _secret(bot) not in process.log
 
 
+@pytest.mark.slow
 async def test_a_worker_that_is_not_let_in_says_so_and_ends(
     admin: Client, bot: str, tmp_path: Path
 ) -> None:

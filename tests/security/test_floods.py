@@ -122,6 +122,7 @@ async def test_connections_that_never_finish(target: Target, count: int) -> None
             await eventually(lambda: all(map(is_closed, opened)), 30, "the node closes them")
 
 
+@pytest.mark.slow
 async def test_a_node_keeps_files_for_itself(tmp_path: Path) -> None:
     """There are more connections than the process may have files."""
     with lone_node(tmp_path, limit_of_files=400) as node:

@@ -188,6 +188,7 @@ def test_the_single_process_report_of_a_few_real_modules() -> None:
     assert "not parsed" not in report
 
 
+@pytest.mark.slow
 def test_threads_can_analyse_at_the_same_time() -> None:
     """A collection in the middle of `ast.parse` lets another thread run (CPython issue 106905)."""
     source = SMALL * 50

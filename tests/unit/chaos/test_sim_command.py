@@ -16,6 +16,7 @@ def run(*words: str) -> Result:
     return CliRunner().invoke(app, ["sim", "--jobs", "1", *words])
 
 
+@pytest.mark.slow
 def test_clean_seeds(tmp_path: Path) -> None:
     account = tmp_path / "account.json"
     ended = run("--seeds", "0:2", "--profile", "links", "--json", str(account))
@@ -51,7 +52,7 @@ def test_a_failing_seed_can_be_shortened() -> None:
     assert "0 of" in ended.output
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_history_is_one(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     assert run("--seeds", "1:2", "--profile", "links", "--history", str(path)).exit_code == 0

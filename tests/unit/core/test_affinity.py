@@ -43,6 +43,7 @@ def test_keys_are_shared_out_evenly(count: int, least: int, most: int) -> None:
     assert least <= min(permille) <= max(permille) <= most
 
 
+@pytest.mark.slow
 def test_of_many_workers_each_has_keys() -> None:
     shares = Counter(nearest(circle(100), key) for key in KEYS)
     assert len(shares) == 100

@@ -31,6 +31,7 @@ def test_the_tests_of_the_page_pass(tmp_path: Path) -> None:
     assert f"{tests} passed" in said, said
 
 
+@pytest.mark.slow
 def test_a_step_instead_of_an_effect_fails_as_the_page_says(tmp_path: Path) -> None:
     handler = PROGRAM[PROGRAM.index("async def refund(ctx") :]
     handler = handler[: handler.index("    return")]

@@ -37,6 +37,7 @@ def run(
     LocalCluster(directory).down(grace_ms=0)
 
 
+@pytest.mark.slow
 def test_a_clusters_life(run: Run) -> None:
     port = free_base_port(2)
     code, out, _ = run("up", "--nodes", "2", "--base-port", str(port))

@@ -257,6 +257,7 @@ class Lies:
         self._real(sender, peer, message)
 
 
+@pytest.mark.slow
 @settings(max_examples=25, deadline=None)
 @given(st.data(), st.integers(0, 1000))
 def test_no_lie_about_a_number_stops_a_cluster(data: st.DataObject, seed: int) -> None:

@@ -368,6 +368,7 @@ async def test_everything_is_as_before_afterwards() -> None:
     assert loop.time() - began < 5
 
 
+@pytest.mark.slow
 def test_a_test_that_waits_for_ever_fails() -> None:
     async def wait() -> None:
         async with LocalCluster() as cluster:

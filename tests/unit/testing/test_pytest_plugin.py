@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 TESTS = """
 import pytest
 
@@ -34,6 +36,7 @@ def run(folder: Path, *options: str) -> str:
     return done.stdout
 
 
+@pytest.mark.slow
 def test_a_failed_test_shows_its_seed(tmp_path: Path) -> None:
     said = run(tmp_path)
     assert "3 failed" in said, said
@@ -41,6 +44,7 @@ def test_a_failed_test_shows_its_seed(tmp_path: Path) -> None:
     assert "--cluster-seed=7" in said
 
 
+@pytest.mark.slow
 def test_the_option_decides(tmp_path: Path) -> None:
     assert "1 failed, 2 passed" in run(tmp_path, "--cluster-seed=0")
 
