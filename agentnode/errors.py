@@ -71,9 +71,14 @@ class UnfinishedSideEffectError(Exception):
     The effect may have happened or not; only the outside world knows. Find out, or call `once` with
     `repeatable=True` where a repetition does no harm."""
 
-    def __init__(self, name: str, attempt: int, worker: str = "", begun_unix_ms: int = 0) -> None:
+    def __init__(
+        self, name: str, attempt: int, worker: str = "", begun_unix_ms: int = 0, raised: str = ""
+    ) -> None:
         by = f"attempt {attempt} on {worker}" if worker else f"attempt {attempt}"
-        super().__init__(f"side effect {name!r} was begun by {by} and its outcome is not recorded")
+        text = f"side effect {name!r} was begun by {by} and its outcome is not recorded"
+        cause = f" (it raised {raised})" if raised else ""
+        remedy = "before a retry, make the handler catch this error or pass repeatable=True"
+        super().__init__(f"{text}{cause}; {remedy}")
         self.name = name
         self.attempt = attempt
         self.worker = worker

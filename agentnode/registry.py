@@ -129,10 +129,10 @@ class RegistryForm:
 class Registry:
     """The handlers that one worker serves, by task type. `version` is as for `Agent`."""
 
-    def __init__(self, *, version: str = "") -> None:
-        if not isinstance(version, str):
+    def __init__(self, *, version: str | None = "") -> None:
+        if not isinstance(version, str | None):
             raise TypeError(f"a version is a string, such as '2', not {version!r}")
-        self.version = version
+        self.version = version or ""
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
 

@@ -78,8 +78,8 @@ class Effects:
             return entry.outcome
         # An announcement that was sent twice is known too, but has not been acted on.
         if known and not self._is_unused(entry):
-            when = entry.written_unix_ms
-            raise UnfinishedSideEffectError(key, entry.attempt, entry.worker, when)
+            when, raised = entry.written_unix_ms, self._history.raised_by(key, entry.fencing_token)
+            raise UnfinishedSideEffectError(key, entry.attempt, entry.worker, when, raised)
         if self._uses_ledger and (outcome := await self._move(announced, repeatable)) is not None:
             return outcome
         self._allowed.add(key)

@@ -12,7 +12,7 @@ from agentnode.ports import JournalEntry, JournalState
 from agentnode.replay.calls import Kind
 from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
-from coord.client.journal_types import HINT_MARK
+from coord.client.journal_types import HINT_MARK, summary_of
 
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
 _OUTCOMES: Final = {
@@ -21,6 +21,7 @@ _OUTCOMES: Final = {
     JournalState.WAITED: Kind.WAIT,
     JournalState.TIMED_OUT: Kind.WAIT,
 }
+_MAX_RAISED_CHARS: Final = 200
 _UNFINISHED: Final = (JournalState.EFFECT_BEGUN, JournalState.EFFECT_NOT_DONE)
 
 
@@ -52,6 +53,7 @@ class History:
         self.last_success = 0  # the position of the last step, effect or signal
         self._passed_on: set[str] = set()  # keys of waits whose signal went to another wait
         self._abandoned: list[range] = []
+        self._effect_failures: dict[tuple[str, int], bytes] = {}  # by identity and fencing token
 
     def load(self, entries: Sequence[JournalEntry]) -> None:
         """Index the journal that earlier runs have left."""
@@ -104,6 +106,13 @@ class History:
         """Return the outcome of a call, if it has one."""
         return self.outcomes.get((slot.address.kind, slot.key))
 
+    def raised_by(self, identity: str, token: int) -> str:
+        """Return the first exception that an effect raised under a fencing token, in one line."""
+        record = self._effect_failures.get((identity, token))
+        if record is None:
+            return ""
+        return summary_of(json.loads(record))[:_MAX_RAISED_CHARS]
+
     def is_abandoned(self, position: int) -> bool:
         """Return whether an entry was made between a dropped failure and the end of its attempt. A
         retry may take another path than the one that led there."""
@@ -140,6 +149,9 @@ class History:
                 del self.failures[slot.failure.entry.stored_key]
             slot.failure, slot.cancelled = Recorded(entry.number, entry), note is Note.CANCELLED
             self.failures[entry.stored_key] = slot
+            if slot.address.kind is Kind.EFFECT and note is Note.FAILED:
+                at_token = slot.address.identity, entry.fencing_token
+                self._effect_failures.setdefault(at_token, entry.outcome)
 
     def _drop(self, position: int, attempt_failed: bool, failures: Collection[str]) -> None:
         listed, first = set(failures), position

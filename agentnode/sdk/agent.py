@@ -38,7 +38,7 @@ class Agent:
     `agentnode run MODULE` is a worker for them. `queue` is for tasks that name none. With a
     `version`, each run stays on workers of the version that started it: see docs/deploying.md."""
 
-    def __init__(self, *, queue: str = "default", version: str = "") -> None:
+    def __init__(self, *, queue: str = "default", version: str | None = "") -> None:
         self.registry = Registry(version=version)
         self._queue = queue
         self._connections = Connections()

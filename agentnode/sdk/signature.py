@@ -118,9 +118,14 @@ class TaskSignature:
         It may lack parameters and fields that have a default."""
         for form in (PayloadForm.NAMED, PayloadForm.SINGLE):
             with contextlib.suppress(ValueError, TypeError):
-                if self.payload(self.given(*self._reader.read(earlier, form))) == payload:
+                if self.rewritten(earlier, form) == payload:
                     return True
         return False
+
+    def rewritten(self, payload: bytes, form: PayloadForm) -> bytes:
+        """Return a payload as this signature writes it, with its defaults. Raises ValueError or
+        TypeError if it does not fit."""
+        return self.payload(self.given(*self._reader.read(payload, form)))
 
     def _written(self, name: str, write: Callable[[Any], bytes], value: object) -> bytes:
         try:

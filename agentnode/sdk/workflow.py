@@ -213,6 +213,11 @@ class WorkflowFunction(Generic[P, R]):
         async with limits_defined(client, self._drawn[0].prerequisites):
             pass
 
+    def checked_input(self, data: bytes) -> bytes:
+        """Return a JSON input as `start` would send it, with the defaults of its parameters and
+        fields. Raises ValueError or TypeError if the function does not take it."""
+        return self._signature.rewritten(data, self._signature.payload_form)
+
     def _payload(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
         try:
             return self._signature.payload(self._signature.given(args, kwargs))

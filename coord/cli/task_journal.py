@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import json
 from typing import Annotated, Any, Final
 
 import typer
@@ -11,6 +13,7 @@ from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.task_views import moment
 from coord.client import JournalEntry, JournalState
+from coord.client.journal_types import summary_of
 from coord.terminal.text import gist
 
 _WORDS: Final = {
@@ -74,16 +77,27 @@ def _entry_json(entry: JournalEntry) -> dict[str, Any]:
 
 
 def _entry_row(entry: JournalEntry) -> tuple[object, ...]:
+    words, outcome = _described(entry)
     return (
         entry.number,
-        *_words(entry),
+        *words,
         entry.key,
         entry.signal,
         entry.attempt,
         entry.worker,
         moment(entry.written_unix_ms),
-        gist(bytes_cell(entry.outcome)),
+        gist(outcome),
     )
+
+
+def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
+    """Return kind and state, and the outcome. The SDK records failures as steps with a hint."""
+    if entry.hint.startswith("drop;"):
+        return ("note", "done"), ""
+    if entry.hint.startswith("failed;"):
+        with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
+            return (entry.hint.split(";")[2], "failed"), summary_of(json.loads(entry.outcome))
+    return _words(entry), bytes_cell(entry.outcome)
 
 
 def _words(entry: JournalEntry) -> tuple[str, str]:

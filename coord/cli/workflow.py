@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import aclosing
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -17,13 +17,13 @@ from coord.cli.workflow_control import COMMANDS
 from coord.cli.workflow_definitions import app as definitions
 from coord.cli.workflow_facts import facts_argument, search_argument
 from coord.cli.workflow_files import definition_argument, validate
+from coord.cli.workflow_functions import any_definition, is_function
 from coord.cli.workflow_graph import graph
 from coord.cli.workflow_options import AttributesOption, WhereOption, WorkflowId
 from coord.cli.workflow_views import (
     EVENT_ROW,
     NODE_ROW,
     PENDING_ROW,
-    WORKFLOW_ROW,
     check_completed,
     event_json,
     event_row,
@@ -34,7 +34,7 @@ from coord.cli.workflow_views import (
     whole_json,
     workflow_facts,
     workflow_json,
-    workflow_row,
+    workflow_table,
 )
 from coord.cli.workflow_watch import watch
 from coord.client import Workflow, WorkflowState
@@ -50,7 +50,11 @@ async def start(
     cli: Remote,
     definition: Annotated[
         str,
-        typer.Argument(metavar="FILE", help="In YAML or JSON; or the name of a stored definition."),
+        typer.Argument(
+            metavar="FILE",
+            help="YAML or JSON; FILE.py:FUNCTION for a workflow in Python; or the name of a stored"
+            " definition.",
+        ),
     ],
     workflow_id: Annotated[
         str,
@@ -84,10 +88,17 @@ async def start(
     ] = False,
 ) -> None:
     """Start a workflow and print its id, or its result with --wait."""
-    found = definition_argument(definition)
+    in_python = is_function(definition)
+    found: Any = any_definition(definition) if in_python else definition_argument(definition)
     data = json_argument(given, "--input")
+    try:
+        data = found.checked_input(data) if in_python else data
+    except (TypeError, ValueError) as error:
+        raise CommandError(f"--input does not fit {definition}: {error}", USAGE) from None
     attributes = facts_argument(attribute or (), "--attribute")
     async with cli.client() as client:
+        if in_python:
+            await found.define_limits(client)
         started = await client.workflows.start(
             found, data, workflow_id=workflow_id, attributes=attributes, retention_ms=retention_ms
         )
@@ -168,7 +179,7 @@ async def list_workflows(
         cli.out.json({"workflows": [workflow_json(one) for one in found], **age_json(allowed)})
     else:
         nothing = "no such workflows" if name or state or where or before else "no workflows"
-        cli.out.table(WORKFLOW_ROW, [workflow_row(one) for one in found], nothing)
+        cli.out.table(*workflow_table(found), nothing)
     if len(found) == limit:
         note(f"only {limit:,} are listed; --before {found[-1].create_revision} lists older ones")
     show_age(allowed)

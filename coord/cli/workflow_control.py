@@ -13,8 +13,9 @@ from coord.cli.output import json_argument, json_list_argument, note
 from coord.cli.remote import Remote
 from coord.cli.task_wait import LONGEST_WAIT_MS
 from coord.cli.workflow_facts import facts_with_floats
+from coord.cli.workflow_functions import any_definition
 from coord.cli.workflow_options import NodeName, Reason, WorkflowId
-from coord.cli.workflow_upgrade import any_definition, upgrade
+from coord.cli.workflow_upgrade import upgrade
 from coord.cli.workflow_views import decision_text
 from coord.client import NodeState, WorkflowState
 from coord.terminal.options import whole

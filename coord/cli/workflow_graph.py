@@ -11,6 +11,7 @@ from rich.text import Text
 
 from coord.cli.remote import Remote
 from coord.cli.workflow_files import definition_argument, is_file
+from coord.cli.workflow_functions import any_definition, is_function
 from coord.cli.workflow_names import short_names
 from coord.cli.workflow_views import about, progress_text
 from coord.client import NodeState, WorkflowNode
@@ -62,7 +63,10 @@ class GraphFormat(StrEnum):
 async def graph(
     cli: Remote,
     workflow: Annotated[
-        str, typer.Argument(metavar="WORKFLOW|FILE", help="An id, or a file, which has no states.")
+        str,
+        typer.Argument(
+            metavar="WORKFLOW|FILE", help="An id; or, without states, a file or FILE.py:FUNCTION."
+        ),
     ],
     form: Annotated[
         GraphFormat,
@@ -70,7 +74,9 @@ async def graph(
     ] = GraphFormat.TEXT,
 ) -> None:
     """Draw the nodes of a workflow, with their states as they are now."""
-    if is_file(workflow):
+    if is_function(workflow):
+        nodes = nodes_of(any_definition(workflow).definition.definition)
+    elif is_file(workflow):
         found = definition_argument(workflow)
         assert isinstance(found, Bundle)
         nodes = nodes_of(found.definition)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Any, Final
 
@@ -244,6 +245,18 @@ def workflow_row(workflow: Workflow) -> tuple[object, ...]:
         duration(max(0, took_ms)) if workflow.ended_unix_ms else "",
         _errors(workflow),
     )
+
+
+def workflow_table(
+    workflows: Sequence[Workflow],
+) -> tuple[Sequence[Column | str], list[tuple[object, ...]]]:
+    """Return the columns and rows of a list. It has a column for versions if any run has one."""
+    rows = [workflow_row(one) for one in workflows]
+    if not any(one.version for one in workflows):
+        return WORKFLOW_ROW, rows
+    columns = (*WORKFLOW_ROW[:-1], Column("version", rank=2), WORKFLOW_ROW[-1])
+    pairs = zip(rows, workflows, strict=True)
+    return columns, [(*row[:-1], one.version, row[-1]) for row, one in pairs]
 
 
 def _errors(workflow: Workflow) -> str:

@@ -43,7 +43,7 @@ class Deployments:
         ]
 
     async def set(self, version: str, share: int = 100, *, timeout_ms: int | None = None) -> None:
-        """Send `share` percent of its application's new runs to a version, whoever submits them.
+        """Send `share` percent of its application's new runs to a version, from any submitter.
         The rest goes to the version that had them before. Existing runs keep their version. Raises
         NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the version."""
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from coord.client.scheduling_types import Charges
 from coord.client.transport.errors import CoordError
@@ -102,3 +103,9 @@ class Handover(NamedTuple):
     open_effects: tuple[JournalEntry, ...]
     wait_key: str = ""
     wait_deadline_ms: int = 0
+
+
+def summary_of(failure: Mapping[str, Any]) -> str:
+    """Return the recorded exception of a step or effect as one line: `OSError: disk full`."""
+    kind, message = failure["types"][0].rpartition(":")[2], failure["message"].partition("\n")[0]
+    return f"{kind}: {message}" if message else str(kind)

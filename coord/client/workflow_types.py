@@ -150,7 +150,7 @@ class Workflow:
     forked_from: str = ""  # of a fork: the id of its source
     forked_at: str = ""  # and the node
     resumes: int = 0  # how often it was resumed after it had ended
-    stuck: str = ""  # the exhausted budget that it waits for, in words
+    stuck: str = ""  # the exhausted budget or the parked task that it waits for, in words
 
     @property
     def finished(self) -> bool:

@@ -29,8 +29,8 @@ class Deployments:
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
     def set(self, version: str, share: int = 100, *, timeout_ms: int | None = None) -> None:
-        """Send `share` percent of its application's new runs to a version, whoever submits them.
-        The rest goes to the version that had them before. Existing runs keep their version. Raises
+        """Send `share` percent of its application's new runs to a version, from any submitter. The
+        rest goes to the version that had them before. Existing runs keep their version. Raises
         NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the version."""
         self._loop.run(self._inner.set(version, share, timeout_ms=timeout_ms))
 

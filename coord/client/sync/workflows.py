@@ -468,8 +468,8 @@ class Workflows:
     ) -> builtins.list[UpgradeResult]:
         """Upgrade the running and paused workflows that have the definition's name, newest first.
         `state` and `attributes` filter them as in `list`. A refusal appears in that workflow's
-        result and does not stop the others. Workflows that end meanwhile are left out. `dry_run`
-        only returns the matches. `timeout_ms` bounds each of the calls that this takes."""
+        result and does not stop the others. Workflows that end first are left out. `dry_run` only
+        returns the matches. `timeout_ms` bounds each of the calls that this takes."""
         return self._loop.run(
             self._inner.upgrade_all(
                 definition, state, attributes=attributes, dry_run=dry_run, timeout_ms=timeout_ms

@@ -525,7 +525,7 @@ class Workflows(StoredDefinitions):
     ) -> builtins.list[UpgradeResult]:
         """Upgrade the running and paused workflows that have the definition's name, newest first.
         `state` and `attributes` filter them as in `list`. A refusal appears in that workflow's
-        result and does not stop the others. Workflows that end meanwhile are left out. `dry_run`
+        result and does not stop the others. Workflows that end first are left out. `dry_run`
         only returns the matches. `timeout_ms` bounds each of the calls that this takes."""
         upgrade = Upgrade(self._core, self, definition, timeout_ms)
         return await upgrade.apply_to_all(state, attributes, dry_run=dry_run)

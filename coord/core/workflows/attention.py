@@ -1,4 +1,4 @@
-"""What running workflows wait for that only a person can provide: decisions, and budget."""
+"""What running workflows wait for that only a person can provide: decisions, budget or a fix."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from coord.core.workflows.tables import FlowTables
 _LIVE: Final = (WorkflowState.RUNNING, WorkflowState.PAUSED)
 _LATEST: Final = 8  # tasks of one map
 _LOOKED_AT: Final = 2_000  # nodes in one step of a listing
-_LOOKED_AT_FOR_BUDGET: Final = 200  # nodes and tasks of one workflow with its children
+_LOOKED_AT_IF_STUCK: Final = 200  # nodes and tasks of one workflow with its children
 
 
 class Pending(NamedTuple):
@@ -95,15 +95,17 @@ def _pending(
     )
 
 
-def budget_blocker(state: State, tables: FlowTables, workflow: Workflow) -> str:
-    """Return the budget that keeps a task of a workflow, or of one of its children, from starting,
-    in words; empty if there is none."""
-    if workflow.state is not WorkflowState.RUNNING or not len(tables.tasks.scheduling.limits):
+def stuck_reason(state: State, tables: FlowTables, workflow: Workflow) -> str:
+    """Return what keeps a task of a workflow, or of one of its children, from starting, if that is
+    an exhausted budget or a rejected payload."""
+    if workflow.state is not WorkflowState.RUNNING:
         return ""
-    for task in islice(_latest_tasks(tables, workflow), _LOOKED_AT_FOR_BUDGET):
+    for task in islice(_latest_tasks(tables, workflow), _LOOKED_AT_IF_STUCK):
         demands = None if task is None or task.needs is None else task.needs.demands
         if task is None or demands is None or task.state is not READY:
             continue
+        if demands.rejections is not None:
+            return f"task {task_id_of(task.serial)} is parked: a worker rejected its payload"
         scheduling, at = tables.tasks.scheduling, moment(state, state.now_ms)
         keys = [gate.key.name for gate in gates_for(scheduling, task)]
         for one in obstructions(scheduling, task.queue[0], demands, at, keys):

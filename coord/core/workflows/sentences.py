@@ -53,7 +53,8 @@ _FORKS: Final = {
     "added": "node {0!a} was added by a task; fork from the node that added it with {1}",
     "removed": "the new definition has no node {0!a}",
     "input": "the input of node {0!a} cannot be replaced, because it is a map, a wait, an approval,"
-    " a task without arguments or a loop with several; fork from the node before it",
+    " a task without arguments or a loop with several; fork from an earlier node, or start a new"
+    " workflow with another input",
     "purged": "the result of node {0!a} was purged with its queue; fork from a point that runs that"
     " node again, or start a new workflow",
 }

@@ -12,7 +12,7 @@ from coord.codec.workflow_inputs import composed
 from coord.codec.workflow_nodes import put_facts
 from coord.core.base.limits import LIMITS
 from coord.core.state import State
-from coord.core.workflows.attention import budget_blocker
+from coord.core.workflows.attention import stuck_reason
 from coord.core.workflows.explain import NodeReason
 from coord.core.workflows.queries import (
     DefinitionInfo,
@@ -81,10 +81,10 @@ def show_input(state: State, message: pb.WorkflowInfo) -> None:
 
 
 def show_stuck(state: State, message: pb.WorkflowInfo) -> None:
-    """Add to a message the budget that its workflow waits for, if there is one."""
+    """Add to a message why its workflow is stuck, if it is."""
     tables = flow_tables(state)
     workflow = tables.workflows.get(message.create_revision)
-    message.stuck = "" if workflow is None else budget_blocker(state, tables, workflow)
+    message.stuck = "" if workflow is None else stuck_reason(state, tables, workflow)
 
 
 def node_message(info: NodeInfo, shape: NodeShape) -> pb.WorkflowNode:

@@ -387,6 +387,14 @@ def test_the_journal_of_a_task(cli: Cli) -> None:
     assert cli("task", "journal", "t1").out == "nothing is recorded\n"
 
 
+def test_the_journal_shows_a_failure_as_its_exception(cli: Cli) -> None:
+    raised = b'{"types": ["builtins:OSError"], "message": "503"}'
+    entry = JournalEntry(1, JournalState.STEP, "mail (failed)", raised, 0, 9, 1, "w1", 5_000)
+    cli.client.replies["journal.read"] = [entry._replace(hint="failed;9;effect;1;1")]
+    row = cli("task", "journal", "t1").out.splitlines()[1].split()
+    assert row[1:3] + row[-2:] == ["effect", "failed", "OSError:", "503"]
+
+
 def test_signals(cli: Cli) -> None:
     cli.client.replies["tasks.signal"] = True
     assert cli("task", "signal", "t1", "go").out == "t1 goes on\n"

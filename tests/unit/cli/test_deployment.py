@@ -6,8 +6,9 @@ import sys
 
 import pytest
 
-from coord.client import Deployment, NotFoundError, UpgradeResult, WorkflowState
+from coord.client import Deployment, NotFoundError, StartedWorkflow, UpgradeResult, WorkflowState
 from tests.support.cli import Cli
+from tests.unit.cli.test_workflow import workflow
 
 VERSIONS = [
     Deployment("0", ("q",), 0, 1, 0, 0),
@@ -19,6 +20,10 @@ from agentnode import Agent
 agent = Agent(version="2")
 pack = agent.task(name="pack")(lambda: 1)
 order = agent.workflow(name="order")(lambda: pack.node())
+
+@agent.workflow()
+def sized(count: int, unit: str = "kg"):
+    return pack.node()
 """
 
 
@@ -105,3 +110,23 @@ def test_upgrade_of_many_reports_each_refusal(cli):
     assert "1 of 2 workflows could not be upgraded" in shown.err
     options = {"attributes": {"region": "eu"}, "dry_run": False}
     assert cli.client.calls[0][1:] == (("team:order", WorkflowState.PAUSED), options)
+
+
+def test_start_checks_and_completes_the_input_of_a_function(cli):
+    cli.client.replies["workflows.start"] = StartedWorkflow("w1", False)
+    start = ("workflow", "start", "upgraded_shop.py:sized", "--input")
+    refused = cli(*start, '{"count": "many"}')
+    assert (refused.code, "count" in refused.err, cli.client.calls) == (2, True, [])
+    assert cli(*start, '{"count": 2}').out == "w1\n"
+    assert cli.client.calls[0][1][1] == b'{"count":2,"unit":"kg"}'
+
+
+def test_graph_draws_a_function(cli):
+    assert "pack" in cli("workflow", "graph", "upgraded_shop.py:order").out
+
+
+def test_a_list_has_versions_if_a_run_has_one(cli):
+    cli.client.replies["workflows.list"] = [workflow()]
+    assert "VERSION" not in cli("workflow", "list").out
+    cli.client.replies["workflows.list"] = [workflow(), workflow(version="canary")]
+    assert "canary" in cli("workflow", "list").out

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from agentnode import Node, Result, Retry, approve, hours
-from coord.client import Budget
+from agentnode import Agent, Context, Node, Result, Retry, approve, hours
+from coord.client import Budget, WorkflowFailedError
 from coord.testing import LocalCluster
 from tests.support.outages import Shop, follow_advice, shop
 
@@ -118,5 +118,49 @@ async def test_a_list_shows_an_exhausted_budget(cluster: LocalCluster, shop: Sho
     stuck = "waiting for budget: limit 'tokens' has less than 6 left of its budget"
     assert [one.stuck for one in await cluster.client.workflows.list()] == [stuck, stuck]
     await cluster.client.limits.set("tokens", budget=Budget(20))
+    await handle.result()
+    assert (await handle.info()).stuck == ""
+
+
+async def test_an_unfinished_effect_names_its_cause_and_remedy(cluster: LocalCluster) -> None:
+    agent, outages, options = Agent(version=None), [OSError("503")], {"repeatable": False}
+
+    async def send() -> str:
+        if outages:
+            raise outages.pop()
+        return "sent"
+
+    @agent.task(max_attempts=3)
+    async def mail(ctx: Context) -> str:
+        return await ctx.once(send, key="mail", repeatable=options["repeatable"])
+
+    @agent.workflow()
+    def flow() -> Node[str]:
+        return mail.node()
+
+    cluster.work(agent)
+    handle = await flow.start()
+    with pytest.raises(WorkflowFailedError, match=r"raised OSError: 503.*repeatable=True"):
+        await handle.result()
+    options["repeatable"] = True
+    await handle.redrive()
+    assert await handle.result() == "sent"
+
+
+async def test_a_list_shows_a_parked_task(cluster: LocalCluster) -> None:
+    old, new = Agent(), Agent()
+
+    @old.task()
+    async def greet(name: str) -> None: ...
+
+    @new.task(name="greet")
+    async def greet_in(name: str, language: str) -> None: ...
+
+    handle = await old.workflow(name="flow")(lambda: greet.node("Ada")).start()
+    cluster.work(new)
+    await cluster.settle()
+    [listed] = await cluster.client.workflows.list()
+    assert "is parked" in listed.stuck
+    cluster.work(old)
     await handle.result()
     assert (await handle.info()).stuck == ""
