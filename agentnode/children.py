@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
+import structlog
 from pydantic import BaseModel, RootModel
 
 from agentnode.draft import Draft, drawing
@@ -14,6 +15,8 @@ from agentnode.flow_commit import commit_of
 from agentnode.prerequisites import NOTHING, Prerequisites
 from agentnode.results import Item, Result
 from coord.pb.workflow_pb2 import Commit, WorkflowPart
+
+_REMEDY: Final = "return a list, or Result(value, items=[...])"
 
 
 class Children:
@@ -52,8 +55,8 @@ class Children:
 
     def _with_items(self, given: Result[Any], *, is_bare: bool) -> Result[Any]:
         """Return the result of a task that names no items although a map wants them. The cluster
-        then takes the elements of the value. Raises PermanentError for a plain value that has none.
-        """
+        then takes the elements of the value. A plain value that has none leaves the map empty, with
+        a warning, and raises PermanentError in a map that is flattened."""
         assert self._place is not None
         value = given.value
         if self._draft.nodes or value is None:
@@ -64,12 +67,16 @@ class Children:
             return given
         if isinstance(value, RootModel) or self._place.iteration:
             return given
-        if is_bare:
+        node, kind = self._place.node, type(value).__name__
+        is_flattened = self._place.HasField("index")
+        if is_bare and is_flattened:
             raise PermanentError(
-                f"a map works on the items of {self._place.node!r}, but its task returned a"
-                f" {type(value).__name__}: return a list, or Result(value, items=[...])"
+                f"a map works on the items of {node!r}, but its task returned a {kind}: {_REMEDY}"
             )
-        return replace(given, items=()) if self._place.HasField("index") else given
+        if is_bare:
+            log = structlog.get_logger("agentnode.children")
+            log.warning("the map over this result is empty", node=node, type=kind, fix=_REMEDY)
+        return replace(given, items=()) if is_flattened else given
 
     def committed(self, result: object) -> tuple[object, Commit | None]:
         """Return the value of a result, and what goes to other tasks of the workflow."""

@@ -64,6 +64,7 @@ class NodeBuilder(Placeholder):
         self._is_referred = False
         self._needed: list[str] = []  # that have to come before it, whether or not `after` says so
         self._calls: dict[str, str] = {}  # the arguments of the methods that apply only once
+        self._replaced: dict[str, str] = {}  # the remedy, by each such method that was overridden
         self._data: dict[str, Any] = replace_options(does, self._source)
 
     def __repr__(self) -> str:
@@ -156,13 +157,13 @@ class NodeBuilder(Placeholder):
         found = found or [self._part(one) for one in parts]
         self._once("input", found, "pass all arguments in one call")
         if "args" in self._calls:
-            raise ValueError(f"{self.name!r} has args already: call either args() or input()")
+            self._replaced["args"] = "call either args() or input()"
         self._data.pop("args", None)
         self._data["input"] = found
         return self
 
     def input_is_default(self) -> None:
-        """Let a later call of `args` or `input` replace the input that it has now."""
+        """Let a later call of `args` or `input` replace its current input without a warning."""
         self._calls.pop("args", None)
         self._calls.pop("input", None)
 
@@ -244,11 +245,20 @@ class NodeBuilder(Placeholder):
         self.name, self.what = name, f"the result of {name!r}"
 
     def _once(self, method: str, given: object, remedy: str) -> None:
-        """Raise ValueError if a call would replace what an earlier one has set."""
+        """Note for a warning if a call replaces what an earlier one has set."""
         if self._calls.setdefault(method, repr(given)) != repr(given):
-            raise ValueError(
-                f"{method}() is called twice on {self.name!r}, but only one can apply: {remedy}"
+            self._replaced[method] = remedy
+
+    def _overridden(self) -> list[Problem]:
+        """Return a warning for each call that a later one has replaced."""
+        return [
+            Problem(
+                f"{method}() on {self.name!r} has no effect, because a later call replaces it:"
+                f" {remedy}",
+                ("nodes", self.name, method),
             )
+            for method, remedy in self._replaced.items()
+        ]
 
     def _referred(self) -> str:
         self._is_referred = True
@@ -442,7 +452,8 @@ class WorkflowBuilder:
         warnings.warn_explicit(text, DefinitionWarning, *self.origin, registry=_WARNED)
 
     def _warned(self, definition: pb.WorkflowDefinition) -> tuple[Problem, ...]:
-        found = tuple(pitfalls_of(definition, in_python=True))
+        overridden = [one for node in self.nodes.values() for one in node._overridden()]
+        found = (*overridden, *pitfalls_of(definition, in_python=True))
         for problem in found:
             self.warn(problem.message)
         return found

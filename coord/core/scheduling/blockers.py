@@ -241,13 +241,17 @@ def held_by_key(key: str, most: int, running: Sequence[str]) -> Blocker:
     return Blocker(CONCURRENCY, key, "CONCURRENCY", why, when)
 
 
-def held_in_line(key: str, holder: str, state: str, ahead: int) -> Blocker:
+def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = "") -> Blocker:
     """The blocker of a task that waits for its turn. `holder` has the turn and is in this `state`,
-    and `ahead` further tasks wait before this one."""
+    and `ahead` further tasks wait before this one. `workflow`: that of a holder which cannot be
+    retried alone."""
     why = f"ordered key {key!a} is held by {holder}, which is {state}"
     why += f", and {ahead} more {'task is' if ahead == 1 else 'tasks are'} ahead" if ahead else ""
     if state != "dead":
         return Blocker(CONCURRENCY, key, "ORDERED", why, "the older tasks with this key finish")
-    advice = f"run `coord task retry {holder}`, or `coord task cancel {holder}` to skip it"
+    remedy = f"run `coord task retry {holder}`"
+    if workflow:
+        remedy = f"see whether its workflow {workflow!a} can be resumed"
+    advice = f"{remedy}, or run `coord task cancel {holder}` to skip it"
     when = f"{holder} completes or is cancelled"
     return Blocker(CONCURRENCY, key, "KEY_BLOCKED", f"{why}: {advice}", when)

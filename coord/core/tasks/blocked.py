@@ -146,8 +146,10 @@ def turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
         return []
     line = line_of_task(queue, task.needs)
     holder, ahead = state.tasks[line.holders.first()], line.waiting.rank(task.serial)
-    key = task.needs.concurrency_key
-    return [held_in_line(key, holder.task_id, holder.state.name.lower(), ahead)]
+    key, flows, workflow = task.needs.concurrency_key, state.task_tables.flows, ""
+    if holder.finished and holder.flow is not None and flows.check_retry(holder) is not None:
+        workflow = flows.place_of(holder).workflow_id
+    return [held_in_line(key, holder.task_id, holder.state.name.lower(), ahead, workflow)]
 
 
 def _key(state: State, queue: Queue, needs: Needs) -> list[Blocker]:

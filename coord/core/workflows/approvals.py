@@ -62,10 +62,16 @@ def decide(ctx: Context, tables: FlowTables, command: Decide) -> Rejected | Node
     if before is not None:
         return already_decided(workflow, command.node, user)
     assert isinstance(does, Approval)
-    if user and user == workflow.started_by and not does.starter_may_decide:
+    if user and user in requesters_of(workflow) and not does.starter_may_decide:
         return others_decide(workflow, command.node, user)
     workflow = tables.workflows.edit(workflow.serial)
     return _count(ctx, tables, workflow, place, does, user, command)
+
+
+def requesters_of(workflow: Workflow) -> tuple[str, ...]:
+    """Return the users who count as the starter of a workflow in its approvals. For a fork, these
+    are the one who started the first run, and those who have changed it in a fork since."""
+    return workflow.requesters or (workflow.started_by,)
 
 
 def _is_hidden(caller: Caller | None, tables: FlowTables, workflow: Workflow, node: str) -> bool:

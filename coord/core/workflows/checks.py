@@ -124,10 +124,9 @@ def _check_node(
     where = (workflow.name[1], spec.name, node)
     live = sum([not task.finished for task in tasks])
     if spec.map is not None and isinstance(spec.does, Child) and node.tasks is not None:
-        known = tables.outcomes.keys_between(
-            (workflow.serial, place, 0), (workflow.serial, place + 1, 0)
-        )
-        live += sum([serial > 0 for serial in node.tasks]) - len(list(known))
+        # A purged child has an outcome, and after a snapshot no serial.
+        units = [unit for unit, serial in enumerate(node.tasks) if serial]
+        live += sum([(workflow.serial, place, unit) not in tables.outcomes for unit in units])
     invariant(node.live == live, "count of live tasks", (where, live))
     armed = state.ctx.timers.deadline_of(NODE_TIMER, (workflow.serial, place))
     invariant((armed or 0) == node.due_ms, "timer of a node", (where, armed))

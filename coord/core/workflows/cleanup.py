@@ -43,12 +43,6 @@ def is_retained(workflow: Workflow) -> bool:
     return workflow.undo_state in {Undo.POSSIBLE, Undo.RUNNING} or has_pending_handlers(workflow)
 
 
-def undoes_children(ctx: Context, tables: FlowTables, parent: int) -> bool:
-    """Return whether a new workflow compensates its completed children. It follows its `parent`,
-    so that a run from before the feature level was raised keeps its rules throughout."""
-    return tables.workflows[parent].undoes_children if parent else ctx.level >= CLEANUP_LEVEL
-
-
 def plan_cleanup(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
     """Record what follows from the ending that a workflow has just reached."""
     cleanup = tables.stored(workflow).definition.cleanup
@@ -70,7 +64,7 @@ def _parent_may_undo(tables: FlowTables, child: Workflow) -> bool:
     """Return whether a child is compensated if its parent is. A compensation on the child's node
     replaces those in the child, so that nothing is undone twice."""
     parent = tables.workflows.get(child.parent[0])
-    if parent is None or not parent.undoes_children or parent.state not in _BEFORE_COMPENSATION:
+    if parent is None or not parent.began_at_level_8 or parent.state not in _BEFORE_COMPENSATION:
         return False
     spec = tables.graph(parent).nodes[child.parent[1]]
     if spec.compensate is not None or not isinstance(spec.does, Child) or spec.does.abandon:

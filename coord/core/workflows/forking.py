@@ -6,14 +6,17 @@ its source. It never compensates what it has inherited, because those effects be
 
 from __future__ import annotations
 
+from collections.abc import Container
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Verb
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.tasks.commands import PayloadForm, TaskSpec
+from coord.core.workflows.approvals import requesters_of
 from coord.core.workflows.commands import ForkWorkflow, WorkflowStarted
-from coord.core.workflows.definitions import Child, Node
+from coord.core.workflows.definitions import Child, Node, Wait
 from coord.core.workflows.graph import NO_NODE, Graph
 from coord.core.workflows.guarding import guards_of, promise_tasks, tasks_over
 from coord.core.workflows.handlers import check_tasks
@@ -21,16 +24,16 @@ from coord.core.workflows.history import note, user_of
 from coord.core.workflows.items import maps_returned_lists, put_lists
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.keys import keys_for, take_over_key
-from coord.core.workflows.lookup import definition_here, find_workflow, workflow_here
+from coord.core.workflows.lookup import definition_here, find_workflow, node_within, workflow_here
 from coord.core.workflows.records import (
     EventKind,
     FlowNode,
     Items,
     Job,
     Lists,
-    Signal,
     Stored,
     Undo,
+    Why,
     Workflow,
 )
 from coord.core.workflows.refusals import (
@@ -109,7 +112,7 @@ def fork_workflow(
     _note_source(ctx, tables, source, fork, command, later)
     for name, one in inherited.items():
         _put_node(ctx, tables, fork, graph.places[name], one)
-    _copy_signals(tables, source, fork)
+    _copy_signals(tables, source, fork, inherited)
     promise_tasks(tables, fork, tasks)
     take_over_key(ctx, tables, source, fork)
     ctx.steps_left -= len(inherited)
@@ -133,6 +136,8 @@ def _check_request(
     if command.node not in graph.places:
         old = tables.graph(source)
         place = old.places.get(command.node)
+        if place is None and (within := node_within(tables, source, command.node)) is not None:
+            return bad_fork(source, "child", command.node, _leading_to(tables, source, within[0]))
         if place is None:
             return node_not_found(source, command.node)
         if old.parents[place] == NO_NODE:
@@ -143,6 +148,13 @@ def _check_request(
     if tables.graph(source).count > MAX_COPIED:
         return limit_exceeded("nodes_and_results_of_a_fork", MAX_COPIED)
     return None
+
+
+def _leading_to(tables: FlowTables, source: Workflow, inner: Workflow) -> str:
+    """Return the node of a workflow's definition through which it has started an inner one."""
+    while inner.parent[0] != source.serial:
+        inner = tables.workflows[inner.parent[0]]
+    return declared_name(tables, source, inner.parent[1])
 
 
 def takes_input(spec: Node) -> bool:
@@ -263,6 +275,9 @@ def _start(ctx: Context, tables: FlowTables, source: Workflow, command: ForkWork
     start = Start(name, source.input, user_of(ctx))
     start.attributes, start.retention_ms = source.attributes, source.retention_ms
     start.parts, start.limits = source.parts, source.limits
+    has_changes = command.input is not None or bool(command.definition)
+    authors = {*requesters_of(source), *([start.by] if has_changes else [])}
+    start.requesters = tuple(sorted(authors))
     return start
 
 
@@ -317,13 +332,42 @@ def _put_node(
         tables.jobs.append(Job(JobKind.RESOLVE, fork.serial, place))
 
 
-def _copy_signals(tables: FlowTables, source: Workflow, fork: Workflow) -> None:
-    """Give a fork the signals that no node of its source has taken."""
-    unread = {} if source.mailbox is None else source.mailbox.unread
-    for number in sorted([number for numbers in unread.values() for number in numbers]):
+def _copy_signals(
+    tables: FlowTables, source: Workflow, fork: Workflow, inherited: Container[str]
+) -> None:
+    """Give a fork the signals that no node of its source has taken, and the ids of those that the
+    inherited waits have taken, so that a signal which is delivered again does not count twice."""
+    known = _taken_by(tables, source, inherited)
+    for number in range(1, source.signals + 1):
         old = tables.signals[source.serial, number]
-        signal = Signal(old.name, old.id, old.value, old.wall_ms)
+        if old.taken and number not in known:
+            continue
+        signal = replace(old)
         fork.signals += 1
         tables.signals.insert((fork.serial, fork.signals), signal)
         tables.size += signal_size(signal)
         index_signal(mailbox_of(fork), fork.signals, signal)
+
+
+def _taken_by(tables: FlowTables, source: Workflow, nodes: Container[str]) -> set[int]:
+    """Return the numbers of the signals that these nodes have taken. Waits take the signals of a
+    name in the order in which they end."""
+    graph, rows = tables.graph(source), rows_of(tables, source)
+    takers: dict[str, list[str]] = {}
+    for place in sorted(rows, key=lambda one: rows[one].mod_revision):
+        spec, node = graph.nodes[place], rows[place]
+        first = dict(node.facts).get("signal")
+        if isinstance(spec.does, Wait) and first and node.why[0] != Why.OPERATOR:
+            for name in spec.does.signals if spec.does.all else [str(first)]:
+                takers.setdefault(name, []).append(spec.name)
+    numbers: dict[str, list[int]] = {}
+    for number in range(1, source.signals + 1):
+        if (signal := tables.signals[source.serial, number]).taken:
+            numbers.setdefault(signal.name, []).append(number)
+    return {
+        number
+        for name, found in numbers.items()
+        if len(takers.get(name, ())) <= len(found)  # otherwise some came from a parent's mailbox
+        for number, taker in zip(found, takers.get(name, ()), strict=False)
+        if taker in nodes
+    }

@@ -12,7 +12,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.tasks.commits import CommittedItem
-from coord.core.workflows.definitions import Child, ListKind, MapList, MapOver, lists_of
+from coord.core.workflows.definitions import ListKind, MapList, MapOver, lists_of
 from coord.core.workflows.items import GATHERED, item_counts, maps_returned_lists, put_lists
 from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.json_slices import elements_of, is_list, is_null, value_at
@@ -63,8 +63,7 @@ def _has_items_elsewhere(tables: FlowTables, workflow: Workflow, name: str) -> b
         return False
     if (serial, source_of(tables, workflow, place)) in tables.items:
         return True
-    result = single_result(tables, workflow, place) or b""
-    return is_list(result) or (isinstance(graph.nodes[place].does, Child) and not is_null(result))
+    return is_list(single_result(tables, workflow, place) or b"")
 
 
 def gather(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> bool:

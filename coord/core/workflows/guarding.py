@@ -4,8 +4,9 @@ it.
 So each guard is asked for the workflow itself, and for those around it. Tasks are promised before
 they are made, so that no map ends in its middle.
 
-With `Workflow.counts_nested`, a child is promised together with all that its definition declares,
-at any depth, and counts as one task at least. It then starts its own children without asking."""
+With `Workflow.began_at_level_8`, a child is promised together with all that its definition
+declares, at any depth, and counts as one task at least. It then starts its own children without
+asking. The exception is a child that may be skipped: it is counted when it starts."""
 
 from __future__ import annotations
 
@@ -17,7 +18,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.commits import Commit
 from coord.core.workflows.definitions import Child, Guards, Node
-from coord.core.workflows.graph import NO_NODE, Graph, Repeat, repeat_key
+from coord.core.workflows.graph import NO_NODE, SUCCESS, Graph, Repeat, repeat_key
 from coord.core.workflows.records import Stored, Workflow
 from coord.core.workflows.refusals import guard_met
 from coord.core.workflows.tables import FlowTables, graph_of
@@ -145,7 +146,9 @@ def tasks_of_unit(tables: FlowTables, workflow: Workflow, node: Node) -> int:
         stored = tables.definitions.get((workflow.name[0], node.does.digest))
         if stored is None:
             return 0
-        return _declared_tasks(tables, stored) if workflow.counts_nested else graph_of(stored).tasks
+        return (
+            _declared_tasks(tables, stored) if workflow.began_at_level_8 else graph_of(stored).tasks
+        )
     return int(isinstance(node.does, TaskSpec))
 
 
@@ -153,20 +156,23 @@ def tasks_to_promise(tables: FlowTables, workflow: Workflow, place: int) -> int:
     """Return how many tasks of the child that a node starts have not been promised yet. Those of an
     added node were promised with its commit, and those of a child's child with that child."""
     graph = tables.graph(workflow)
-    if graph.parents[place] != NO_NODE or is_prepaid(workflow):
+    node = graph.nodes[place]
+    if graph.parents[place] != NO_NODE:
         return 0
-    return tasks_of_node(tables, workflow, graph.nodes[place])
+    if is_prepaid(workflow) and node.name in _certain_children(tables.stored(workflow)):
+        return 0
+    return tasks_of_node(tables, workflow, node)
 
 
 def is_prepaid(workflow: Workflow) -> bool:
-    """Return whether the children in a workflow's definition were promised before it started."""
-    return workflow.counts_nested and workflow.depth > 1
+    """Return whether the certain children of a workflow were promised before it started."""
+    return workflow.began_at_level_8 and workflow.depth > 1
 
 
 def refuse_nested(tables: FlowTables, parent: Workflow, stored: Stored) -> Rejected | None:
     """Return why a child cannot start because it declares more than its own guard allows."""
     most = guards_of(stored).max_tasks
-    is_over = parent.counts_nested and nested_tasks(tables, stored) > most
+    is_over = parent.began_at_level_8 and nested_tasks(tables, stored) > most
     return guard_met("max_tasks", most) if is_over else None
 
 
@@ -179,8 +185,8 @@ def _declared_tasks(tables: FlowTables, stored: Stored) -> int:
 
 
 def nested_tasks(tables: FlowTables, stored: Stored) -> int:
-    """Return how many tasks the children in a definition declare, at any depth. Maps are counted
-    when their items are known. Definitions can nest too deeply for recursion."""
+    """Return how many tasks the certain children in a definition declare, at any depth. Maps are
+    counted when their items are known. Definitions can nest too deeply for recursion."""
     left = [stored]
     while left:
         one = left[-1]
@@ -196,11 +202,26 @@ def nested_tasks(tables: FlowTables, stored: Stored) -> int:
 
 
 def _children_of(tables: FlowTables, stored: Stored) -> list[Stored]:
-    return [
-        tables.definitions[stored.namespace, node.does.digest]
-        for node in stored.definition.nodes
-        if isinstance(node.does, Child) and node.map is None
-    ]
+    digests = _certain_children(stored).values()
+    return [tables.definitions[stored.namespace, digest] for digest in digests]
+
+
+def _certain_children(stored: Stored) -> dict[str, str]:
+    """Return by node the digests of the children that every completed run of a definition starts:
+    no condition and no handled failure leads past them."""
+    if stored.certain is None:
+        graph, always = graph_of(stored), set[str]()
+        stored.certain = {}
+        for place, node in enumerate(stored.definition.nodes):
+            if node.when is not None or not all(
+                name in always and on == SUCCESS for name, on in node.after
+            ):
+                continue
+            if not graph.handles[place]:
+                always.add(node.name)
+            if isinstance(node.does, Child) and node.map is None:
+                stored.certain[node.name] = node.does.digest
+    return stored.certain
 
 
 def is_promised(tables: FlowTables, workflow: Workflow, place: int) -> bool:

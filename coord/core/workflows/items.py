@@ -25,7 +25,7 @@ Row = tuple[CommittedItem, ...]
 def maps_returned_lists(workflow: Workflow) -> bool:
     """Return whether a returned list counts as the items of a task that commits none. This holds
     for runs that were started at feature level 8 or later."""
-    return workflow.undoes_children
+    return workflow.began_at_level_8
 
 
 def items_wanted(tables: FlowTables, workflow: Workflow, place: int) -> bool:

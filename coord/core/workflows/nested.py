@@ -77,7 +77,7 @@ def start_child(
     if isinstance(keys, Rejected):
         return keys
     start = Start(_name_of(ctx, tables, workflow, place, unit), given, workflow.started_by)
-    start.keys = keys
+    start.keys, start.requesters = keys, workflow.requesters
     start.parts, start.retention_ms = parts, workflow.retention_ms
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
@@ -166,7 +166,7 @@ def _child_completed(
 ) -> None:
     """Give a node the result and the facts of its workflow, or continue its loop."""
     loop = tables.graph(workflow).nodes[place].loop
-    if workflow.undoes_children or loop is not None:
+    if workflow.began_at_level_8 or loop is not None:
         output = tables.nodes.get((child.serial, tables.graph(child).output))
         node.facts = () if output is None else output.facts
     if loop is not None:

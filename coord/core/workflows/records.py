@@ -82,6 +82,7 @@ class Stored:
     graph: Graph | None = None
     nested: int | None = None  # see `coord.core.workflows.guarding.nested_tasks`
     declared: int | None = None  # the same, with its own tasks
+    certain: dict[str, str] | None = None  # by node, the children that `nested` counts
 
 
 class Part(NamedTuple):
@@ -162,7 +163,7 @@ class Workflow:
     parts: Parts = ()  # the input, if it has parts
     limits: tuple[tuple[str, int], ...] = ()  # that its tasks take because of those around it
     order: tuple[int, ...] = ()  # see `Graph`
-    undoes_children: bool = False  # it, or its outermost parent, was started at level 8 or later
+    began_at_level_8: bool = False  # or later; a child has the value of its outermost parent
     undo_state: int = 0  # an `Undo`
     handlers: tuple[HandlerRun, ...] = ()  # of its latest ending, in the order in which they run
     turn: Turn | None = None
@@ -173,6 +174,7 @@ class Workflow:
     forked_from: str = ""  # the id of its source
     forked_at: str = ""  # the name of the node
     inputs: tuple[tuple[str, bytes], ...] = ()  # that forks have given to nodes, by their names
+    requesters: tuple[str, ...] = ()  # see `coord.core.workflows.approvals.requesters_of`
     # ---- derived
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes
@@ -183,11 +185,6 @@ class Workflow:
     undoable: dict[int, list[int]] | None = None  # by node: children still to undo, oldest first
     groups: dict[tuple[int, int], int] = field(default_factory=dict)
     """How many of the nodes have not ended that one task of a map has added."""
-
-    @property
-    def counts_nested(self) -> bool:
-        """Whether guards count nested workflows in advance, which came with the same level."""
-        return self.undoes_children
 
 
 class Mailbox:
@@ -366,7 +363,7 @@ def _workflow_row(w: Workflow) -> Row:
         w.parts,
         w.limits,
         w.order,
-        w.undoes_children,
+        w.began_at_level_8,
         w.undo_state,
         tuple([tuple(run) for run in w.handlers]),
         w.turn and tuple(w.turn),
@@ -377,6 +374,7 @@ def _workflow_row(w: Workflow) -> Row:
         w.forked_from,
         w.forked_at,
         w.inputs,
+        w.requesters,
     )
 
 
@@ -398,6 +396,7 @@ def decode_workflow(row: GivenRow) -> tuple[int, Workflow]:
     workflow.handlers = _handlers_in(workflow.handlers)
     workflow.turn = workflow.turn and Turn(*workflow.turn)
     workflow.inputs = tuple([(name, value) for name, value in workflow.inputs])
+    workflow.requesters = tuple(workflow.requesters)
     return row[0], workflow
 
 

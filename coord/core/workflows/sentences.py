@@ -51,6 +51,7 @@ _INSTEAD: Final[dict[str, str]] = {
 }
 _FORKS: Final = {
     "added": "node {0!a} was added by a task; fork from the node that added it with {1}",
+    "child": "node {0!a} belongs to a child workflow; fork from the child's node with {1}",
     "removed": "the new definition has no node {0!a}",
     "input": "the input of node {0!a} cannot be replaced, because it is a map, a wait, an approval,"
     " a task without arguments or a loop with several; fork from an earlier node, or start a new"
@@ -79,6 +80,11 @@ def _definition_not_found(values: Values) -> str:
 
 def _node_not_found(values: Values) -> str:
     name, node = values["workflow"], values["node"]
+    if node in {"on_failure", "on_exit"}:
+        return (
+            f"workflow {name!a} has no node {node!a}: a handler is not a node, so run its task"
+            " again with `coord task retry`"
+        )
     return f"workflow {name!a} has no node {node!a}: 'coord workflow get' lists those that it has"
 
 

@@ -27,7 +27,7 @@ from coord.core.workflows.records import (
     Workflow,
 )
 from coord.core.workflows.sizes import results_size, signal_size
-from coord.core.workflows.states import RESUME_LEVEL, NodeState
+from coord.core.workflows.states import NodeState
 from coord.core.workflows.tables import FlowTables
 from coord.core.workflows.transitions import end_node, has_ended, wait_until
 
@@ -55,7 +55,7 @@ def deliver(
     for place in sorted(box.waits):
         if take_signals(ctx, tables, workflow, place, tables.nodes.edit((workflow.serial, place))):
             return True
-    if ctx.level >= RESUME_LEVEL and workflow.open:
+    if workflow.began_at_level_8 and workflow.open:
         tables.jobs.append(Job(JobKind.OFFER, workflow.serial))
     return True
 
@@ -99,7 +99,7 @@ def take_signals(
     whether they were there, and the node is done."""
     wait = tables.graph(workflow).nodes[place].does
     assert isinstance(wait, Wait)
-    found = [one for name in wait.signals if (one := _oldest(ctx, tables, workflow, name))]
+    found = [one for name in wait.signals if (one := _oldest(tables, workflow, name))]
     if not found or (wait.all and len(found) < len(wait.signals)):
         return False
     taken = [
@@ -110,12 +110,10 @@ def take_signals(
     return True
 
 
-def _oldest(
-    ctx: Context, tables: FlowTables, workflow: Workflow, name: str
-) -> tuple[int, int] | None:
+def _oldest(tables: FlowTables, workflow: Workflow, name: str) -> tuple[int, int] | None:
     """Return the signal with this name that a wait may take: the negated serial of the workflow
     that has it, so that the innermost sorts first, and its number."""
-    chain = list(around(tables, workflow)) if ctx.level >= RESUME_LEVEL else [workflow]
+    chain = list(around(tables, workflow)) if workflow.began_at_level_8 else [workflow]
     for depth, one in enumerate(chain):
         if one.mailbox is not None and name in one.mailbox.unread:
             if any(_waits_for(tables, outer, name) for outer in chain[1 : depth + 1]):

@@ -23,6 +23,8 @@ def workflow_size(one: Workflow) -> int:
     size += len(one.fairness_key) + (0 if one.turn is None else _TURN_BYTES + len(one.turn.key))
     for _, given in one.inputs:
         size += len(given)
+    for user in one.requesters:
+        size += len(user)
     for name, value in one.attributes:
         size += ITEM_BYTES + len(name) + (len(value) if isinstance(value, str) else 0)
     return size

@@ -7,7 +7,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.workflows.cleanup import undoes_children
+from coord.core.workflows.cleanup import CLEANUP_LEVEL
 from coord.core.workflows.guarding import is_prepaid, nested_tasks
 from coord.core.workflows.history import note
 from coord.core.workflows.jobs import JobKind
@@ -36,6 +36,7 @@ class Start:
         "name",
         "parent",
         "parts",
+        "requesters",
         "retention_ms",
         "version",
     )
@@ -44,6 +45,7 @@ class Start:
         self.name = name
         self.input = given
         self.by = by
+        self.requesters: tuple[str, ...] = ()
         self.attributes: Facts = ()
         self.retention_ms = DEFAULT_RETENTION_MS
         self.parent = (0, 0, 0)
@@ -89,8 +91,11 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
         start.depth,
         parts=start.parts,
         limits=start.limits,
+        requesters=start.requesters,
     )
-    workflow.undoes_children = undoes_children(ctx, tables, start.parent[0])
+    # A run from before the feature level was raised keeps its rules, also in new children.
+    parent = tables.workflows.get(start.parent[0])
+    workflow.began_at_level_8 = parent.began_at_level_8 if parent else ctx.level >= CLEANUP_LEVEL
     workflow.turn, workflow.fairness_key = start.keys
     if is_prepaid(workflow):
         workflow.tasks = nested_tasks(tables, stored)

@@ -76,6 +76,18 @@ def test_a_run_counts_nested_tasks_by_the_level_of_its_start(level: int, workflo
     assert len(flow_tables(world.machine.state).workflows) == workflows
 
 
+@pytest.mark.parametrize(("level", "state"), [(7, "RUNNING"), (8, "COMPLETED")])
+def test_a_signal_reaches_children_by_the_level_of_the_start(level: int, state: str) -> None:
+    world = World(level)
+    world.put("root", {"child": world.put("leaf", {"gate": GATE})})
+    world.do(StartWorkflow("w", "root", b""))
+    world.do(RaiseLevel(8))
+    world.do(SignalWorkflow("w", "go", b"", "s"))
+    assert {one.state.name for one in flow_tables(world.machine.state).workflows.values()} == {
+        state
+    }
+
+
 def put(node: Node, keys: Keys | None = None) -> PutDefinition:
     return PutDefinition(Definition("w", (node,), keys=keys), b"", "0" * 64)
 

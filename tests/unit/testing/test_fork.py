@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+from contextlib import AsyncExitStack
 from typing import Any
 
 import pytest
 
-from agentnode import Agent, Context, Node, Result, Results, wait_for
-from coord.client import FailedPreconditionError, InvalidArgumentError, NotFoundError
+from agentnode import Agent, Context, Node, Result, Results, approve, wait_for
+from coord.client import (
+    Client,
+    Credentials,
+    FailedPreconditionError,
+    InvalidArgumentError,
+    NotFoundError,
+    PermissionDeniedError,
+)
 from coord.testing import LocalCluster
+from tests.support.deployments import check_state, checked_cluster
 from tests.support.outages import Shop, failed, follow_advice, shop
 
 __all__ = ["shop"]
@@ -121,6 +130,55 @@ async def test_a_fork_inherits_items_lists_facts_and_signals(
     assert await follow_advice(cluster, str(refused.value)) == ["fork"]
 
 
+@pytest.mark.parametrize(("node", "is_new"), [("b", False), ("a", True)])
+async def test_a_fork_knows_the_signals_of_the_waits_that_it_inherits(
+    cluster: LocalCluster, shop: Shop, node: str, is_new: bool
+) -> None:
+    @shop.agent.workflow()
+    def instalments() -> Node[Any]:
+        return wait_for("paid").after(shop.node("b").after(wait_for("paid").after(shop.node("a"))))
+
+    async with cluster.work(shop.agent):
+        source = await instalments.start()
+        await source.signal("paid", signal_id="first")
+        await source.signal("paid", signal_id="second")
+        await source.result()
+    fork = await (await source.fork(node)).fork(node)
+    assert await fork.signal("paid", signal_id="first") is is_new
+    assert await fork.signal("paid", signal_id="second")
+    check_state(cluster)
+
+
+async def test_a_node_of_a_child_is_forked_at_the_child(
+    cluster: LocalCluster, shop: Shop, chain: Any
+) -> None:
+    @shop.agent.workflow()
+    def outer() -> Node[str]:
+        return chain.node()
+
+    source = await outer.start()
+    with pytest.raises(FailedPreconditionError, match="belongs to a child") as refused:
+        await source.fork("chain/b")
+    assert await follow_advice(cluster, str(refused.value)) == ["fork"]
+
+
+async def test_a_blocking_task_of_a_failed_run_is_not_advised_a_retry(
+    cluster: LocalCluster, shop: Shop
+) -> None:
+    work = shop.work.options(concurrency_key="k", concurrency_strategy="ordered_blocking")
+    shop.broken.add("a")
+    cluster.work(shop.agent)
+    source = await failed(shop.agent.workflow(name="flow")(lambda: work.node("a")), id="run")
+    shop.broken.clear()
+    fork = await source.fork("work")
+    (waiting,) = (await fork.explain()).nodes
+    (dead,) = (await source.info()).node("work").task_ids
+    assert f"'run' can be resumed, or run `coord task cancel {dead}`" in waiting.reason
+    assert "task retry" not in waiting.reason
+    await cluster.client.tasks.cancel(dead)
+    assert await fork.result() == "a()"
+
+
 async def test_a_fork_repeats_what_was_undone_and_undoes_only_its_own(
     cluster: LocalCluster, shop: Shop
 ) -> None:
@@ -207,3 +265,30 @@ async def test_a_task_without_its_payload_needs_one(
     flow = await chain.start()
     with pytest.raises(InvalidArgumentError, match="belongs to workflow"):
         await tasks.fork((await flow.info()).node("a").task_ids[0], after=0)
+
+
+async def test_a_fork_does_not_let_the_starter_approve() -> None:
+    agent = Agent()
+    review = agent.workflow(name="review")(lambda: approve("boss"))
+
+    @agent.workflow()
+    def flow() -> Node[Any]:
+        return review.node()
+
+    async with checked_cluster(roles=["worker"]) as cluster, AsyncExitStack() as stack:
+        users = []
+        for name, role in ("ann", "submitter"), ("bob", "admin"):
+            await cluster.client.auth.put_user(name, [role, "worker"])
+            token = await cluster.client.auth.create_token(name)
+            client = await stack.enter_async_context(Client(credentials=Credentials(token.text)))
+            users.append(client.workflows)
+        ann, bob = users
+        await ann.start(flow, workflow_id="run")
+        with pytest.raises(PermissionDeniedError):
+            await ann.fork("run", "review")
+        await bob.fork("run", "review", new_id="same")
+        await bob.fork("same", "review", new_id="changed", definition=flow)
+        for user, run in (ann, "same"), (ann, "changed"), (bob, "changed"):
+            with pytest.raises(PermissionDeniedError, match="somebody else has to decide"):
+                await user.decide(f"{run}/review", "boss", approve=True)
+        await bob.decide("same/review", "boss", approve=True)

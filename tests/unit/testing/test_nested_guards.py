@@ -35,3 +35,23 @@ async def test_each_task_counts_once(cluster: LocalCluster, most: int, state: st
     root = await start_tree(cluster, {"queue": "q"}, 2, 4, most)
     assert root.state.name == state
     assert len(await cluster.client.tasks.claim(["q"], max_tasks=99)) == 16 * (state == "RUNNING")
+
+
+async def test_a_child_that_is_skipped_does_not_count(cluster: LocalCluster) -> None:
+    flows = cluster.client.workflows
+    leaf = await flows.put({"name": "leaf", "nodes": {name: {"queue": "q"} for name in "abc"}})
+    child = {"workflow": {"digest": leaf.digest}}
+    nodes = {
+        "go": {"wait": {"signals": ["small", "large"]}},
+        "small": {**child, "after": "go", "when": {"fact": "go.signal", "equals": "small"}},
+        "large": {**child, "after": "go", "when": {"fact": "go.signal", "equals": "large"}},
+        "more": {**child, "after": "large"},
+    }
+    router = {"workflow": {"digest": (await flows.put({"name": "router", "nodes": nodes})).digest}}
+    root = await flows.put({"name": "root", "guards": {"max_tasks": 4}, "nodes": {"r": router}})
+    for size, state in ("small", WorkflowState.COMPLETED), ("large", WorkflowState.FAILED):
+        await flows.start(root, workflow_id=size)
+        await flows.signal(size, size)
+        for task in await cluster.client.tasks.claim(["q"], max_tasks=9):
+            await cluster.client.tasks.complete(task)
+        assert (await flows.wait(size)).state is state

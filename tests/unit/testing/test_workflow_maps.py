@@ -188,10 +188,9 @@ FAILURES: dict[str, tuple[Callable[..., Any], str]] = {
         r"lengths \(echo: 1, value: 2\)",
     ),
     "text as items": (lambda: echo.map(commit.node(0, "a.txt").items), "items is one str"),
-    "returned text": (lambda: echo.map(echo.node("a.txt").items), "returned a str"),
+    "flattened text": (lambda: echo.map(echo.map(["a.txt"]).items.flatten()), "returned a str"),
     "result": (lambda: echo.map(echo.node({"a": 1})), "echo is missing or is not a JSON list"),
     "field": (lambda: echo.map(echo.node({"a": 1})["b"]), "echo.b is missing"),
-    "child": (lambda: echo.map(returns.node(5).items), "returns is missing"),
     "too many": (lambda: echo.map(echo.node([0] * 10_001).items), "exceeds the 10,000 items"),
 }
 
@@ -202,6 +201,15 @@ async def test_a_map_says_why_it_cannot(
 ) -> None:
     with pytest.raises(WorkflowFailedError, match=said):
         await outcome(cluster, function)
+
+
+@pytest.mark.parametrize("source", [echo, returns])
+async def test_a_result_that_is_no_list_has_no_items(cluster: LocalCluster, source: Any) -> None:
+    cluster.work(agent)
+    flow = Agent().workflow(name="flow")(lambda: echo.map(source.node("nothing to do").items))
+    handle = await flow.start()
+    assert list(await handle.result()) == []
+    assert "its result is not a list" in str(await handle.explain())
 
 
 MISTAKES: dict[str, tuple[Callable[..., Any], str]] = {

@@ -81,15 +81,6 @@ def loop_twice() -> None:
 
 
 REJECTED: dict[str, tuple[Callable[..., Any], str]] = {
-    "compensate": (
-        lambda: pay.node().compensate(pay).compensate(rate),
-        r"compensate\(\) is called",
-    ),
-    "loop": (loop_twice, r"loop\(\) is called twice"),
-    "map": (lambda: pay.map([1]).map([2]), r"map\(\) is called twice"),
-    "join": (lambda: pay.node().join("any").join("all"), r"join\(\) is called twice"),
-    "input": (lambda: pay.node().input(1).input(2), r"input\(\) is called twice"),
-    "args": (lambda: pay.node().args(1).input(2), "has args already"),
     "condition": (lambda: pay.node().when(approve("a").facts["rejected"]), "no fact 'rejected'"),
     "argument": (lambda: pay.node(approve("a").facts["aproved"]), "did you mean 'approved'"),
     "not finite": (lambda: pay.node().when(rate.node(1).facts["s"] < float("inf")), "finite"),
@@ -110,6 +101,12 @@ WARNED: dict[str, tuple[Callable[..., Any], str]] = {
     "approval": (lambda: approve("a", on_timeout="reject"), "no timeout"),
     "wait": (lambda: wait_for("a", on_timeout="go_on"), "no timeout"),
     "key": (lambda: pay.options(idempotency_key="k").node(), "idempotency_key of 'pay' has no"),
+    "compensate": (lambda: pay.node().compensate(pay).compensate(rate), "let one task undo"),
+    "loop": (loop_twice, r"loop\(\) on 'rate' has no effect"),
+    "map": (lambda: pay.map([1]).map([2]), "add another node"),
+    "join": (lambda: pay.node(rate.node(1)).join("any").join("all"), r"join\(\) on 'pay'"),
+    "input": (lambda: pay.node().input(1).input(2), "pass all arguments in one call"),
+    "args": (lambda: pay.node().args(1).input(2), r"either args\(\) or input\(\)"),
     "window": (lambda: windowed.map([1], window=5), "window= is an option of the map"),
 }
 
@@ -119,6 +116,13 @@ def test_what_misleads_is_warned_about(function: Callable[..., Any], said: str) 
     with pytest.warns(DefinitionWarning, match=said) as warned:
         _ = flow_of(function).definition
     assert [one.filename for one in warned] == [__file__]
+
+
+async def test_the_last_of_two_calls_applies(cluster: LocalCluster) -> None:
+    cluster.work(agent)
+    with pytest.warns(DefinitionWarning):
+        handle = await flow_of(lambda: pay.node().args(1).args(2)).start()
+    assert await handle.result() == 2
 
 
 def test_a_decision_that_is_used_needs_no_warning() -> None:
