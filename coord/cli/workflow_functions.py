@@ -29,8 +29,9 @@ def any_definition(text: str) -> Any:
     if not name.isidentifier() or not (module.endswith(".py") or _is_module(module)):
         return definition_argument(text)
     try:
-        found = getattr(_load(module), name, None)
-        is_workflow = getattr(found, "definition", None) is not None
+        found: Any = getattr(_load(module), name, None)
+        # With a default, getattr would hide the AttributeError of a misspelt field.
+        is_workflow = "definition" in dir(found) and found.definition is not None
     except CommandError:
         raise
     except (Exception, SystemExit) as error:

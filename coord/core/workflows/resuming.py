@@ -169,7 +169,7 @@ def retry_ended(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, reason: str
 ) -> Rejected | NodeChanged:
     """Resume a workflow that is not running, if that runs this node again."""
-    plan = plan_resume(tables, workflow)
+    plan = plan_resume(tables, workflow, place)
     if isinstance(plan, Rejected):
         return plan
     node = tables.nodes.get((workflow.serial, place)) or FlowNode()
@@ -218,13 +218,18 @@ def outermost_stopped(tables: FlowTables, workflow: Workflow) -> Workflow:
     return workflow
 
 
-def plan_resume(tables: FlowTables, workflow: Workflow) -> Rejected | tuple[Workflow, Survey]:
-    """Return the workflow to resume so that this one runs again, and what that would do."""
+def plan_resume(
+    tables: FlowTables, workflow: Workflow, place: int = NO_NODE
+) -> Rejected | tuple[Workflow, Survey]:
+    """Return the workflow to resume so that this one runs again, and what that would do. `place`
+    is the node that the caller wants to run again, if there is one."""
     root, survey = outermost_stopped(tables, workflow), Survey(tables)
     found = _check_state(tables, root) or survey.run(root)
     if found is None and workflow.serial not in survey.reopened:
         root, found = workflow, (Obstacle.HANDLED, root.name[1])
     if found is not None:
+        if found[0] is Obstacle.FINAL and place != NO_NODE and root.serial == workflow.serial:
+            return not_resumable(root, *found, declared_name(tables, root, place))
         return not_resumable(root, *found, fork_point(tables, root))
     # Jobs that are left from before the stop would act on the reopened nodes.
     left = list(islice(tables.left_jobs(), _JOBS_LOOKED_AT))

@@ -105,4 +105,4 @@ def turn_text(tables: FlowTables, workflow: Workflow) -> str:
 
 def _remedy(blocking: Workflow) -> str:
     name = blocking.name[1]
-    return f"recover that run, or skip it with `coord workflow cancel {name}`"
+    return f"resume or fork that run, or skip it with `coord workflow cancel {name}`"

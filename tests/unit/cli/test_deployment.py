@@ -17,6 +17,7 @@ VERSIONS = [
 ]
 SHOP = """
 from agentnode import Agent
+from coord.client import Deployment
 agent = Agent(version="2")
 pack = agent.task(name="pack")(lambda: 1)
 order = agent.workflow(name="order")(lambda: pack.node())
@@ -24,6 +25,10 @@ order = agent.workflow(name="order")(lambda: pack.node())
 @agent.workflow()
 def sized(count: int, unit: str = "kg"):
     return pack.node()
+
+@agent.workflow()
+def misspelt(given: Deployment):
+    return pack.node().after(given.versoin)
 """
 
 
@@ -99,6 +104,7 @@ def test_upgrade_reports_what_it_cannot_load(cli, tmp_path):
     (tmp_path / "broken.py").write_text("1 / 0")
     assert "ZeroDivisionError" in cli("workflow", "upgrade", "w", "broken.py:order").err
     assert "no function 'pack'" in cli("workflow", "upgrade", "w", "upgraded_shop:pack").err
+    assert "versoin" in cli("workflow", "upgrade", "w", "upgraded_shop:misspelt").err
     assert "there is no file" in cli("workflow", "upgrade", "w", "gone.py:order").err
 
 

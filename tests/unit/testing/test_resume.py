@@ -299,6 +299,20 @@ async def test_a_cancelled_workflow_stays_cancelled(cluster: LocalCluster, shop:
     assert await follow_advice(cluster, str(refused.value)) == ["fork"]
 
 
+async def test_a_retry_in_a_completed_run_advises_a_fork_at_that_node(
+    cluster: LocalCluster, shop: Shop
+) -> None:
+    @shop.agent.workflow()
+    def flow() -> Node[str]:
+        return shop.node("mail").after(shop.node("pay"))
+
+    cluster.work(shop.agent)
+    handle = await flow.start(id="w")
+    await handle.result()
+    with pytest.raises(FailedPreconditionError, match="`coord workflow fork w mail`"):
+        await handle.retry("mail")
+
+
 async def test_nodes_dropped_by_a_timeout_prevent_a_resume(
     cluster: LocalCluster, shop: Shop
 ) -> None:
