@@ -60,7 +60,7 @@ async def run(plan: Plan) -> None:
                 asyncio.create_task(wait_on_stream(channel, plan, session_id, numbers, began))
                 for numbers in split(plan.waiters)
             ]
-            await all_queued(holder, plan)
+            await all_queued(holder, plan, streams)
             say(queued=time.monotonic() - began)
             if plan.close_session_after_s:
                 await asyncio.sleep(plan.close_session_after_s)
@@ -74,12 +74,13 @@ def split(waiters: int) -> Iterator[range]:
         yield range(first, min(first + WAITERS_A_STREAM, waiters))
 
 
-async def all_queued(client: Client, plan: Plan) -> None:
-    while True:
+async def all_queued(client: Client, plan: Plan, streams: list[asyncio.Task[None]]) -> None:
+    while not any(stream.done() for stream in streams):
         info = await client.locks.get(plan.lock)
         if info is not None and info.waiter_count >= plan.waiters:
             return
         await asyncio.sleep(0.1)
+    raise RuntimeError("the waits ended before all waiters had queued")
 
 
 async def wait_on_stream(

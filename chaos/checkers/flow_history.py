@@ -68,7 +68,7 @@ class _Replay:
         if kind in {"REDRIVEN", "REOPENED", "INHERITED"}:
             yield from self._resume(event)
             return
-        if self._is_over and not self._is_cleanup(kind):
+        if self._is_over and not self._is_cleanup(kind, name):
             yield f"{kind} {name} after the end of the workflow"
         if kind == "OPENED":
             yield from self._open(name)
@@ -101,7 +101,9 @@ class _Replay:
         if kind == "REOPENED":
             self._commits.pop(name, None)
 
-    def _is_cleanup(self, kind: str) -> bool:
+    def _is_cleanup(self, kind: str, name: str) -> bool:
+        if kind == "RETRYING":  # of a handler, which has no node, or of a compensation
+            return not name or self._is_undone_late
         is_undo = kind == "COMPENSATING" or kind in _UNDONE
         return kind.startswith("HANDLER_") or (is_undo and not self._stops)
 

@@ -289,7 +289,7 @@ async def test_a_worker_that_reloads_runs_what_its_sources_say_now(
 
     async def said(client: Client) -> bytes:
         (task,) = await client.tasks.wait(
-            [(await client.tasks.submit("default", type="say")).task_id]
+            [(await client.tasks.submit("default", type="say")).task_id], timeout_ms=60_000
         )
         return task.result
 

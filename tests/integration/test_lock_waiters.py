@@ -101,7 +101,7 @@ async def waiters(node: LocalNode, **plan: Any) -> AsyncIterator[asyncio.subproc
 
 
 @pytest.mark.integration
-@pytest.mark.slow
+@pytest.mark.long
 async def test_ten_thousand_waiters_whose_session_ends_at_once() -> None:
     async with (
         local_node() as node,

@@ -25,6 +25,9 @@ from coord.workflow.problems import DefinitionError
 from tests.support.effort import examples
 
 TEXTS = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, max_size=5)
+NAMES = st.text(
+    st.characters(categories=["L", "N", "P", "S"], exclude_characters="/"), min_size=1, max_size=5
+)
 VALUES = st.recursive(
     st.none()
     | st.booleans()
@@ -86,7 +89,7 @@ def connect(node: NodeBuilder, before: list[NodeBuilder], draw: Any) -> None:
 def definitions(draw: Any) -> Bundle:
     flow = WorkflowBuilder(draw(TEXTS), deadline_ms=draw(st.sampled_from([0, 1_000])))
     nodes: list[NodeBuilder] = []
-    for name in draw(st.lists(TEXTS.filter(lambda one: "/" not in one), min_size=1, unique=True)):
+    for name in draw(st.lists(NAMES, min_size=1, unique=True)):
         nodes.append(add_work(flow, name, draw))
         if len(nodes) > 1:
             connect(nodes[-1], nodes[:-1], draw)

@@ -3,6 +3,7 @@ that are no message at all. Every method of every service can be had by name."""
 
 from __future__ import annotations
 
+import math
 from random import Random
 from typing import Any
 
@@ -114,5 +115,7 @@ def _scalar(rng: Random, field: FieldDescriptor) -> Any:
         return rng.choice(("", "q", "t1", "l", "w", text, text))
     if field.type == F.TYPE_BYTES:
         return rng.randbytes(rng.randint(0, 12))
+    if field.cpp_type == F.CPPTYPE_DOUBLE:
+        return rng.choice((0.0, 0.5, -1e308, math.inf, math.nan))
     low, high = _INTEGERS[field.cpp_type]
     return rng.choice((0, 1, 2, 3, low, high, rng.randint(low, high) >> rng.randrange(64)))

@@ -65,9 +65,10 @@ def _stopped_at(tables: FlowTables, workflow: Workflow) -> int:
     release is in its history."""
     if workflow.stopped:
         return workflow.stopped
-    log = reversed(workflow.log)
-    found = (one for one in log if tables.events[one].kind == EventKind.STOPPING)
-    return next(found, workflow.mod_revision)
+    for revision in reversed(workflow.log):
+        if tables.events[revision].kind == EventKind.STOPPING:
+            return revision
+    return workflow.mod_revision
 
 
 def _is_unsettled(tables: FlowTables, workflow: Workflow, place: int, stopped: int) -> bool:

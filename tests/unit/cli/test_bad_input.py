@@ -42,6 +42,7 @@ GIVEN = {
     "allow": "read queue",
     "definition_file": str(Path(__file__).parents[3] / "examples" / "workflows" / "order.yaml"),
     "serial": "7f",
+    "after": "1",
 }
 EXTRA = {
     "coord deployment move": ["--unpin"],

@@ -58,6 +58,7 @@ GIVEN: dict[str, Any] = {
     "quota_bytes": 1,
     "parent": Parent("t1", 2),
     "version": AppVersion("2"),
+    "input": b"",
     "commit": Commit((("a", 1),)),
 }
 # Fields that may be empty, and something that can be in them.
@@ -108,7 +109,7 @@ def other(value: Any) -> Any:
 def field_names(value: Any) -> list[str]:
     """Without what says the same as another field."""
     names = getattr(value, "__dataclass_fields__", ())
-    said = {"definition", "source"} if isinstance(value, PutDefinition) else set()
+    said = {"definition", "source", "at_level_7"} if isinstance(value, PutDefinition) else set()
     return [name for name in names if name not in {"digested", *said}]
 
 

@@ -30,6 +30,8 @@ GROWTH = {
     CommandKind.KV_TXN,
     CommandKind.PUT_DEFINITION,
     CommandKind.START_WORKFLOW,
+    CommandKind.FORK_WORKFLOW,
+    CommandKind.FORK_TASK,
     CommandKind.SIGNAL_WORKFLOW,
 }
 LAST = {CommandKind.OPEN_SESSION, CommandKind.ACQUIRE_LOCK, CommandKind.WRITE_JOURNAL}
