@@ -8,6 +8,7 @@ import json
 import random
 from typing import Any
 
+import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from ruamel.yaml import YAML
@@ -23,6 +24,8 @@ from coord.workflow.digest import digest_of
 from coord.workflow.files import read_text
 from coord.workflow.problems import DefinitionError
 from tests.support.effort import examples
+
+pytestmark = pytest.mark.filterwarnings("ignore::coord.workflow.problems.DefinitionWarning")
 
 TEXTS = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1, max_size=5)
 NAMES = st.text(

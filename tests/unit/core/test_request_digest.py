@@ -143,7 +143,7 @@ def changed(command: Any) -> Iterator[tuple[Any, str, Any]]:
                 variants = [GIVEN[name]]
             else:
                 variants = [FILLED[name]] if value == () and name in FILLED else others(value)
-            if name in GIVEN and value is not None and not isinstance(value, str):
+            if value is not None and "None" in str(part.__dataclass_fields__[name].type):
                 variants.append(None)
             for variant in variants:
                 with contextlib.suppress(TypeError):  # the compiled core knows what can be absent
