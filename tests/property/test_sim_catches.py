@@ -436,7 +436,7 @@ def signals_stay_in_the_mailbox(patch: pytest.MonkeyPatch) -> None:
     """What one node of a workflow has taken is there for the next one."""
 
     def look(tables: FlowTables, workflow: Workflow, _: Any, number: int) -> tuple[str, bytes]:
-        signal = tables.signals[workflow.serial, number]
+        signal = tables.signals[serial, number]
         return signal.name, signal.value
 
     patch.setattr(signals, "_take", look)
@@ -498,10 +498,10 @@ BROKEN: dict[str, tuple[Patch, str, str | None]] = {
 # The search for each bug begins at the seed that showed it last. If a change of the product alters
 # the histories, the search only takes longer.
 FIRST = {
-    "filter": 3, "sync": 1, "own copy": 2, "second vote": 6, "drift": 3, "promises": 1,
+    "filter": 3, "sync": 1, "own copy": 2, "second vote": 15, "drift": 3, "promises": 2,
     "deduplication": 14, "one member": 1, "learners": 1, "failed syncs": 24, "own batches": 2,
-    "effects": 6, "revocations": 1, "waiting claims": 1, "failures": 6, "nodes": 2,
-    "compensation": 6,
+    "effects": 6, "revocations": 2, "waiting claims": 2, "failures": 6, "nodes": 2,
+    "compensation": 59, "signals": 1,
 }  # fmt: skip
 SEARCHED = 60
 
