@@ -435,7 +435,7 @@ def ends_do_not_wait(patch: pytest.MonkeyPatch) -> None:
 def signals_stay_in_the_mailbox(patch: pytest.MonkeyPatch) -> None:
     """What one node of a workflow has taken is there for the next one."""
 
-    def look(tables: FlowTables, workflow: Workflow, _: Any, number: int) -> tuple[str, bytes]:
+    def look(tables: FlowTables, serial: int, number: int) -> tuple[str, bytes]:
         signal = tables.signals[serial, number]
         return signal.name, signal.value
 
