@@ -38,6 +38,23 @@ def drop_entry(keys: Iterable[str], *, attempt_failed: bool, token: int) -> tupl
     return f"{_DROP}{token};{digest(content)}", content.encode()
 
 
+def _effects_with_notes(entries: Sequence[JournalEntry]) -> set[str]:
+    """Return the keys of the effects whose position is that of a note."""
+    notes = (entry for entry in entries if entry.hint.startswith(f"{Note.ENDED};"))
+    return {json.loads(note.outcome) for note in notes}
+
+
+def _effects_that_ended_late(entries: Sequence[JournalEntry]) -> set[str]:
+    """Return the keys of the effects that ended after a later entry was written."""
+    found, earliest_ms = set(), math.inf
+    for entry in reversed(entries):
+        if entry.state is JournalState.EFFECT_DONE and entry.written_unix_ms > earliest_ms:
+            found.add(entry.stored_key)
+        if entry.fencing_token:  # it is not a signal
+            earliest_ms = min(earliest_ms, entry.written_unix_ms)
+    return found
+
+
 class History:
     """An index of the journal."""
 
@@ -57,19 +74,20 @@ class History:
 
     def load(self, entries: Sequence[JournalEntry]) -> None:
         """Index the journal that earlier runs have left."""
+        noted, late = _effects_with_notes(entries), _effects_that_ended_late(entries)
         for entry in entries:
+            last_success = self.last_success
             self.learn(entry)
-        # An effect that ended after its worker had lost the task has no note of its position. No
-        # handler has observed it, so it is treated as new when one does.
-        earliest_ms = math.inf
-        for entry in reversed(entries):
-            at = Kind.EFFECT, entry.stored_key
-            is_done = entry.state is JournalState.EFFECT_DONE
-            has_no_note = is_done and self.outcomes[at].position == entry.number
-            if has_no_note and entry.written_unix_ms > earliest_ms:
-                del self.outcomes[at]
-            if entry.fencing_token:  # it is not a signal
-                earliest_ms = min(earliest_ms, entry.written_unix_ms)
+            if entry.state is JournalState.EFFECT_DONE:
+                key = entry.stored_key
+                if key in noted or key in late:
+                    # It kept the number of its announcement. Counting it as a success there would
+                    # revive failures that were dropped before it ended.
+                    self.last_success = last_success
+                if key in late and key not in noted:
+                    # It ended after its worker had lost the task. No handler has observed it, so
+                    # it is treated as new when one does.
+                    del self.outcomes[Kind.EFFECT, key]
 
     def learn(self, entry: JournalEntry) -> None:
         """Index the next entry of the journal."""

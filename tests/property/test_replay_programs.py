@@ -12,6 +12,7 @@ from tests.support.handler_programs import draw
 from tests.support.replay_trials import bench
 
 STEP, OTHER = ("step", "lambda", 0), ("step", "method", 1)
+FAILED_ONCE = (504, 824, 1890, 2423, 2527, 2895, 2899, 5741, 11779, 61499)
 SEEDS = st.integers(0, 2**32)
 
 
@@ -39,7 +40,7 @@ def test_small_programs_interrupted_at_every_point(program, seed):
 
 
 def test_programs_interrupted_at_random_points():
-    asyncio.run(at_random([*range(25), 504, 824, 1890, 2423, 2527, 2895, 2899, 5741]))
+    asyncio.run(at_random([*range(20), *FAILED_ONCE]))
 
 
 @pytest.mark.long

@@ -91,7 +91,8 @@ class World:
         self.effects = []
         self.children = {}
         self.charged_in_steps = 0
-        self.charged_late = 0  # by steps that were still running when the handler had ended
+        self.charged_late = 0  # by steps that had outlived their handler or its lease
+        self.latest_run = None
         self.charged_outside = set()
         self.failed_attempts = 0
         self.fails_at = None  # the path after which the handler fails, until the attempt is over
@@ -111,6 +112,7 @@ class Run:
 
     def __init__(self, ctx, world, child=None):
         self._ctx, self._world, self._child_task = ctx, world, child
+        world.latest_run = self
         self.seen = []
         self.is_over = False
         self._is_interrupted = False
@@ -121,7 +123,7 @@ class Run:
         await asyncio.sleep(world.rng.choice([0, 0, 5, 10, 15, 25, 40, 70]) / 1_000)
         self._ctx.charge(LIMIT, 1)
         world.charged_in_steps += 1
-        world.charged_late += self.is_over
+        world.charged_late += self.is_over or world.latest_run is not self
         world.drawn += 1
         value = f"v{world.drawn}"
         await world.tick("end")
