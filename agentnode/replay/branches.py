@@ -16,9 +16,9 @@ from agentnode.replay.hints import (
     Code,
     Describer,
     Hints,
+    branch_hint,
     call_site,
     code_of,
-    digest,
     outermost_code,
 )
 from agentnode.replay.scope import Scope, current_step
@@ -163,12 +163,10 @@ class Branches:
             self.origin(None)  # the parent exists, even if it makes no call itself
         if not code.is_library:
             shared = frame.f_code.co_freevars  # objects among these are those of all branches
-            arguments = self._describer.values(
-                value
-                for name, value in frame.f_locals.items()
-                if name not in shared or isinstance(value, str | int)
-            )
-            hint = digest(f"{hint}{frame.f_code.co_name}{arguments}")
+            given, describe = frame.f_locals, self._describer.values
+            scalars = describe(one for one in given.values() if isinstance(one, str | int))
+            objects = describe(one for name, one in given.items() if name not in shared)
+            hint = branch_hint(hint, f"{frame.f_code.co_name}{scalars}", objects)
             self._seen.add((hint, code.layout))
         self._add(task, Branch(hint, parent, work))
 

@@ -152,6 +152,17 @@ def call_site() -> tuple[str, list[Code]]:
     return "".join(parts), codes
 
 
+def branch_hint(parent: str, scalars: str, objects: str) -> str:
+    """Return the hint of a branch. Its `stable_part` does not depend on objects, whose state may
+    differ from one run to the next."""
+    return digest(f"{stable_part(parent)}{scalars}", _CODE_CHARS) + digest(f"{parent}{objects}")
+
+
+def stable_part(branch: str) -> str:
+    """Return the part of a branch's hint that depends on its text and number arguments only."""
+    return branch[:_CODE_CHARS]
+
+
 def outermost_code(site: str) -> str:
     """Return the `layout` of the outermost function of a site."""
     return site[:_CODE_CHARS]

@@ -13,14 +13,14 @@ from typing import Final, NamedTuple
 from agentnode.errors import ReplayError
 from agentnode.ports import ClaimedTask
 from agentnode.replay.calls import Call, Kind, legacy_identities
-from agentnode.replay.hints import Code, Hints, differ_in_unchanged_code
+from agentnode.replay.hints import Code, Hints, differ_in_unchanged_code, stable_part
 from agentnode.replay.history import History
 from agentnode.replay.slots import Address, Slot, address_in, shortened
 
 WAITS_LEVEL: Final = 8
 """The feature level from which a task can wait for several things, and waits have hints."""
 
-_ONCE: Final = (1, 1, 1, 1, 1)
+_ONCE: Final = (1, 1, 1, 1, 1, 1)
 
 
 def groups_of(address: Address) -> tuple[Hashable, ...]:
@@ -32,6 +32,7 @@ def groups_of(address: Address) -> tuple[Hashable, ...]:
     return (
         (who, site, branch, function, state),
         (who, branch, function, state),
+        (who, site, stable_part(branch)),
         (who, "site", site),
         (who, "function", function),
         who,

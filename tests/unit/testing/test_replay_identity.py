@@ -256,3 +256,20 @@ async def test_crash_everywhere_finds_a_handler_that_is_not_deterministic(in_bra
 
     with pytest.raises(AssertionError, match=r"task t\d+ \(careless\).*step 'str:.*not determin"):
         await crash_everywhere(test)
+
+
+async def test_branches_keep_their_outcomes_when_their_order_and_a_shared_object_change(cluster):
+    agent, runs, drawn = Agent(), [], iter(range(100))
+
+    async def branch(ctx, state, name):
+        return name, await ctx.step(drawn.__next__)
+
+    @agent.task()
+    async def both(ctx: Context) -> None:
+        names, state = "ba" if runs else "ab", {"run": len(runs)}
+        runs.append(dict(await asyncio.gather(*[branch(ctx, state, name) for name in names])))
+        await ctx.sleep(1_000)
+
+    cluster.work(agent)
+    await (await both.submit()).result()
+    assert runs == [{"a": 0, "b": 1}] * 2
