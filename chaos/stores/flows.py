@@ -83,6 +83,8 @@ class StoredFlow:
                 return not self.condition_holds(getattr(when, "not"))
             case _:
                 facts = {"odd": self.given % 2 == 1, "approved": self.approved}
+                if when.fact.comparison == pb.COMPARISON_PRESENT:
+                    return facts[when.fact.name] is not None
                 return facts[when.fact.name] == when.fact.value.flag
 
     def open(self, name: str) -> None:

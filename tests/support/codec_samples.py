@@ -100,6 +100,7 @@ from tests.support.workflow_samples import (
     KEYS_SAMPLE,
     LATER_FIELDS_6,
     LATER_FIELDS_7,
+    MAP_SAMPLES,
     WORKFLOW_SAMPLES,
 )
 
@@ -726,6 +727,7 @@ LATER_FIELDS_5: list[tuple[K, Message, Command]] = [
 LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
     CLEANUP_SAMPLE,
     KEYS_SAMPLE,
+    *MAP_SAMPLES,
     (
         K.SUBMIT_TASKS,
         task_pb2.SubmitRequest(

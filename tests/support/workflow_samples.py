@@ -33,7 +33,9 @@ from coord.core.workflows.definitions import (
     Edge,
     Guards,
     Keys,
+    ListKind,
     Loop,
+    MapList,
     MapOver,
     Node,
     Wait,
@@ -321,3 +323,56 @@ KEYS_SAMPLE: tuple[K, Message, Command] = (
     pb.PutDefinitionRequest(header=HEADER, definition=_WITH_KEYS),
     PutDefinition(_WITH_KEYS_VALUE, *canonical(_WITH_KEYS)),
 )
+
+_WITH_LISTS = pb.WorkflowDefinition(
+    name="w",
+    nodes=[
+        pb.NodeSpec(
+            name="b",
+            task=_TASK,
+            map=pb.MapSpec(
+                lists=[
+                    pb.MapList(items_of="a"),
+                    pb.MapList(node="a", field="f"),
+                    pb.MapList(input="i"),
+                    pb.MapList(value=b"[1]"),
+                    pb.MapList(flatten="a"),
+                ]
+            ),
+            input=[pb.Argument(item=True, list_index=2)],
+            when=pb.Condition(
+                fact=pb.Condition.Fact(node="a", name="score", value=pb.FactValue(real=0.5))
+            ),
+        )
+    ],
+)
+_LISTS = (
+    MapList(ListKind.ITEMS, "a"),
+    MapList(ListKind.RESULT, "a", "f"),
+    MapList(ListKind.INPUT, field="i"),
+    MapList(ListKind.VALUE, value=b"[1]"),
+    MapList(ListKind.FLATTENED, "a"),
+)
+_SCORE = Condition(Combine.FACT, (), "a", "score", 0, 0.5)
+_THIRD_ITEM = Argument(ArgumentKind.ITEM, "", "2")
+_WITH_LISTS_VALUE = Definition(
+    "w", (Node("b", _TASK_VALUE, when=_SCORE, map=MapOver("", lists=_LISTS), input=(_THIRD_ITEM,)),)
+)
+_REAL_COMMIT = pb.Commit(facts={"score": pb.FactValue(real=0.5)}, items_in_result=True)
+MAP_SAMPLES: list[tuple[K, Message, Command]] = [
+    (
+        K.PUT_DEFINITION,
+        pb.PutDefinitionRequest(header=HEADER, definition=_WITH_LISTS),
+        PutDefinition(_WITH_LISTS_VALUE, *canonical(_WITH_LISTS)),
+    ),
+    (
+        K.COMPLETE_TASKS,
+        task_pb2.CompleteRequest(
+            header=HEADER,
+            items=[task_pb2.CompleteItem(task_id="t1", fencing_token=2, commit=_REAL_COMMIT)],
+        ),
+        CompleteTasks(
+            [CompleteItem("t1", 2, b"", commit=Commit((("score", 0.5),), items_in_result=True))]
+        ),
+    ),
+]
