@@ -57,6 +57,13 @@ def rows_between(
 ) -> list[Row | None]:
     """Return the items of a map from index `first` up to `end`. None stands for an index at which
     one of its lists has no item."""
+    graph, serial = tables.graph(workflow), workflow.serial
+    over = graph.nodes[place].map
+    if over is not None and not over.lists and (serial, place, GATHERED) not in tables.lists:
+        # The usual map, over committed items. This runs several times for each of them.
+        committed = tables.items.get((serial, graph.places[over.over]))
+        if committed is not None:
+            return [(item,) for item in committed[first:end]]
     columns = [
         _items_at_node(tables, workflow, source, first, end) if items is None else items[first:end]
         for source, items in _lists(tables, workflow, place)
