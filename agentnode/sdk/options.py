@@ -44,7 +44,7 @@ _T = TypeVar("_T")
 @dataclass(frozen=True, slots=True)
 class Retry:
     """The attempts of a task, and the waits between them. 0 means the cluster's default
-    (docs/retries.md)."""
+    (docs/guides/retries.md)."""
 
     max_attempts: int = 0
     _: KW_ONLY

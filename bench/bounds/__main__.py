@@ -1,4 +1,4 @@
-"""Write the tables of docs/limits.md: `python -m bench.bounds`.
+"""Write the tables of docs/reference/limits.md: `python -m bench.bounds`.
 
 The limits come from the code. The times are measured on this machine, which should be idle.
 """
@@ -14,7 +14,7 @@ from bench.bounds.page import rewritten
 from bench.bounds.world import World
 from bench.scenarios.bounds import KEYS, ROUNDS
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "limits.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "limits.md"
 
 
 def main() -> None:

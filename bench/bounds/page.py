@@ -1,4 +1,4 @@
-"""The tables of docs/limits.md, each between two comments."""
+"""The tables of docs/reference/limits.md, each between two comments."""
 
 from __future__ import annotations
 

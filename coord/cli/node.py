@@ -166,7 +166,10 @@ def dev(
         str, typer.Option(metavar="LEVEL", help="debug, info, warning or error.")
     ] = "info",
     secure: Annotated[
-        bool, typer.Option("--secure", help="With TLS, credentials and rules (docs/security.md).")
+        bool,
+        typer.Option(
+            "--secure", help="With TLS, credentials and rules (docs/operations/security.md)."
+        ),
     ] = False,
 ) -> None:
     """Run a whole cluster in this terminal until Ctrl-C, for trying things out.

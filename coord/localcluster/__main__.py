@@ -71,7 +71,10 @@ def up(
         ),
     ] = None,
     secure: Annotated[
-        bool, typer.Option("--secure", help="With TLS, credentials and rules (docs/security.md).")
+        bool,
+        typer.Option(
+            "--secure", help="With TLS, credentials and rules (docs/operations/security.md)."
+        ),
     ] = False,
 ) -> None:
     """Create the cluster if necessary, start it, and return when a leader serves."""

@@ -37,7 +37,7 @@ _AGAIN_S: Final = 0.5
 _HUNG_UP_S: Final = 2.0
 _NEEDS_CERTIFICATE: Final = (
     "the cluster demands certificates from clients, and a new node has none yet: make its files "
-    "with `coord init --add` (docs/security.md)"
+    "with `coord init --add` (docs/operations/security.md)"
 )
 _JOIN: Final = "/coord.v1.Auth/Join"
 _ANY_HOSTS: Final = ("0.0.0.0", "[::]")

@@ -140,5 +140,5 @@ class NodeSecurity:
             self._log.warning,
             event,
             expires_at=str(self.expires_at),
-            why=f"{why}; replace it (docs/security-transport.md)",
+            why=f"{why}; replace it (docs/operations/certificates.md)",
         )

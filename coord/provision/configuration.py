@@ -11,7 +11,7 @@ TLS_DIRECTORY: Final = "tls"
 
 _BEGIN: Final = """\
 # Node {node_id} of the cluster {cluster_id}. Start it with: coord serve --config coord.toml
-# Every setting is explained in docs/configuration.md.
+# Every setting is explained in docs/reference/configuration.md.
 
 cluster_id = {cluster_id_toml}
 node_id = {node_id_toml}
@@ -34,7 +34,7 @@ peer_listen = {peer_listen}
 """
 _ADMIN: Final = """
 # The hash of the administrator's token. To get back in after a lock-out, put the hash of a new one
-# here and restart the node (docs/security.md).
+# here and restart the node (docs/operations/security.md).
 admin_token_hash = "{admin_token_hash}"
 """
 _MEMBERS: Final = """

@@ -287,7 +287,7 @@ def no_authority(node_id: str) -> CallError:
         Code.FAILED_PRECONDITION,
         ServiceReason.NO_AUTHORITY,
         f"the leader {node_id} has no key of the authority that fits, so it cannot take in nodes: "
-        "make the files of the new node with `coord init --add` (docs/security.md)",
+        "make the files of the new node with `coord init --add` (docs/operations/security.md)",
     )
 
 

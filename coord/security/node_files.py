@@ -35,7 +35,7 @@ _USES: Final = (
     ExtendedKeyUsageOID.SERVER_AUTH,
     x509.ObjectIdentifier(PEER_USAGE),
 )
-_RENEW: Final = "replace it (docs/security-transport.md)"
+_RENEW: Final = "replace it (docs/operations/certificates.md)"
 
 
 class CertificateError(Exception):

@@ -1,4 +1,4 @@
-"""The generator of the command reference at the end of docs/cli.md. It reads the commands
+"""The generator of the command reference at the end of docs/reference/cli.md. It reads the commands
 themselves.
 
 With --verify, it only says whether the file is up to date."""
@@ -16,7 +16,7 @@ from typer.models import ArgumentInfo, OptionInfo
 
 from coord.cli.app import whole_app
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "cli.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "cli.md"
 HEADING = "## Reference\n"
 COMMON = {"endpoints", "output", "timeout_ms"}
 
@@ -104,7 +104,9 @@ def main() -> int:
     wanted = page(current)
     if "--verify" in sys.argv[1:]:
         if current != wanted:
-            sys.stderr.write("docs/cli.md is out of date; run scripts/lib/gen_cli_docs.py\n")
+            sys.stderr.write(
+                "docs/reference/cli.md is out of date; run scripts/lib/gen_cli_docs.py\n"
+            )
         return int(current != wanted)
     PAGE.write_text(wanted, encoding="utf-8")
     return 0

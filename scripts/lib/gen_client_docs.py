@@ -1,4 +1,4 @@
-"""The generator of the reference at the end of docs/client.md. It reads the docstrings of the
+"""The generator of the reference at the end of docs/reference/client.md. It reads the docstrings of the
 client.
 
 With --verify, it only says whether the file is up to date."""
@@ -21,7 +21,7 @@ from coord.client.tasks.tasks import Tasks
 from coord.client.tasks.work import Work
 from coord.client.transport import errors
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "client.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "client.md"
 HEADING = "## Reference\n"
 LINE = 96
 
@@ -178,7 +178,7 @@ def main() -> int:
     wanted = page(current)
     if "--verify" in sys.argv[1:]:
         if current != wanted:
-            sys.stderr.write("docs/client.md is out of date; run scripts/gen_docs\n")
+            sys.stderr.write("docs/reference/client.md is out of date; run scripts/gen_docs\n")
         return int(current != wanted)
     PAGE.write_text(wanted, encoding="utf-8")
     return 0

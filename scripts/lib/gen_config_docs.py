@@ -1,4 +1,4 @@
-"""The generator of the table of settings at the end of docs/configuration.md. It reads the settings
+"""The generator of the table of settings at the end of docs/reference/configuration.md. It reads the settings
 themselves.
 
 With --verify, it only says whether the file is up to date."""
@@ -11,7 +11,7 @@ from typing import Any
 
 from coord.node.config import ServerConfig
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "configuration.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "configuration.md"
 HEADING = "## Settings\n"
 UNITS = {"_ms": "milliseconds", "_bytes": "bytes"}
 
@@ -67,7 +67,9 @@ def main() -> int:
     wanted = page(current)
     if "--verify" in sys.argv[1:]:
         if current != wanted:
-            sys.stderr.write("docs/configuration.md is out of date; run scripts/gen_docs\n")
+            sys.stderr.write(
+                "docs/reference/configuration.md is out of date; run scripts/gen_docs\n"
+            )
         return int(current != wanted)
     PAGE.write_text(wanted, encoding="utf-8")
     return 0

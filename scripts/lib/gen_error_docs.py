@@ -1,4 +1,4 @@
-"""The generator of the tables in docs/errors.md. It reads the reasons in
+"""The generator of the tables in docs/reference/errors.md. It reads the reasons in
 proto/coord/v1/errors.proto.
 
 With --verify, it only says whether the file is up to date."""
@@ -18,7 +18,7 @@ from coord.pb import errors_pb2
 
 ROOT = Path(__file__).resolve().parents[2]
 PROTO = ROOT / "proto" / "coord" / "v1" / "errors.proto"
-PAGE = ROOT / "docs" / "errors.md"
+PAGE = ROOT / "docs" / "reference" / "errors.md"
 HEADING = "## Reasons\n"
 _PROPERTIES: Any = errors_pb2.properties
 _LINE = re.compile(r"^  (?:// ?(?P<remark>.*)|REASON_(?P<name>\w+) = (?P<number>\d+).*)$")
@@ -77,7 +77,7 @@ def main() -> int:
     wanted = page(current, PROTO.read_text(encoding="utf-8"))
     if "--verify" in sys.argv[1:]:
         if current != wanted:
-            sys.stderr.write("docs/errors.md is out of date; run scripts/gen_docs\n")
+            sys.stderr.write("docs/reference/errors.md is out of date; run scripts/gen_docs\n")
         return int(current != wanted)
     PAGE.write_text(wanted, encoding="utf-8")
     return 0

@@ -1,7 +1,7 @@
 """The same requests to etcd and to this store: the same responses, codes and texts.
 
 Skipped where etcd is not installed (Debian: etcd-server). What differs on purpose is listed here,
-and in docs/etcd.md with the reason."""
+and in docs/reference/etcd.md with the reason."""
 
 from __future__ import annotations
 

@@ -31,7 +31,7 @@ from tests.support.rpc import LocalNode, local_node
 from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
-GUIDE, HELLO = ROOT / "docs" / "agents.md", ROOT / "examples" / "hello" / "tasks.py"
+GUIDE, HELLO = ROOT / "docs" / "guides" / "agents.md", ROOT / "examples" / "hello" / "tasks.py"
 
 pytestmark = pytest.mark.integration
 

@@ -1,4 +1,4 @@
-"""The cookbook of docs/client.md does what it says."""
+"""The cookbook of docs/reference/client.md does what it says."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from tests.support.rpc import local_node
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "client.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "client.md"
 ENDPOINTS = "127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402"
 SAYS = {
     "A pool of workers": r"100 of 100 done\n",

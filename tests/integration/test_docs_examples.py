@@ -1,4 +1,4 @@
-"""docs/examples: its programs are those in examples/, and its pictures those of their workflows.
+"""docs/guides/examples: its programs are those in examples/, and its pictures those of their workflows.
 
 `UPDATE_GRAPHS=1 pytest tests/integration/test_docs_examples.py` draws the pictures anew."""
 
@@ -22,7 +22,7 @@ from examples.stdlib_report import workflow as report
 from examples.support import agents as support
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = ROOT / "docs" / "examples"
+PAGES = ROOT / "docs" / "guides" / "examples"
 PICTURE = re.compile(r"^(?:```mermaid\n.*?^```|GRAPH \w+)$", re.M | re.S)
 SOURCES = "\n".join([path.read_text("utf-8") for path in (ROOT / "examples").rglob("*.py")])
 

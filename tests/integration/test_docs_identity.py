@@ -1,4 +1,4 @@
-"""What docs/client.md and docs/cli.md say of secured clusters works as it stands."""
+"""What docs/reference/client.md and docs/reference/cli.md say of secured clusters works as it stands."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def _said(folder: Path, environment: dict[str, str], *command: str) -> str
 
 
 async def test_the_program_narrows_its_rights(environment: dict[str, str], tmp_path: Path) -> None:
-    program = snippet("client.md", "Secured clusters", "python")
+    program = snippet("reference/client.md", "Secured clusters", "python")
     said = await _said(tmp_path, environment, sys.executable, "-c", program)
     assert said == "admin has made a token that may only read\n"
 
@@ -57,7 +57,7 @@ async def test_the_program_narrows_its_rights(environment: dict[str, str], tmp_p
 async def test_the_commands_work_one_after_the_other(
     environment: dict[str, str], tmp_path: Path
 ) -> None:
-    commands = snippet("cli.md", "Who you are", "bash")
+    commands = snippet("reference/cli.md", "Who you are", "bash")
     said = await _said(tmp_path, environment, "bash", "-ec", commands)
     assert "submitter, notes" in said
     assert "each follows from the one before" in said.splitlines()[-1]

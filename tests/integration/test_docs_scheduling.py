@@ -1,4 +1,4 @@
-"""The examples of docs/scheduling.md work when they are pasted into a shell, in their order."""
+"""The examples of docs/guides/scheduling.md work when they are pasted into a shell, in their order."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.rpc import local_node
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "scheduling.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "guides" / "scheduling.md"
 LEAVE = "kill %1; wait"
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

@@ -1,4 +1,4 @@
-"""The guide in docs/security.md works when it is pasted into a shell, from its first line on.
+"""The guide in docs/operations/security.md works when it is pasted into a shell, from its first line on.
 
 Each machine is a directory with a loopback address of its own. `ssh` and `scp` are stand-ins that
 go there."""
@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "security.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "operations" / "security.md"
 SSH = """#!/bin/bash
 host=$1; shift
 mkdir -p "$MACHINES/$host" && cd "$MACHINES/$host"

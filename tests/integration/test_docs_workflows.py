@@ -1,4 +1,4 @@
-"""docs/workflows.md: its programs and commands work as they stand, in their order."""
+"""docs/guides/workflows.md: its programs and commands work as they stand, in their order."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from coord.testing import LocalCluster
 from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "workflows.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "guides" / "workflows.md"
 LEAVE = "kill %1; wait"
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]

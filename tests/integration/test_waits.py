@@ -39,7 +39,7 @@ from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
-GUIDE = ROOT / "docs" / "agents.md"
+GUIDE = ROOT / "docs" / "guides" / "agents.md"
 EXAMPLE = ROOT / "examples" / "any_language" / "publish.sh"
 
 

@@ -1,4 +1,4 @@
-"""Nodes with certificates of somebody else's authority, made as docs/security-transport.md says."""
+"""Nodes with certificates of somebody else's authority, made as docs/operations/certificates.md says."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.secured import ADMIN, Person
 pytestmark = [
     pytest.mark.skipif(shutil.which("openssl") is None, reason="the page uses openssl"),
 ]
-PAGE = Path(__file__).parents[2] / "docs" / "security-transport.md"
+PAGE = Path(__file__).parents[2] / "docs" / "operations" / "certificates.md"
 
 
 def recipe(node_id: str) -> str:

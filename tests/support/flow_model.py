@@ -1,4 +1,4 @@
-"""A slow and plain model of workflows, written from docs/workflows-model.md.
+"""A slow and plain model of workflows, written from docs/reference/workflow-model.md.
 
 It keeps no counters: whoever wants to know something counts anew. The world tells it what has
 happened; it says which tasks there must be, and in which state every node is."""

@@ -1,5 +1,5 @@
 """Resumes and forks for the model in `tests.support.flow_model`, written from
-docs/workflows-model.md."""
+docs/reference/workflow-model.md."""
 
 from __future__ import annotations
 

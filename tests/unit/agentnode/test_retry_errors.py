@@ -117,7 +117,7 @@ async def test_the_policy_in_the_guide_survives_an_outage(cluster):
     async def post_to_provider(prompt):
         return SimpleNamespace(status=statuses.pop(0), headers={"retry-after": "1.5"}, text="ok")
 
-    page = (Path(__file__).parents[3] / "docs" / "retries.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "guides" / "retries.md").read_text()
     guide = {"post_to_provider": post_to_provider}
     exec(re.search(r"```python\n(.*?)```", page, re.DOTALL)[1], guide)
     cluster.work(guide["agent"])

@@ -1,4 +1,4 @@
-"""docs/agents.md: its Python runs, its commands have the options they show."""
+"""docs/guides/agents.md: its Python runs, its commands have the options they show."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from coord.client import OutputChunk, OutputEnd, OutputEvent, OutputReset, TaskS
 from tests.support.agentnode import FakeClient, FakeTask, FakeTasks, running_worker
 from tests.support.waiting import eventually
 
-PAGE = Path(__file__).parents[3] / "docs" / "agents.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "agents.md"
 
 
 def blocks(language: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""docs/cli.md describes the commands there are."""
+"""docs/reference/cli.md describes the commands there are."""
 
 from __future__ import annotations
 

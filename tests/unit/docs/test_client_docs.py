@@ -1,4 +1,4 @@
-"""docs/client.md describes the client there is."""
+"""docs/reference/client.md describes the client there is."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/configuration.md describes the settings there are."""
+"""docs/reference/configuration.md describes the settings there are."""
 
 from __future__ import annotations
 

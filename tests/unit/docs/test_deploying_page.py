@@ -1,4 +1,4 @@
-"""The examples of docs/deploying.md do what their comments say, and its commands exist."""
+"""The examples of docs/guides/deploying.md do what their comments say, and its commands exist."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import typer
 
 from coord.cli.app import app
 
-PAGE = (Path(__file__).parents[3] / "docs" / "deploying.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs" / "guides" / "deploying.md").read_text()
 
 
 def test_the_examples(tmp_path, capsys):

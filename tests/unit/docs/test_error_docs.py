@@ -1,4 +1,4 @@
-"""docs/errors.md and proto/coord/v1/errors.proto list every reason that nodes give."""
+"""docs/reference/errors.md and proto/coord/v1/errors.proto list every reason that nodes give."""
 
 from __future__ import annotations
 

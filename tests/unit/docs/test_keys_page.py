@@ -1,4 +1,4 @@
-"""docs/keys.md: its Python runs, and its file is valid."""
+"""docs/guides/keys.md: its Python runs, and its file is valid."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from coord.workflow.files import read_text
 
-PAGE = Path(__file__).parents[3] / "docs" / "keys.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "keys.md"
 TEXT = PAGE.read_text("utf-8")
 
 

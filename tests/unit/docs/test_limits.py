@@ -1,4 +1,4 @@
-"""docs/limits.md shows the limits there are, and a time for each request that was measured."""
+"""docs/reference/limits.md shows the limits there are, and a time for each request that was measured."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from bench.bounds.cases import CASES
 from bench.bounds.page import with_limits
 from coord.core.base.limits import LIMITS
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "limits.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "limits.md"
 
 
 def test_the_table_of_limits_is_up_to_date() -> None:

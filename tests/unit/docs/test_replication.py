@@ -1,4 +1,4 @@
-"""docs/replication.md names tests: they have to be there."""
+"""docs/internals/replication.md names tests: they have to be there."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
-TEXT = (ROOT / "docs" / "replication.md").read_text(encoding="utf-8")
+TEXT = (ROOT / "docs" / "internals" / "replication.md").read_text(encoding="utf-8")
 
 
 def test_every_test_that_is_named_is_there() -> None:

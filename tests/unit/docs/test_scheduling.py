@@ -1,4 +1,4 @@
-"""docs/scheduling.md: its handlers run, its commands have the options they show, its tables are
+"""docs/guides/scheduling.md: its handlers run, its commands have the options they show, its tables are
 complete."""
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from coord.client.tasks.needs import NEEDS
 from tests.support.agentnode import FakeClient, FakeTasks, running_worker
 from tests.support.waiting import eventually
 
-PAGE = Path(__file__).parents[3] / "docs" / "scheduling.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "scheduling.md"
 PROGRAMS = {"coord": whole_app(), "agentnode": agentnode.app}
 
 

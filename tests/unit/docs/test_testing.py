@@ -1,4 +1,4 @@
-"""The tests on docs/testing.md pass when they are pasted into a file, and the broken one fails."""
+"""The tests on docs/guides/testing.md pass when they are pasted into a file, and the broken one fails."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-PAGE = (Path(__file__).parents[3] / "docs" / "testing.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[3] / "docs" / "guides" / "testing.md").read_text(encoding="utf-8")
 PROGRAM = "\n\n".join(re.findall(r"^```python\n(.*?)^```$", PAGE, re.DOTALL | re.MULTILINE))
 
 

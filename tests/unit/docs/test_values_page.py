@@ -1,4 +1,4 @@
-"""The example of docs/values.md does what its comments say."""
+"""The example of docs/guides/values.md does what its comments say."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 import runpy
 from pathlib import Path
 
-PAGE = Path(__file__).parents[3] / "docs" / "values.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "values.md"
 
 
 def test_the_example(tmp_path, capsys):

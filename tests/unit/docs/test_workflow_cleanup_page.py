@@ -1,4 +1,4 @@
-"""docs/workflow-cleanup.md: its Python runs, and its file is valid."""
+"""docs/guides/workflow-cleanup.md: its Python runs, and its file is valid."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 
 from coord.workflow.files import read_text
 
-PAGE = Path(__file__).parents[3] / "docs" / "workflow-cleanup.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "workflow-cleanup.md"
 TEXT = PAGE.read_text("utf-8")
 
 

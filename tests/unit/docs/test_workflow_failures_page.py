@@ -1,4 +1,4 @@
-"""docs/workflow-failures.md: its Python runs."""
+"""docs/guides/workflow-failures.md: its Python runs."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-PAGE = Path(__file__).parents[3] / "docs" / "workflow-failures.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "workflow-failures.md"
 TEXT = PAGE.read_text("utf-8")
 
 

@@ -1,4 +1,4 @@
-"""docs/workflow-files.md: its examples are correct, and it names every field."""
+"""docs/reference/workflow-files.md: its examples are correct, and it names every field."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from coord.workflow.forms import (
     WorkflowForm,
 )
 
-PAGE = (Path(__file__).parents[3] / "docs" / "workflow-files.md").read_text("utf-8")
+PAGE = (Path(__file__).parents[3] / "docs" / "reference" / "workflow-files.md").read_text("utf-8")
 FORMS = [
     ApproveForm,
     DefinitionForm,

@@ -1,4 +1,4 @@
-"""docs/workflow-functions.md: its Python runs, and it names what there is."""
+"""docs/guides/workflow-functions.md: its Python runs, and it names what there is."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from agentnode.sdk.nodes import Node
 from agentnode.sdk.workflow_handle import WorkflowHandle
 from coord.testing import LocalCluster
 
-PAGE = Path(__file__).parents[3] / "docs" / "workflow-functions.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "workflow-functions.md"
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""docs/workflow-maps.md: its snippets run."""
+"""docs/guides/workflow-maps.md: its snippets run."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from coord.testing import LocalCluster
 from coord.workflow.files import read_text
 
-PAGE = Path(__file__).parents[3] / "docs" / "workflow-maps.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "workflow-maps.md"
 
 
 async def test_the_workflows_of_the_page_run(cluster: LocalCluster) -> None:

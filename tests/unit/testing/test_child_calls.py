@@ -382,7 +382,7 @@ async def test_a_parent_that_is_called_directly_runs_its_children_in_place():
 
 
 async def test_the_examples_of_the_guide_work():
-    page = (Path(__file__).parents[3] / "docs" / "children.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "guides" / "children.md").read_text()
     names = {}
     exec("\n".join(re.findall(r"```python\n(.*?)```", page, re.DOTALL)), names)
     async with LocalCluster() as cluster:
