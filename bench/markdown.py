@@ -14,7 +14,8 @@ from bench.text import number
 
 FLOOR = (
     "This store beside a loop in the same language that does the same durable job "
-    "([what it leaves out](../operations/performance.md#beside-a-bare-loop)). For the write, the ratio is one of "
+    "([what it leaves out](../operations/performance.md#beside-a-bare-loop)). "
+    "For the write, the ratio is one of "
     "times: less is better."
 )
 NOTE = "<!-- Written by scripts/bench --markdown; do not change by hand. -->"
@@ -32,7 +33,8 @@ def page(
     parts = [
         NOTE,
         "# Results of the benchmarks",
-        "How this was measured, and what the systems are: [Benchmarks](../internals/benchmarks.md).",
+        "How this was measured, and what the systems are: "
+        "[Benchmarks](../internals/benchmarks.md).",
         *_section("## Beside a bare loop", beside_floor(figures)),
         *(f"![{text}]({path})" for text, path in pictures),
         *_section("## Targets", targets(findings)),

@@ -36,7 +36,8 @@ class Agent:
             print(await handle.result())
 
     `agentnode run MODULE` is a worker for them. `queue` is for tasks that name none. With a
-    `version`, each run stays on workers of the version that started it: see docs/guides/deploying.md."""
+    `version`, each run stays on workers of the version that started it: see
+    docs/guides/deploying.md."""
 
     def __init__(self, *, queue: str = "default", version: str | None = "") -> None:
         self.registry = Registry(version=version)

@@ -1,5 +1,5 @@
-"""The generator of the reference at the end of docs/reference/client.md. It reads the docstrings of the
-client.
+"""The generator of the reference at the end of docs/reference/client.md. It reads the
+docstrings of the client.
 
 With --verify, it only says whether the file is up to date."""
 

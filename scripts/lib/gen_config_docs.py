@@ -1,5 +1,5 @@
-"""The generator of the table of settings at the end of docs/reference/configuration.md. It reads the settings
-themselves.
+"""The generator of the table of settings at the end of docs/reference/configuration.md. It
+reads the settings themselves.
 
 With --verify, it only says whether the file is up to date."""
 

@@ -1,4 +1,5 @@
-"""docs/guides/examples: its programs are those in examples/, and its pictures those of their workflows.
+"""docs/guides/examples: its programs are those in examples/, and its pictures those of their
+workflows.
 
 `UPDATE_GRAPHS=1 pytest tests/integration/test_docs_examples.py` draws the pictures anew."""
 

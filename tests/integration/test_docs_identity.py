@@ -1,4 +1,5 @@
-"""What docs/reference/client.md and docs/reference/cli.md say of secured clusters works as it stands."""
+"""What docs/reference/client.md and docs/reference/cli.md say of secured clusters works as it
+stands."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The examples of docs/guides/scheduling.md work when they are pasted into a shell, in their order."""
+"""The examples of docs/guides/scheduling.md work when they are pasted into a shell, in their
+order."""
 
 from __future__ import annotations
 

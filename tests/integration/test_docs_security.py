@@ -1,4 +1,5 @@
-"""The guide in docs/operations/security.md works when it is pasted into a shell, from its first line on.
+"""The guide in docs/operations/security.md works when it is pasted into a shell, from its first
+line on.
 
 Each machine is a directory with a loopback address of its own. `ssh` and `scp` are stand-ins that
 go there."""

@@ -1,4 +1,5 @@
-"""Nodes with certificates of somebody else's authority, made as docs/operations/certificates.md says."""
+"""Nodes with certificates of somebody else's authority, made as docs/operations/certificates.md
+says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""docs/reference/limits.md shows the limits there are, and a time for each request that was measured."""
+"""docs/reference/limits.md shows the limits there are, and a time for each request that was
+measured."""
 
 from __future__ import annotations
 

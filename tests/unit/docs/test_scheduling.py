@@ -1,5 +1,5 @@
-"""docs/guides/scheduling.md: its handlers run, its commands have the options they show, its tables are
-complete."""
+"""docs/guides/scheduling.md: its handlers run, its commands have the options they show, its
+tables are complete."""
 
 from __future__ import annotations
 

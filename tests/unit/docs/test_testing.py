@@ -1,4 +1,5 @@
-"""The tests on docs/guides/testing.md pass when they are pasted into a file, and the broken one fails."""
+"""The tests on docs/guides/testing.md pass when they are pasted into a file, and the broken one
+fails."""
 
 from __future__ import annotations
 
