@@ -3,14 +3,13 @@
 They come from arguments, from the environment (COORD_TOKEN, COORD_CREDENTIALS, COORD_NAMESPACE) or
 from the file that `coord login` writes. Such a file is TOML. It has any of `token`, `roots`,
 `certificate`, `key`, `server_name`, `namespace` and `endpoints`, with certificates and keys as PEM
-texts, and nobody but its owner may read it."""
+texts, and it must be private (`coord.security.private_files.is_exposed`)."""
 
 from __future__ import annotations
 
 import contextlib
 import json
 import os
-import stat
 import tomllib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
@@ -18,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from coord.security.identity import NODE_NAME
-from coord.security.private_files import replace_file
+from coord.security.private_files import exposure_advice, is_exposed, replace_file
 from coord.security.tokens import fingerprint_in, fingerprints_in
 
 TOKEN_VARIABLE: Final = "COORD_TOKEN"
@@ -28,7 +27,6 @@ SECRET_VARIABLES: Final = (TOKEN_VARIABLE, FILE_VARIABLE)
 """What programs must not pass on to others that are to have rights of their own."""
 
 _MAX_FILE_BYTES: Final = 256 * 1024
-_OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 
 class CredentialsError(ValueError):
@@ -247,9 +245,8 @@ def _mark(path: str) -> tuple[int, ...]:
 def _text_in(name: str) -> str:
     try:
         with open(name, "rb") as file:
-            mode = os.fstat(file.fileno()).st_mode
-            if mode & _OTHERS:
-                raise CredentialsError(f"others can read {name}: run chmod 600 {name}")
+            if is_exposed(os.fstat(file.fileno())):
+                raise CredentialsError(f"others can read {name}; {exposure_advice(name)}")
             data = file.read(_MAX_FILE_BYTES + 1)
     except (OSError, ValueError) as error:
         if isinstance(error, CredentialsError):

@@ -10,9 +10,7 @@ what to do, and not by a handshake that fails later."""
 from __future__ import annotations
 
 import datetime as dt
-import os
 import ssl
-import stat
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -24,6 +22,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from coord.security.bundle import Trusted, ends_at, pem_of, read_bundle, trusted_at
 from coord.security.chains import leads_to
 from coord.security.identity import NODE_NAME, PEER_USAGE, Holder, Identity, identity_in
+from coord.security.private_files import exposure_advice, is_exposed
 
 ROOTS_FILE: Final = "ca.crt"
 CERTIFICATE_FILE: Final = "node.crt"
@@ -111,15 +110,13 @@ def _read(path: Path) -> bytes:
 
 
 def _check_private(path: Path) -> None:
-    """Refuse a private key that others can read. The group may read it if it belongs to root and
-    the node does not run as root, which is how secrets are mounted into containers."""
+    """Refuse a private key that others can read."""
     try:
         found = path.stat()
     except OSError:
         return  # reading it says why
-    allowed_to_group = stat.S_IRGRP if found.st_uid == 0 != os.geteuid() else 0
-    if found.st_mode & (stat.S_IRWXG | stat.S_IRWXO) & ~allowed_to_group:
-        raise CertificateError(f"{path}: others can read this private key; run: chmod 600 {path}")
+    if is_exposed(found):
+        raise CertificateError(f"{path}: others can read this private key; {exposure_advice(path)}")
 
 
 def _trusted_roots(path: Path, text: bytes, now: dt.datetime) -> tuple[Trusted, ...]:

@@ -56,10 +56,10 @@ MISTAKES: dict[str, tuple[Spoil, str]] = {
         lambda d, c: (d / "node.key").write_bytes(c.issue(Holder.NODE, "n1").key),
         r"node\.key: does not belong to node\.crt",
     ),
-    "readable": (lambda d, c: (d / "node.key").chmod(0o644), r"; run: chmod 600 /.*/node\.key$"),
+    "readable": (lambda d, c: (d / "node.key").chmod(0o644), r"or run: chmod 600 /.*/node\.key$"),
     "readable authority": (
         lambda d, c: ((d / "ca.key").write_bytes(b"x"), (d / "ca.key").chmod(0o640)),
-        r"; run: chmod 600 /.*/ca\.key$",
+        r"or run: chmod 600 /.*/ca\.key$",
     ),
     "expired": (
         lambda d, c: put(d, c.issue_for(Holder.NODE, "n1", -2 * HOUR, -HOUR)),
