@@ -27,6 +27,7 @@ _PAGE_ENTRIES: Final = 1_000
 _BATCH_ITEMS: Final = 500
 _BATCH_BYTES: Final = 1_048_576
 _AGAIN_S: Final = 0.2
+_TICK_S: Final = 0.001  # the resolution of the entries' times
 _REPORT_LATE_S: Final = 30.0  # how long after losing its lease a worker still reports effects
 _ENDS: Final = (JournalState.EFFECT_DONE, JournalState.EFFECT_NOT_DONE)
 
@@ -152,6 +153,10 @@ class Journal:
             while self._queue:
                 async with self._lock:
                     batch = self._next_batch()
+                    if self._held.is_cancelled and any(_is_noted_end(one) for one, _ in batch):
+                        # Without a lease the note is refused. Then only the effect's time shows
+                        # that it ended after the other entries, so that time has to be later.
+                        await asyncio.sleep(_TICK_S)
                     results = await self._send([items for items, _ in batch])
                     for (_, on_written), result in zip(batch, results, strict=True):
                         on_written(result)
@@ -192,6 +197,10 @@ class Journal:
         claim, (key, hint) = self._held.claim, split_key(item.key)
         writer = claim.fencing_token, claim.attempt, "", 0
         return JournalEntry(0, item.state, key, item.outcome, len(item.outcome), *writer, "", hint)
+
+
+def _is_noted_end(items: Sequence[JournalWrite]) -> bool:
+    return len(items) > 1 and items[-1].state is JournalState.EFFECT_DONE
 
 
 async def insist(held: HeldTask, call: Callable[[], Awaitable[_T]], *, late_s: float = 0.0) -> _T:

@@ -7,11 +7,11 @@ the call's own. Failing that, the wider groups are tried, in which order decides
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from agentnode.errors import ReplayError
-from agentnode.ports import ClaimedTask
+from agentnode.ports import ClaimedTask, JournalState
 from agentnode.replay.calls import Call, Kind, legacy_identities
 from agentnode.replay.hints import Code, Hints, differ_in_unchanged_code, stable_part
 from agentnode.replay.history import History
@@ -65,7 +65,8 @@ class Matcher:
         self._highest: Counter[Hashable] = Counter()  # count, by identity
         if claim.handover is not None and (found := address_in(claim.handover.wait_key)):
             history.slot(found[0])
-        for address, slot in history.slots.items():
+        for slot in _current_slots(history):
+            address = slot.address
             groups = groups_of(address)
             for at in zip(groups, address.counts, strict=True):
                 self._index.setdefault(at, []).append(slot)
@@ -90,7 +91,7 @@ class Matcher:
                 for group, count in zip(groups, slot.address.counts, strict=True):
                     counts[group] = max(counts[group], count)
                 return self._take(call, slot)
-            if self._observed_at(slot):
+            if self._must_be_replayed(slot):
                 raise ReplayError(
                     f"the recorded outcome of {call} went to another call with the same name and"
                     " arguments: the calls came in another order than before. Give each a key="
@@ -111,7 +112,7 @@ class Matcher:
                 if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
                     conflict = conflict or self._must_be_replayed(slot)
                 elif self._may_be_own(slot, request):
-                    return self._take(call, slot)
+                    return self._adopt(slot, request)
         if conflict:
             raise ReplayError(
                 f"{call} was recorded at another line of the same code, so the handler took another"
@@ -129,9 +130,16 @@ class Matcher:
             recorded.function in code.inner_functions for code in request.callers
         ):
             return False  # it belongs to a lambda that still exists next to this one
+        if recorded.site == own.site or self._must_be_replayed(slot):
+            return True
         # Order says nothing about what a failed attempt did on its way out.
-        is_similar = recorded.site == own.site or recorded[1:4] == own[1:4]
-        return is_similar or not self._observed_at(slot) or self._must_be_replayed(slot)
+        if request.call.kind is Kind.WAIT:
+            found = self._history.outcome(slot)
+            if found is None and not slot.dropped:
+                return True  # it is still pending
+            if found is None or found.entry.state is JournalState.TIMED_OUT:
+                return False  # its deadline may be that of another wait
+        return recorded[1:4] == own[1:4] or not self._observed_at(slot)
 
     def _observed_at(self, slot: Slot) -> int:
         found = slot.failure or self._history.outcome(slot)
@@ -152,6 +160,16 @@ class Matcher:
             self._counts[who] = count
             address = address._replace(counts=(*address.counts[:-1], count))
         return self._open(call, self._history.slot(address))
+
+    def _adopt(self, slot: Slot, request: Request) -> Slot:
+        """Take a slot that order has selected. If its failure was dropped, the call takes over only
+        its count, which names the scope of nested calls, and is recorded under its own hints."""
+        call, address, _ = request
+        if not slot.dropped or self._observed_at(slot) or slot.address.hints == address.hints:
+            return self._take(call, slot)
+        slot.taken = True
+        counts = (*address.counts[:-1], slot.address.counts[-1])
+        return self._take(call, self._history.slot(address._replace(counts=counts)))
 
     def _take(self, call: Call, slot: Slot) -> Slot:
         self._left[groups_of(slot.address)[-1]] -= 1
@@ -183,6 +201,15 @@ class Matcher:
             key = _plain_key(identity, self._legacy_counts[identity])
             if (Kind.STEP, key) in self._history.outcomes and self._history.outcome(slot) is None:
                 slot.key = key
+
+
+def _current_slots(history: History) -> Iterator[Slot]:
+    """Yield the slots, except empty ones whose count another call has adopted since."""
+    latest = {(one[:3], one.counts[-1]): slot for one, slot in history.slots.items()}
+    for address, slot in history.slots.items():
+        is_empty = slot.dropped and slot.failure is None and history.outcome(slot) is None
+        if not is_empty or latest[address[:3], address.counts[-1]] is slot:
+            yield slot
 
 
 def _plain_key(identity: str, count: int) -> str:

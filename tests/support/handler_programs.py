@@ -94,6 +94,7 @@ class World:
         self.charged_late = 0  # by steps that had outlived their handler or its lease
         self.latest_run = None
         self.charged_outside = set()
+        self.nested_failures = {}  # by their text: how much the handler had observed before each
         self.failed_attempts = 0
         self.fails_at = None  # the path after which the handler fails, until the attempt is over
         self.sleep_after = None  # the path after which the handler also sleeps
@@ -154,6 +155,8 @@ class Run:
         except (Exception, asyncio.CancelledError) as error:
             is_wait = isinstance(error, WaitTimeoutError)
             text = "" if isinstance(error, asyncio.CancelledError) else str(error)
+            if "(" in path and text:
+                self._world.nested_failures[text] = len(self.seen)
             self._see(
                 path, f"{type(error).__name__} {text}", "timeout" if is_wait else "failure", error
             )

@@ -79,8 +79,13 @@ class Trial:
         values = [(at, one.outcome) for at, one in enumerate(run.seen) if one.kind == "value"]
         last = max((at for at, value in values if value not in self._old_values), default=-1)
         self._old_values.update(value for _, value in values)
+        # A failure inside a step is dropped with that of the step, and precedes it in the journal.
+        nested = (self.world.nested_failures.get(str(one), len(run.seen)) for one in _chain(error))
+        first_nested = min(nested)
         self._expected = []
         for at, one in enumerate(run.seen):
+            if at >= first_nested and isinstance(one.error, asyncio.CancelledError):
+                break
             if one.kind == "failure" and (at > last or id(one.error) in escaped):
                 break
             if one.after_interruption:
