@@ -62,8 +62,6 @@ def check_history(
         valid = _judge(events, model, max_seconds)
     except OSError as error:
         fail(f"cannot read {history}: {error.strerror}")
-    except UnicodeDecodeError:
-        fail(f"{history} is not text")
     except (HistoryError, ValueError) as error:
         fail(f"{history}: {error}")
     except (KeyError, TypeError, AttributeError) as error:

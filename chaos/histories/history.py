@@ -15,7 +15,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
+from coord.textfiles import read_lines
+
 EventType = Literal["invoke", "ok", "fail", "info"]
+_MAX_LINE_BYTES = 256 * 1024 * 1024  # one event can hold a large read
 NEMESIS = "nemesis"
 CLOCK_AHEAD = "clock-ahead"
 
@@ -96,7 +99,7 @@ def parse_event(line: str, number: int) -> HistoryEvent:
     """Parse one line. HistoryError names the line number."""
     try:
         raw = json.loads(line)
-    except json.JSONDecodeError as error:
+    except (ValueError, RecursionError) as error:
         raise HistoryError(f"line {number}: not JSON: {error}") from None
     if not isinstance(raw, dict):
         raise HistoryError(f"line {number}: not a JSON object")
@@ -122,8 +125,8 @@ def parse_event(line: str, number: int) -> HistoryEvent:
 
 def read_history(path: Path) -> list[HistoryEvent]:
     """Return every event of the file, in order. Raises HistoryError and OSError."""
-    with path.open(encoding="utf-8") as lines:
-        return [parse_event(line, n) for n, line in enumerate(lines, 1) if line.strip()]
+    lines = read_lines(path, _MAX_LINE_BYTES)
+    return [parse_event(line, number) for number, line in lines if line.strip()]
 
 
 def calls(events: Iterable[HistoryEvent]) -> Iterator[Call]:

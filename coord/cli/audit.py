@@ -18,6 +18,7 @@ from coord.cli.task_views import moment
 from coord.client import AuditRecord, Client
 from coord.terminal.options import whole
 from coord.terminal.text import counted
+from coord.textfiles import read_lines
 
 app = group("audit", "The audit log: administrative and refused calls.")
 
@@ -152,18 +153,19 @@ async def _records(client: Client, after: int) -> AsyncGenerator[tuple[bytes | N
 
 
 def _exported(path: Path) -> Iterator[tuple[bytes | None, AuditRecord]]:
-    with path.open(encoding="utf-8") as lines:
-        for number, line in enumerate(lines, start=1):
-            try:
-                fields = json.loads(line)
-                previous_hash = fields.pop("previous_hash", None)
-                fields["hash"] = bytes.fromhex(fields["hash"])
-                record = AuditRecord(**fields)
-                yield previous_hash and bytes.fromhex(previous_hash), record
-            except (ValueError, TypeError, KeyError, AttributeError):
-                raise CommandError(
-                    f"line {number} of {path} is not a record of `coord audit export`", USAGE
-                ) from None
+    for number, line in read_lines(path):
+        if not line.strip():
+            continue
+        try:
+            fields = json.loads(line)
+            previous_hash = fields.pop("previous_hash", None)
+            fields["hash"] = bytes.fromhex(fields["hash"])
+            record = AuditRecord(**fields)
+            yield previous_hash and bytes.fromhex(previous_hash), record
+        except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+            raise CommandError(
+                f"line {number} of {path} is not a record of `coord audit export`", USAGE
+            ) from None
 
 
 def _json(record: AuditRecord) -> dict[str, Any]:

@@ -7,10 +7,11 @@ from typing import Annotated, Any
 import typer
 
 from coord.cli.exits import REFUSED, USAGE, CommandError
-from coord.cli.output import Column, bytes_cell, bytes_json, raw, read_value, to_bytes
+from coord.cli.output import Column, bytes_cell, bytes_json, raw, to_bytes
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.txn_text import parse_condition, parse_operation
+from coord.cli.values import read_value
 from coord.client import (
     Compare,
     Delete,

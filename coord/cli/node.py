@@ -8,8 +8,9 @@ from typing import Annotated, Any
 import typer
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import note, pairs, read_value
+from coord.cli.output import note, pairs
 from coord.cli.remote import is_endpoint
+from coord.cli.values import text_argument
 from coord.terminal.help import PlainCommand
 from coord.terminal.interrupts import take_interrupts
 from coord.terminal.options import whole
@@ -137,7 +138,7 @@ def _join(token: str, home: Path | None, node_id: str, listen: str, peers: str) 
     from coord.node.join import JoinError, Newcomer, join
 
     try:
-        text = read_value(token).decode("ascii", "replace")
+        text = text_argument(token, "--join")
         join(text, Newcomer(home.parent, node_id, listen, peers))
     except JoinError as error:
         raise CommandError(f"the node did not join: {error}") from None

@@ -128,45 +128,6 @@ def bytes_cell(value: bytes) -> str:
     return text if encoding == "text" else f"base64:{text}"
 
 
-def read_value(argument: str) -> bytes:
-    """Return the value of an argument: TEXT as it is, for @FILE the content of the file, for -
-    standard input."""
-    if argument == "-":
-        return sys.stdin.buffer.read()
-    if not argument.startswith("@"):
-        return to_bytes(argument)
-    try:
-        with open(argument[1:], "rb") as file:
-            return file.read()
-    except (OSError, ValueError) as error:
-        why = getattr(error, "strerror", None) or str(error)
-        raise CommandError(f"cannot read {argument[1:]!r}: {why}", USAGE) from error
-
-
-def json_argument(given: str, what: str) -> bytes:
-    """Return the value of an argument as JSON: JSON as it is, and any other text as a JSON string.
-    A text that begins like JSON is refused: it has a mistake in it, and whoever gets it would look
-    for its fields."""
-    data = read_value(given)
-    try:
-        json.loads(data or b"null")
-    except ValueError as error:
-        if data.lstrip()[:1] in (b"{", b"[", b'"'):
-            raise CommandError(
-                f"{what} begins like JSON, but is not: {error}; put a text in double quotes", USAGE
-            ) from None
-        return json.dumps(data.decode(errors="replace")).encode()
-    return data
-
-
-def json_list_argument(given: str, what: str) -> list[Any]:
-    """Return the values of an argument that is a JSON list; none if it is empty."""
-    found = json.loads(json_argument(given, what) or b"[]")
-    if not isinstance(found, list):
-        raise CommandError(f"{what} must be a JSON list, as [1, 2], not {given!r}", USAGE)
-    return found
-
-
 def to_bytes(argument: str) -> bytes:
     """Return an argument as it was typed, even if it is not valid UTF-8."""
     return argument.encode("utf-8", "surrogateescape")

@@ -7,6 +7,7 @@ import getpass
 import sys
 
 from coord.cli.exits import USAGE, CommandError
+from coord.textfiles import TextFileError, read_lines, standard_input
 
 _LONGEST = 4_096
 
@@ -15,7 +16,7 @@ def ask_password(prompt: str = "Password: ", *, twice: bool = False) -> str:
     """Return the password that somebody types, or the first line of standard input if that is not a
     terminal. With `twice`, it has to be typed twice."""
     if not sys.stdin.isatty():
-        password = sys.stdin.readline(_LONGEST).rstrip("\r\n")
+        password = _first_line()
     else:
         password = getpass.getpass(prompt)
         if twice and password != getpass.getpass("The same once more: "):
@@ -23,3 +24,14 @@ def ask_password(prompt: str = "Password: ", *, twice: bool = False) -> str:
     if not password:
         raise CommandError("there is no password: type it, or pass it on standard input", USAGE)
     return password
+
+
+def _first_line() -> str:
+    try:
+        return next((line for _, line in read_lines(standard_input(), _LONGEST)), "")
+    except TextFileError as error:  # its cause would show a byte of the password
+        raise CommandError(
+            f"the password on standard input must be UTF-8 or UTF-16 text of at most {_LONGEST}"
+            " characters",
+            USAGE,
+        ) from error

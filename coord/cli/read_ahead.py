@@ -8,6 +8,8 @@ import threading
 from collections import deque
 from typing import Final
 
+from coord.textfiles import LineSplitter
+
 CHUNK_BYTES: Final = 256 * 1024
 CHUNKS_AHEAD: Final = 16
 LONGEST_LINE: Final = 8 * 1024 * 1024  # a payload of 1 MiB takes up to 6 MiB in JSON
@@ -24,8 +26,8 @@ class LineReader:
         self.number = 0
         """The number of the latest line."""
         self.bytes_read = 0
-        self._lines: deque[bytes] = deque()
-        self._rest = b""
+        self._lines: deque[str] = deque()
+        self._splitter = LineSplitter()
         self._at_end = False
         self._chunks: asyncio.Queue[bytes | OSError] = asyncio.Queue()
         self._room = threading.Semaphore(CHUNKS_AHEAD)
@@ -39,7 +41,7 @@ class LineReader:
         """True when the next line can be had without waiting for the writer of the file."""
         return bool(self._lines) or not self._chunks.empty()
 
-    async def next(self) -> bytes | None:
+    async def next(self) -> str | None:
         """Return the next line, or None at the end."""
         while not self._lines and not self._at_end:
             await self._next_chunk()
@@ -47,6 +49,10 @@ class LineReader:
             return None
         self.number += 1
         return self._lines.popleft()
+
+    def problem_in(self, line: str) -> str:
+        """Return why a line could not be decoded, or "" if it could."""
+        return self._splitter.problem_in(line)
 
     def close(self) -> None:
         """Read no more."""
@@ -59,13 +65,9 @@ class LineReader:
             raise chunk
         self._room.release()
         self.bytes_read += len(chunk)
-        if not chunk:
-            self._at_end = True
-            self._lines.extend([self._rest] if self._rest else [])
-            return
-        *lines, self._rest = (self._rest + chunk).split(b"\n")
-        self._lines.extend(lines)
-        if len(self._rest) > LONGEST_LINE:
+        self._at_end = not chunk
+        self._lines.extend(self._splitter.feed(chunk))
+        if self._splitter.pending > LONGEST_LINE:
             self.number += 1
             raise LineTooLongError
 

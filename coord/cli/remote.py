@@ -12,7 +12,8 @@ from typing import Annotated, Any, Concatenate, Final, ParamSpec
 import typer
 
 from coord.cli.exits import INTERRUPTED, UNREACHABLE, USAGE, CommandError
-from coord.cli.output import Format, Output, read_value
+from coord.cli.output import Format, Output
+from coord.cli.values import text_argument
 from coord.client import Client
 from coord.client.transport.errors import CoordError, NoLeaderError, TooStaleError, UnavailableError
 from coord.security.credentials import Origin, origin_of
@@ -144,7 +145,7 @@ def _origin(common: Common) -> Origin:
     """Return where the credentials come from. Raises CredentialsError."""
     return origin_of(
         common.credentials,
-        token=read_value(common.token).decode().strip() if common.token else "",
+        token=text_argument(common.token, "--token").strip() if common.token else "",
         namespace=common.namespace or "",
         endpoints=(common.endpoints or "").split(",") if common.endpoints else (),
     )

@@ -8,7 +8,7 @@ import typer
 
 from coord.cli.amounts import AMOUNT
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import json_argument, note, read_value
+from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.task_follow import follow
@@ -25,6 +25,7 @@ from coord.cli.task_views import (
     task_row,
 )
 from coord.cli.task_wait import LONGEST_WAIT_MS, report_ends, wait_for
+from coord.cli.values import json_argument, payload_argument
 from coord.client import TaskState
 from coord.terminal.options import whole
 from coord.terminal.text import counted
@@ -189,7 +190,7 @@ async def fork(
     """Submit a copy of a task that keeps the start of its journal, and print its id.
 
     The steps and effects recorded there are not repeated."""
-    data = None if payload is None else read_value(payload)
+    data = None if payload is None else payload_argument(payload)
     async with cli.client() as client:
         task = await client.tasks.fork(
             task_id, after=after, payload=data, idempotency_key=idempotency_key

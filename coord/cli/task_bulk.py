@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sys
 from collections.abc import AsyncIterator, Callable, Sequence
 from stat import S_ISREG
 from typing import Final, NamedTuple
@@ -26,6 +25,7 @@ from coord.client.transport.errors import (
 )
 from coord.terminal.progress import progress_bar
 from coord.terminal.text import counted, os_reason
+from coord.textfiles import open_descriptor
 
 MOST_TASKS: Final = 1_000
 MOST_BYTES: Final = 4 * 1024 * 1024
@@ -102,7 +102,7 @@ class BulkSubmit:
         try:
             while (text := await reader.next()) is not None:
                 if reader.number >= self._next_line and text.strip():
-                    line = Line(reader.number, task_of(text, reader.number, self._defaults))
+                    line = self._line(reader, text)
                     if not batch.add(line):
                         yield batch
                         batch = Batch()
@@ -116,6 +116,11 @@ class BulkSubmit:
             raise
         if batch.lines:
             yield batch
+
+    def _line(self, reader: LineReader, text: str) -> Line:
+        if problem := reader.problem_in(text):
+            raise BadLineError(problem)
+        return Line(reader.number, task_of(text, reader.number, self._defaults))
 
     async def _submit(self, lines: Sequence[Line]) -> None:
         """Submit these lines together. If the cluster refuses them because of one, submit those
@@ -170,7 +175,7 @@ async def submit_lines(cli: Remote, path: str, defaults: Defaults, from_line: in
 
 def _open(path: str) -> int:
     try:
-        return os.dup(sys.stdin.fileno()) if path == "-" else os.open(path, os.O_RDONLY)
+        return open_descriptor(path)
     except (OSError, ValueError) as error:
         why = os_reason(error) if isinstance(error, OSError) else str(error)
         raise CommandError(f"cannot read the tasks: {why}", USAGE) from error

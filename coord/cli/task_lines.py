@@ -36,7 +36,7 @@ class Defaults:
     key_prefix: str = ""
 
 
-def task_of(line: bytes, number: int, defaults: Defaults) -> TaskSpec:
+def task_of(line: str, number: int, defaults: Defaults) -> TaskSpec:
     """Return the task that this line describes."""
     given = _object(line)
     queue = _text("queue", given.pop("queue", defaults.queue))
@@ -53,7 +53,7 @@ def task_of(line: bytes, number: int, defaults: Defaults) -> TaskSpec:
     return TaskSpec.of(queue, payload, cast("TaskOptions", options))
 
 
-def _object(line: bytes) -> dict[str, Any]:
+def _object(line: str) -> dict[str, Any]:
     try:
         found = json.loads(line)
     except (ValueError, RecursionError) as error:

@@ -7,12 +7,13 @@ from typing import Annotated
 import typer
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import note, read_value
+from coord.cli.output import note
 from coord.cli.remote import Remote
 from coord.cli.task_bulk import submit_lines
 from coord.cli.task_lines import Defaults
 from coord.cli.task_options import with_task_options
 from coord.cli.task_wait import LONGEST_WAIT_MS, report_end, wait_for
+from coord.cli.values import payload_argument
 from coord.client import Client, SubmittedTask, TaskOptions, TaskSpec
 from coord.client.transport.errors import NotFoundError
 from coord.terminal.options import whole
@@ -106,14 +107,14 @@ async def submit(
         if refuse_infeasible:
             raise CommandError("--refuse-infeasible does not go with --jsonl", USAGE)
         _check_bulk(options, payload, jsonl, waits=waits)
-        defaults = Defaults(queue, read_value(payload), options, key_prefix)
+        defaults = Defaults(queue, payload_argument(payload), options, key_prefix)
         await submit_lines(cli, jsonl, defaults, from_line)
         return
     if not queue:
         raise CommandError("missing option '--queue' / '-q'; see 'coord task submit --help'", USAGE)
     if key_prefix or from_line > 1:
         raise CommandError("--key-prefix and --from-line go with --jsonl", USAGE)
-    content = read_value(payload)
+    content = payload_argument(payload)
     if gang is not None:
         if waits or "idempotency_key" in options:
             what = "--wait" if waits else "--idempotency-key"

@@ -9,10 +9,11 @@ import typer
 
 from coord.cli.amounts import AMOUNT
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import bytes_cell, json_argument, note
+from coord.cli.output import bytes_cell, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.task_wait import LONGEST_WAIT_MS
+from coord.cli.values import json_argument
 from coord.cli.workflow_control import COMMANDS
 from coord.cli.workflow_definitions import app as definitions
 from coord.cli.workflow_facts import facts_argument, search_argument

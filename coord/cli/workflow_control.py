@@ -9,9 +9,10 @@ from typing import Annotated, Final
 import typer
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import json_argument, json_list_argument, note
+from coord.cli.output import note
 from coord.cli.remote import Remote
 from coord.cli.task_wait import LONGEST_WAIT_MS
+from coord.cli.values import json_argument, json_list_argument
 from coord.cli.workflow_facts import facts_with_floats
 from coord.cli.workflow_functions import any_definition
 from coord.cli.workflow_options import NodeName, Reason, WorkflowId

@@ -8,7 +8,6 @@ from __future__ import annotations
 import difflib
 import ipaddress
 import re
-import tomllib
 from collections.abc import Mapping
 from contextvars import ContextVar
 from pathlib import Path
@@ -27,9 +26,11 @@ from coord.replication.membership import MAX_MEMBERS
 from coord.replication.names import ADDRESS_RULE, NAME_RULE, checked_address, checked_name
 from coord.replication.port import Member
 from coord.security.jwts import JwtRules
+from coord.textfiles import parse_toml, read_text
 
 DEFAULT_CLIENT_PORT = 7400
 PEER_PORT_OFFSET = 100
+_MAX_FILE_BYTES = 256 * 1024
 _BESIDE_THE_FILE = frozenset({"tls_dir", "jwt_keys"})
 _MEMBER_RULE = "id=peer_host:port,client_host:port"
 
@@ -445,10 +446,10 @@ def load_config(
 
 def _read_file(path: Path) -> dict[str, Any]:
     try:
-        values = tomllib.loads(path.read_text(encoding="utf-8"))
+        values = parse_toml(read_text(path, _MAX_FILE_BYTES))
     except OSError as error:
         raise ConfigError([f"{path}: cannot be read: {error.strerror}"]) from None
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
+    except ValueError as error:
         raise ConfigError([f"{path}: is not TOML: {error}"]) from None
     _refuse_unknown(values, f"{path}: ")
     for name in _BESIDE_THE_FILE & values.keys():

@@ -30,6 +30,7 @@ from coord.security.node_files import CERTIFICATE_FILE, KEY_FILE, ROOTS_FILE, id
 from coord.security.private_files import PUBLIC, replace_file
 from coord.security.signing import load_key, request_for
 from coord.security.tokens import Token, TokenKind, token_in
+from coord.textfiles import read_pem
 
 PATIENCE_S: Final = 30.0
 _CALL_S: Final = 10.0
@@ -140,7 +141,7 @@ def _own_key(folder: Path) -> ec.EllipticCurvePrivateKey:
     path = folder / KEY_FILE
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     if path.exists():
-        return load_key(path.read_bytes())
+        return load_key(read_pem(path))
     key = ec.generate_private_key(ec.SECP256R1())
     replace_file(path, private_pem(key))
     return key

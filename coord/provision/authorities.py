@@ -18,6 +18,7 @@ from coord.provision.layout import ProvisionError
 from coord.security.authority import Authority, Signed
 from coord.security.identity import Identity
 from coord.security.private_files import PUBLIC, replace_file
+from coord.textfiles import read_pem
 
 ROOTS: Final = "ca.crt"
 KEY: Final = "ca.key"
@@ -43,9 +44,9 @@ class Trust:
     def load(cls, folder: Path) -> Trust:
         """Return the authority kept in a directory. Raises ProvisionError."""
         try:
-            roots = (folder / ROOTS).read_bytes()
-            authority = Authority.load(roots, (folder / KEY).read_bytes())
-            link = (folder / LINK).read_bytes() if (folder / LINK).exists() else b""
+            roots = read_pem(folder / ROOTS)
+            authority = Authority.load(roots, read_pem(folder / KEY))
+            link = read_pem(folder / LINK) if (folder / LINK).exists() else b""
         except OSError as error:
             raise ProvisionError(
                 f"{error.filename} cannot be read ({error.strerror}); only who has the key of the "

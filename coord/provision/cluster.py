@@ -37,6 +37,7 @@ from coord.security.credentials import (
 from coord.security.identity import Holder, Identity
 from coord.security.private_files import PUBLIC, replace_file
 from coord.security.tokens import TokenKind, fingerprint_of, new_token, token_in
+from coord.textfiles import read_text
 
 ADMIN: Final = "admin"
 CREDENTIALS: Final = "admin.credentials"
@@ -209,7 +210,7 @@ def open_files(directory: Path, days: int = CERTIFICATE_DAYS) -> ClusterFiles | 
     ProvisionError."""
     path = directory / _RECORD
     try:
-        return ClusterFiles(directory, plan_in(path.read_text("utf-8")), days)
+        return ClusterFiles(directory, plan_in(read_text(path)), days)
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, KeyError, TypeError):

@@ -6,7 +6,6 @@ token valid whose hash stands in the configuration of a node."""
 from __future__ import annotations
 
 import re
-import tomllib
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
@@ -20,6 +19,7 @@ from coord.security.identity import Holder, Identity
 from coord.security.node_files import AUTHORITY_KEY_FILE, ROOTS_FILE
 from coord.security.private_files import replace_file
 from coord.security.tokens import TokenKind, fingerprint_of, new_token
+from coord.textfiles import parse_toml, read_pem, read_text
 
 _ADMIN: Final = "admin"
 _SETTING: Final = re.compile(r"^admin_token_hash\s*=.*$", re.MULTILINE)
@@ -31,17 +31,17 @@ def recover_admin(configuration: Path, out: Path) -> None:
     if out.exists():
         raise ProvisionError(f"{out} exists; name another file with --out")
     try:
-        text = configuration.read_text("utf-8")
-        settings = tomllib.loads(text)
+        text = read_text(configuration)
+        settings = parse_toml(text)
     except OSError as error:
         raise ProvisionError(f"{configuration} cannot be read: {error.strerror}") from None
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError):
+    except ValueError:
         raise ProvisionError(f"{configuration} is not TOML; name the file of a node") from None
     if "tls_dir" not in settings:
         raise ProvisionError(f"{configuration} has no tls_dir: the node is not secured")
     folder = configuration.parent / str(settings["tls_dir"])
     try:
-        roots = (folder / ROOTS_FILE).read_bytes()
+        roots = read_pem(folder / ROOTS_FILE)
         token = new_token(TokenKind.ACCESS, fingerprint_of(x509.load_pem_x509_certificate(roots)))
         credentials = Credentials(
             token=token.text, roots=roots, endpoints=_endpoints(settings.get("members", ()))
@@ -59,7 +59,7 @@ def recover_admin(configuration: Path, out: Path) -> None:
 
 
 def _with_certificate(credentials: Credentials, folder: Path, cluster_id: str) -> Credentials:
-    authority = Authority.load(credentials.roots, (folder / AUTHORITY_KEY_FILE).read_bytes())
+    authority = Authority.load(credentials.roots, read_pem(folder / AUTHORITY_KEY_FILE))
     signed = authority.issue(Identity(cluster_id, Holder.USER, _ADMIN))
     return replace(credentials, certificate=signed.certificate, key=signed.key)
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import tomllib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
@@ -19,6 +18,7 @@ from typing import Any, Final
 from coord.security.identity import NODE_NAME
 from coord.security.private_files import exposure_advice, is_exposed, replace_file
 from coord.security.tokens import fingerprint_in, fingerprints_in
+from coord.textfiles import parse_toml, read_text
 
 TOKEN_VARIABLE: Final = "COORD_TOKEN"
 FILE_VARIABLE: Final = "COORD_CREDENTIALS"
@@ -247,24 +247,19 @@ def _text_in(name: str) -> str:
         with open(name, "rb") as file:
             if is_exposed(os.fstat(file.fileno())):
                 raise CredentialsError(f"others can read {name}; {exposure_advice(name)}")
-            data = file.read(_MAX_FILE_BYTES + 1)
+            return read_text(file, _MAX_FILE_BYTES)
     except (OSError, ValueError) as error:
         if isinstance(error, CredentialsError):
             raise
-        why = (getattr(error, "strerror", "") or str(error)).lower()
+        why = getattr(error, "strerror", "") or str(error)
+        why = why[:1].lower() + why[1:]
         raise CredentialsError(f"cannot read the credentials in {name}: {why}") from None
-    if len(data) > _MAX_FILE_BYTES:
-        raise CredentialsError(f"{name} is too large for a file with credentials")
-    try:
-        return data.decode()
-    except UnicodeDecodeError:
-        raise CredentialsError(f"{name} is not a text file with credentials") from None
 
 
 def _values_in(name: str, text: str) -> dict[str, Any]:
     try:
-        values = tomllib.loads(text)
-    except tomllib.TOMLDecodeError as error:
+        values = parse_toml(text)
+    except ValueError as error:
         place = str(error).rpartition("(at ")[2].rstrip(")")  # the rest may quote the file
         raise CredentialsError(f"{name} is not valid TOML ({place})") from None
     unknown = sorted(values.keys() - _FIELDS.keys())

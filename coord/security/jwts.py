@@ -17,6 +17,8 @@ import jwt
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509 import load_pem_x509_certificate
 
+from coord.textfiles import read_text
+
 MAX_CHARS: Final = 8_192
 _LEEWAY_S: Final = 60
 _MAX_KEYS: Final = 32
@@ -91,7 +93,7 @@ class JwtChecker:
         self._tried_at = self._clock()
         file = self._rules.keys
         try:
-            data = _ask_issuer(self._rules.issuer) if file is None else file.read_bytes()
+            data = _ask_issuer(self._rules.issuer) if file is None else read_text(file).encode()
             keys = _keys_in(data)
         except (OSError, ValueError, KeyError, TypeError, jwt.PyJWTError) as error:
             where = self._rules.issuer if file is None else file

@@ -22,7 +22,9 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from coord.security.bundle import Trusted, ends_at, pem_of, read_bundle, trusted_at
 from coord.security.chains import leads_to
 from coord.security.identity import NODE_NAME, PEER_USAGE, Holder, Identity, identity_in
+from coord.security.key_pairs import load_key_pair
 from coord.security.private_files import exposure_advice, is_exposed
+from coord.textfiles import read_pem
 
 ROOTS_FILE: Final = "ca.crt"
 CERTIFICATE_FILE: Final = "node.crt"
@@ -100,7 +102,7 @@ def _read_all(directory: Path) -> dict[str, bytes]:
 
 def _read(path: Path) -> bytes:
     try:
-        return path.read_bytes()
+        return read_pem(path)
     except FileNotFoundError:
         raise CertificateError(
             f"{path}: is missing; 'coord init' makes the certificates of a cluster"
@@ -246,7 +248,7 @@ def _context(directory: Path, roots: bytes, protocol: int) -> ssl.SSLContext:
         context.num_tickets = 0  # each connection proves itself anew
     try:
         context.load_verify_locations(cadata=roots.decode("ascii"))
-        context.load_cert_chain(directory / CERTIFICATE_FILE, directory / KEY_FILE)
+        load_key_pair(context, directory / CERTIFICATE_FILE, directory / KEY_FILE)
     except (ssl.SSLError, OSError) as error:
         raise CertificateError(f"{directory}: OpenSSL refuses the files: {error}") from None
     return context

@@ -25,6 +25,7 @@ from coord.security.node_files import (
     identity_of,
 )
 from coord.security.private_files import PUBLIC, replace_file
+from coord.textfiles import read_pem
 
 RENEW_IN_LAST: Final = 1 / 3
 """The part of its time in which a certificate is renewed."""
@@ -135,7 +136,7 @@ class NodeAuthority:
         return b"".join(one.public_bytes(serialization.Encoding.PEM) for one in chain[1:])
 
     def _read(self, name: str) -> bytes:
-        return (self._directory / name).read_bytes()
+        return read_pem(self._directory / name)
 
 
 def _renew_at(certificate: x509.Certificate) -> dt.datetime:

@@ -12,7 +12,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
-# Longest prefix wins. A room may import itself, coord.pb, and what is listed.
+# Longest prefix wins. A room may import itself, coord.pb, coord.textfiles, and what is listed.
 ROOMS: dict[str, tuple[str, ...]] = {
     "coord": (),
     # The hash chain of the audit log, for nodes and clients.
@@ -20,6 +20,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.core": ("coord.audit_chain",),
     "coord.pb": (),
     "coord.ratelimit": (),
+    "coord.textfiles": (),
     # Certificates, tokens and passwords.
     "coord.security": (),
     # Makes all gRPC channels, and opens all ports.
@@ -293,7 +294,7 @@ def room_of(name: str) -> str | None:
 
 def forbidden(room: str, imported: str) -> bool:
     target = room_of(imported)
-    if target is None or target in {room, "coord.pb"}:
+    if target is None or target in {room, "coord.pb", "coord.textfiles"}:
         return False
     family = room.split(".", maxsplit=1)[0]
     if family in {"bench", "chaos"} and target.split(".")[0] == family:

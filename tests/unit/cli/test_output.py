@@ -19,8 +19,8 @@ from coord.cli.output import (
     duration,
     pairs,
     printable,
-    read_value,
 )
+from coord.cli.values import read_value
 
 
 def test_utf8_is_text_and_the_rest_base64() -> None:

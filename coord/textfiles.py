@@ -1,0 +1,231 @@
+"""The one reader of the files that users supply, including standard input.
+
+Text may be UTF-8, UTF-16 or UTF-32, with or without a byte order mark (BOM), and with any line
+endings. All of these read like the clean file. Other encodings cannot be told apart reliably, so
+they are rejected. Every read has a size limit."""
+
+from __future__ import annotations
+
+import codecs
+import errno
+import io
+import os
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, nullcontext
+from typing import IO, Any, Final
+
+Source = str | os.PathLike[str] | IO[bytes]
+"""A path, or an open binary file, which is left open."""
+
+MAX_BYTES: Final = 8 * 1024 * 1024
+"""The default limit of a file, and of one line in a file that is read line by line."""
+
+_CHUNK_BYTES: Final = 64 * 1024
+_STANDARD_INPUT: Final = "standard input"
+_BOM: Final = "\ufeff"
+# A BOM, or else the zero bytes of a first character in ASCII. UTF-32 starts like UTF-16.
+_WIDE_ENCODINGS: Final = (
+    ("utf-32-le", re.compile(rb"\xff\xfe\0\0|[^\0]\0\0\0")),
+    ("utf-32-be", re.compile(rb"\0\0\xfe\xff|\0\0\0[^\0]")),
+    ("utf-16-le", re.compile(rb"\xff\xfe|[^\0]\0")),
+    ("utf-16-be", re.compile(rb"\xfe\xff|\0[^\0]")),
+)
+_SIGNATURE_BYTES: Final = 4
+_UNDECODABLE: Final = re.compile("[\ud800-\udfff]")
+# tomllib takes quadratic time and memory for the parts of a dotted key.
+_LONG_TOML_KEY: Final = re.compile(
+    r"""(?:\.[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){32}"""
+)
+
+
+class TextFileError(OSError):
+    """A file that is too large or is not text. As in any OSError, `filename` names the file and
+    `strerror` gives the cause. `line` and `column` count from 1, and are 0 if unknown."""
+
+    def __init__(self, name: str, cause: str, line: int = 0, column: int = 0) -> None:
+        super().__init__(errno.EINVAL, f"line {line}: {cause}" if line else cause, name)
+        self.cause, self.line, self.column = cause, line, column
+
+    def __str__(self) -> str:
+        return f"{self.filename}: {self.strerror}"
+
+
+def standard_input() -> IO[bytes]:
+    """Return standard input as a source. Raises OSError if it is closed."""
+    if sys.stdin is None:
+        raise TextFileError(_STANDARD_INPUT, "it is closed")
+    return sys.stdin.buffer
+
+
+def read_bytes(source: Source, limit: int = MAX_BYTES) -> bytes:
+    """Return the content of a file unchanged. Raises OSError."""
+    with _opened(source) as file:
+        data = file.read(limit + 1)
+    if len(data) > limit:
+        raise TextFileError(_name_of(source), f"it is larger than the limit of {_size(limit)}")
+    return data
+
+
+def read_text(source: Source, limit: int = MAX_BYTES) -> str:
+    """Return the text of a file, without trailing blank lines. Raises OSError."""
+    return trimmed(decode(read_bytes(source, limit), _name_of(source)))
+
+
+def read_pem(source: Source) -> bytes:
+    """Return a file of certificates or keys as ASCII. Raises OSError.
+
+    Tools put comments in any encoding around the PEM blocks, and concatenated files have a BOM
+    each. Neither is an error."""
+    data = read_bytes(source)
+    text = data.decode(encoding_of(data), "replace").replace(_BOM, "")
+    return trimmed(_with_line_feeds(text)).encode("ascii", "replace")
+
+
+def read_lines(source: Source, limit: int = MAX_BYTES) -> Iterator[tuple[int, str]]:
+    """Yield the number and the text of each line, without its line ending. `limit` applies to one
+    line. Raises OSError."""
+    name, splitter, number = _name_of(source), LineSplitter(), 0
+    with _opened(source) as file:
+        read = getattr(file, "read1", file.read)  # does not wait for a pipe to fill the chunk
+        while True:
+            chunk = read(_CHUNK_BYTES)
+            for line in splitter.feed(chunk):
+                number += 1
+                if cause := splitter.problem_in(line):
+                    raise TextFileError(name, cause, number)
+                yield number, line
+            if splitter.pending > limit:
+                raise TextFileError(name, f"it is longer than {_size(limit)}", number + 1)
+            if not chunk:
+                return
+
+
+def open_descriptor(path: str) -> int:
+    """Return a descriptor whose bytes can be fed to a `LineSplitter`. "-" is standard input.
+    Raises OSError."""
+    if path == "-":
+        return os.dup(standard_input().fileno())
+    return os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
+
+
+def encoding_of(data: bytes) -> str:
+    """Return the encoding that the first bytes of a text indicate."""
+    return next((name for name, start in _WIDE_ENCODINGS if start.match(data)), "utf-8")
+
+
+def decode(data: bytes, name: str) -> str:
+    """Return text without a BOM and with line feeds as line endings. Raises TextFileError."""
+    encoding = encoding_of(data)
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError as error:
+        before = _with_line_feeds(data[: error.start].decode(encoding).lstrip(_BOM))
+        line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
+        raise TextFileError(name, _not_text(encoding, data[error.start]), line, column) from None
+    if encoding != "utf-8" and "\0" in text:
+        raise TextFileError(name, "it is binary data, not text")
+    return _with_line_feeds(text.lstrip(_BOM))
+
+
+def trimmed(text: str) -> str:
+    """Return a text without its trailing blank lines. The last line keeps its line feed."""
+    end = text.find("\n", len(text.rstrip(" \t\n")))
+    return text if end < 0 else text[: end + 1]
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Return the values in a TOML text. Raises ValueError."""
+    import tomllib  # most commands read no TOML
+
+    if _LONG_TOML_KEY.search(text):
+        raise ValueError("a dotted key has more than 32 parts")
+    try:
+        return tomllib.loads(text)
+    except RecursionError:
+        raise ValueError("its values are nested too deeply") from None
+
+
+class LineSplitter:
+    """Decodes a stream chunk by chunk. A line that cannot be decoded does not affect the others:
+    check each line that you use with `problem_in`."""
+
+    def __init__(self) -> None:
+        self.pending = 0
+        """The number of characters in the unfinished line."""
+        self._parts: list[str] = []
+        self._start = b""
+        self._encoding = "utf-8"
+        self._decoder: io.IncrementalNewlineDecoder | None = None
+
+    def feed(self, chunk: bytes) -> list[str]:
+        """Return the lines that this chunk completes. An empty chunk ends the stream."""
+        is_last = not chunk
+        if self._decoder is None:
+            chunk = self._start = self._start + chunk
+            is_short_line = chunk.endswith(b"\n") and encoding_of(chunk) == "utf-8"
+            if len(chunk) < _SIGNATURE_BYTES and not is_last and not is_short_line:
+                return []
+            self._encoding = encoding_of(chunk)
+            errors = "surrogateescape" if self._encoding == "utf-8" else _MARK_ERRORS
+            decoder = codecs.getincrementaldecoder(self._encoding)(errors)
+            self._decoder = io.IncrementalNewlineDecoder(decoder, translate=True)
+        *lines, rest = self._decoder.decode(chunk, is_last).split("\n")
+        if lines:
+            lines[0] = "".join([*self._parts, lines[0]])
+            self._parts, self.pending = [], 0
+        self._parts.append(rest)
+        self.pending += len(rest)
+        if is_last and self.pending:
+            lines.append("".join(self._parts))
+        return [line.lstrip(_BOM) for line in lines]  # concatenated files have a BOM each
+
+    def problem_in(self, line: str) -> str:
+        """Return why a line could not be decoded, or "" if it could."""
+        found = None if line.isascii() else _UNDECODABLE.search(line)
+        return _not_text(self._encoding, ord(found[0]) & 0xFF) if found else ""
+
+
+def _mark_error(error: UnicodeError) -> tuple[str, int]:
+    """Leave a lone surrogate, as "surrogateescape" does, which only works for UTF-8."""
+    assert isinstance(error, UnicodeDecodeError)
+    return "\udcff", error.end
+
+
+_MARK_ERRORS: Final = "coord.mark"
+codecs.register_error(_MARK_ERRORS, _mark_error)
+
+
+def _not_text(encoding: str, byte: int) -> str:
+    if encoding != "utf-8":
+        return f"it starts as {encoding[:6].upper()} but is damaged or binary; save it as UTF-8"
+    return (
+        f"byte 0x{byte:02X} is not UTF-8; the file is probably in a legacy encoding such as"
+        " Windows-1252, so save it as UTF-8"
+    )
+
+
+def _with_line_feeds(text: str) -> str:
+    """Convert CRLF, and CR if the text has no other line endings."""
+    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
+
+
+def _opened(source: Source) -> AbstractContextManager[IO[bytes]]:
+    if not isinstance(source, str | os.PathLike):
+        return nullcontext(source)
+    try:
+        return open(source, "rb")
+    except ValueError as error:  # a NUL or a lone surrogate in the path
+        raise TextFileError(_name_of(source), f"the path is invalid: {error}") from None
+
+
+def _name_of(source: Source) -> str:
+    if isinstance(source, str | os.PathLike):
+        return os.fspath(source)
+    name = getattr(source, "name", None)
+    return name if isinstance(name, str) and name != "<stdin>" else _STANDARD_INPUT
+
+
+def _size(count: int) -> str:
+    return f"{count >> 20} MiB" if count >= 1 << 20 else f"{count >> 10} KiB"
