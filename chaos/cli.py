@@ -49,16 +49,16 @@ for command in (run, check, matrix, sim, selftest):
     command.register(app)
 
 
-def main() -> None:
+def main(name: str = "chaos") -> None:
     """Run the `chaos` command. A failure of the harness itself is not a verdict, so it exits with
     2."""
     take_interrupts()
-    sys.exit(_run())
+    sys.exit(_run(name))
 
 
-def _run() -> int:
+def _run(name: str) -> int:
     try:
-        return run_app(app, "chaos")
+        return run_app(app, name)
     except WrongUsageError as error:
         complain(str(error))
         return USAGE

@@ -35,6 +35,9 @@ MODULES: Final = {
     "digest": "digest",
     "whoami": "identity",
     "login": "identity",
+    "new": "new",
+    "demo": "demo",
+    "local": "local",
     "serve": "node",
     "dev": "node",
     "init": "init",
@@ -56,6 +59,7 @@ MODULES: Final = {
     "token": "token",
     "audit": "audit",
     "certificate": "init",
+    "chaos": "chaos",
 }
 """The module in `coord.cli` of each command and group, in the order of the help page."""
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections import defaultdict
 from collections.abc import Sequence
 
 import typer
@@ -11,11 +9,9 @@ import typer
 from coord.cli.exits import UNREACHABLE, CommandError
 from coord.cli.output import Column
 from coord.cli.remote import Remote, remote
-from coord.client import Client, NodeDigest
+from coord.client import NodeDigest
+from coord.client.digests import at_one_index, disagreement
 
-# Nodes that follow a busy leader are at one index only after several tries.
-TRIES = 10
-PAUSE_SECONDS = 0.2
 SHOWN = 16
 
 
@@ -40,27 +36,6 @@ async def compare(cli: Remote) -> None:
         raise CommandError(f"the states differ at index {differing[0]}")
     if equal is None:
         raise CommandError("the nodes did not reach one index; nothing can be said")
-
-
-async def at_one_index(client: Client) -> Sequence[NodeDigest]:
-    """Return the digests when all nodes that answer are at one index, or else those of the last
-    try."""
-    for attempt in range(TRIES):
-        if attempt:
-            await asyncio.sleep(PAUSE_SECONDS)
-        nodes = await client.cluster.digests()
-        answered = [node for node in nodes if node.error is None]
-        if len({node.applied_index for node in answered}) <= 1 or disagreement(answered):
-            break
-    return nodes
-
-
-def disagreement(nodes: Sequence[NodeDigest]) -> list[int]:
-    """Return the applied indexes at which two nodes have different states. There must be none."""
-    seen: dict[int, set[str]] = defaultdict(set)
-    for node in nodes:
-        seen[node.applied_index].add(node.digest)
-    return sorted(index for index, digests in seen.items() if len(digests) > 1)
 
 
 def show(cli: Remote, nodes: Sequence[NodeDigest], *, equal: bool | None) -> None:

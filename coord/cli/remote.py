@@ -184,6 +184,11 @@ def remote(app: typer.Typer, name: str) -> Callable[[Body[P]], Body[P]]:
     return register
 
 
+def output_of(ctx: typer.Context, output: Format | None) -> Output:
+    """Return the output of a command that has `-o` but none of the other common options."""
+    return Output(Common(output=output).over(ctx.obj or Common()).output or Format.TABLE)
+
+
 def group(name: str, summary: str) -> typer.Typer:
     """Make a group of commands, such as `coord task`."""
     return typer.Typer(

@@ -1,6 +1,6 @@
 """A cluster of real node processes on this machine, in the background.
 
-`scripts/cluster`, the demo, the integration tests and the chaos harness use it. The directory of a
+`coord local`, the demo, the integration tests and the chaos harness use it. The directory of a
 cluster holds everything that is known about it, so any later process can take it over."""
 
 from __future__ import annotations

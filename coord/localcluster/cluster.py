@@ -176,7 +176,7 @@ class LocalCluster:
         while (leader := self.leader()) is None:
             if time.monotonic() >= deadline:
                 raise LocalClusterError(
-                    f"no node has led for {timeout_ms} ms; look at 'scripts/cluster logs'"
+                    f"no node has led for {timeout_ms} ms; look at 'coord local logs'"
                 )
             time.sleep(POLL_SECONDS)
         return leader
@@ -305,7 +305,7 @@ class LocalCluster:
         found = state.load(self._state_file)
         if found is None:
             raise LocalClusterError(
-                f"there is no cluster in {self.directory}; create one with 'scripts/cluster up'"
+                f"there is no cluster in {self.directory}; create one with 'coord local up'"
             )
         return found
 
@@ -338,12 +338,12 @@ class LocalCluster:
             raise LocalClusterError(
                 f"{self.directory} holds a cluster of {count} nodes with base port {base}; "
                 "leave --nodes and --base-port out, or use another --dir, or remove this one "
-                "with 'scripts/cluster down --wipe'"
+                "with 'coord local down --wipe'"
             )
         if self._secure and not found.secure:
             raise LocalClusterError(
                 f"{self.directory} holds a cluster that is not secured; use another --dir, or "
-                "remove this one with 'scripts/cluster down --wipe'"
+                "remove this one with 'coord local down --wipe'"
             )
 
     @staticmethod

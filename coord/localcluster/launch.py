@@ -37,8 +37,10 @@ def write_config(
 
 
 def node_command(config: Path) -> list[str]:
-    """Return the command that runs a node with this configuration in the current interpreter."""
-    return [sys.executable, "-m", "coord.cli", "serve", "--config", str(config)]
+    """Return the command that runs a node with this configuration in the current interpreter.
+
+    -P keeps the working directory, where a user may have a `queue.py`, off the module path."""
+    return [sys.executable, "-P", "-m", "coord.cli", "serve", "--config", str(config)]
 
 
 def node_environment(environment: Mapping[str, str]) -> dict[str, str]:

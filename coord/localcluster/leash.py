@@ -27,7 +27,7 @@ class Leash:
 
     def __init__(self, directory: Path | None, removers: Sequence[Sequence[str]] = ()) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-m", "coord.localcluster.leash", str(directory or "-")],
+            [sys.executable, "-P", "-m", "coord.localcluster.leash", str(directory or "-")],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             start_new_session=True,

@@ -37,5 +37,5 @@ def leave(endpoints: Sequence[str], node_id: str, access: Access, timeout_ms: in
 
 def _client(endpoints: Sequence[str], access: Access, timeout_ms: int) -> Client:
     return Client(
-        endpoints, name="scripts/cluster", timeout_ms=timeout_ms, credentials=access.credentials
+        endpoints, name="coord local", timeout_ms=timeout_ms, credentials=access.credentials
     )

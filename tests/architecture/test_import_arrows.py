@@ -86,8 +86,12 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
         "coord.terminal",
     ),
+    "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
+        "chaos",
         "coord.client",
+        "coord.demo",
+        "coord.localcluster",
         "coord.node.config",
         "coord.node.dev",
         "coord.node.grpc_io",

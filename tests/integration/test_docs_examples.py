@@ -17,9 +17,9 @@ from agentnode import WorkflowFunction
 from coord.cli.workflow_graph import mermaid
 from coord.client import Budget, WorkflowNode
 from coord.client.workflows.convert import nodes_of
+from coord.demo.stdlib_report import workflow as report
 from coord.testing import LocalCluster
 from examples import evaluation, placement, planner, saga, try_confirm_cancel
-from examples.stdlib_report import workflow as report
 from examples.support import agents as support
 
 ROOT = Path(__file__).resolve().parents[2]

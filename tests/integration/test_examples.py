@@ -10,11 +10,11 @@ import pytest
 
 from agentnode import micro
 from coord.client import Budget, NodeState, OutputChunk, WorkflowFailedError
+from coord.demo.stdlib_report import workflow as report
+from coord.demo.stdlib_report.corpus import library_folder, list_modules
+from coord.demo.stdlib_report.single_process import compute_report
 from coord.testing import LocalCluster
 from examples import evaluation, placement, planner, saga, try_confirm_cancel
-from examples.stdlib_report import workflow as report
-from examples.stdlib_report.corpus import library_folder, list_modules
-from examples.stdlib_report.single_process import compute_report
 from examples.support import agents as service
 from examples.support.customers import PATIENCE_S, Report
 

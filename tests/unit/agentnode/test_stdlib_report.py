@@ -11,16 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from examples.stdlib_report.analysis import (
+from coord.demo.stdlib_report.analysis import (
     analyse_source,
     complexity,
     count_lines,
     imported_packages,
 )
-from examples.stdlib_report.corpus import Module, library_folder, list_modules
-from examples.stdlib_report.import_graph import cycles, importers, reachable
-from examples.stdlib_report.reduction import reduce_package, render_report
-from examples.stdlib_report.single_process import compute_report
+from coord.demo.stdlib_report.corpus import Module, library_folder, list_modules
+from coord.demo.stdlib_report.import_graph import cycles, importers, reachable
+from coord.demo.stdlib_report.reduction import reduce_package, render_report
+from coord.demo.stdlib_report.single_process import compute_report
 
 SMALL = b'''"""A module."""
 import os, json.decoder

@@ -124,7 +124,8 @@ def parameters_of(callback: Callable[..., Any]) -> dict[str, tuple[Any, type, bo
 
 
 ALL = sorted(walk(whole_app(), "coord"), key=lambda command: command.path)
-REMOTE = [command for command in ALL if command.path not in ALONE]
+LOCAL = {"new", "demo", "local", "chaos"}
+REMOTE = [one for one in ALL if one.path not in ALONE and one.words[0] not in LOCAL]
 by_path = pytest.mark.parametrize("command", ALL, ids=lambda c: c.path)
 by_remote_path = pytest.mark.parametrize("command", REMOTE, ids=lambda c: c.path)
 

@@ -217,7 +217,7 @@ def test_digest(
     equal: bool | None,
     words: str,
 ) -> None:
-    monkeypatch.setattr("coord.cli.digest.PAUSE_SECONDS", 0)
+    monkeypatch.setattr("coord.client.digests.PAUSE_SECONDS", 0)
     cli.client.replies["cluster.digests"] = nodes
     result = cli("digest", "-o", "json")
     assert (result.code, result.json["equal"]) == (code, equal)
@@ -227,7 +227,7 @@ def test_digest(
 
 
 def test_digest_waits_for_a_node_that_lags(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("coord.cli.digest.PAUSE_SECONDS", 0)
+    monkeypatch.setattr("coord.client.digests.PAUSE_SECONDS", 0)
     index = iter([3, 4, 5])
     cli.client.replies["cluster.digests"] = lambda: [make_digest(1), make_digest(2, next(index))]
     assert cli("digest").code == 0

@@ -1,14 +1,16 @@
-"""The commands of scripts/cluster, with stand-in nodes."""
+"""The commands of `coord local`, with stand-in nodes."""
 
 from __future__ import annotations
 
+import json
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
-from coord.localcluster import LocalCluster, __main__, free_base_port, launch
+from coord.cli.main import main
+from coord.localcluster import LocalCluster, free_base_port, launch
 from tests.support import fake_node
 
 Run = Callable[..., tuple[int, str, str]]
@@ -24,10 +26,10 @@ def run(
     )
 
     def call(*arguments: str) -> tuple[int, str, str]:
-        monkeypatch.setattr(sys, "argv", ["cluster", *arguments, "--dir", str(directory)])
+        monkeypatch.setattr(sys, "argv", ["coord", "local", *arguments, "--dir", str(directory)])
         code = 0
         try:
-            __main__.main()
+            main()
         except SystemExit as end:
             code = int(end.code or 0)
         out, err = capsys.readouterr()
@@ -51,7 +53,14 @@ def test_a_clusters_life(run: Run) -> None:
     rows = [line.split() for line in run("status")[1].splitlines()]
     assert rows[0][:3] == ["NODE", "STATE", "ROLE"]
     assert [row[:3] for row in rows[1:]] == [["n1", "running", "leader"], ["n2", "down", "-"]]
+    nodes = json.loads(run("status", "-o", "json")[1])["nodes"]
+    assert [(node["id"], node["state"]) for node in nodes] == [("n1", "running"), ("n2", "down")]
     assert run("start") == (0, "started n2\n", "")
+    assert json.loads(run("up", "-o", "json")[1]) == {
+        "started": [],
+        "endpoints": endpoints.split(","),
+        "credentials": None,
+    }
     assert run("start") == (0, "already running\n", "")
     assert run("pause", "n1") == (0, "paused n1\n", "")
     assert run("resume", "n1") == (0, "resumed n1\n", "")
@@ -87,9 +96,11 @@ def test_a_directory_that_cannot_be_made_is_named(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "file").write_text("x")
-    monkeypatch.setattr(sys, "argv", ["cluster", "up", "--dir", str(tmp_path / "file" / "c")])
+    monkeypatch.setattr(
+        sys, "argv", ["coord", "local", "up", "--dir", str(tmp_path / "file" / "c")]
+    )
     with pytest.raises(SystemExit) as end:
-        __main__.main()
+        main()
     assert end.value.code == 1
     assert capsys.readouterr().err.startswith(f"error: {tmp_path}/file")
 

@@ -7,8 +7,8 @@ from enum import Enum
 
 import pytest
 
-from scripts.lib.demo_probe import longest_gap_ms
-from scripts.lib.demo_verdict import Counts, Verdict, compare_digests, count_tasks
+from coord.demo.probe import longest_gap_ms
+from coord.demo.verdict import Counts, Verdict, compare_digests, count_tasks
 
 
 class State(Enum):

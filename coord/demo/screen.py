@@ -12,7 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from coord.client import NodeState, Workflow
-from scripts.lib.demo_verdict import Verdict
+from coord.demo.verdict import Verdict
 
 STAGES = ("analyse", "reduce", "report")
 
@@ -20,8 +20,8 @@ STAGES = ("analyse", "reduce", "report")
 class Screen:
     """The screen. Use it as a context manager. `say` may be called at any time."""
 
-    def __init__(self) -> None:
-        self.console = Console(highlight=False, soft_wrap=True)
+    def __init__(self, *, stderr: bool = False) -> None:
+        self.console = Console(stderr=stderr, highlight=False, soft_wrap=True)
         self._begun = time.monotonic()
         self._bars: dict[str, TaskID] = {}
         self._progress = Progress(

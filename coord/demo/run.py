@@ -7,26 +7,22 @@ the records of the cluster, and compares the report with one that it computes in
 
 from __future__ import annotations
 
-import argparse
 import asyncio
-import json
-import signal
-import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from coord.cli.digest import at_one_index
 from coord.client import Client, CoordError, WorkflowFailedError
+from coord.client.digests import at_one_index
+from coord.demo.probe import WriteProbe, longest_gap_ms
+from coord.demo.screen import Screen
+from coord.demo.stdlib_report.corpus import library_folder, list_modules
+from coord.demo.stdlib_report.single_process import compute_report
+from coord.demo.stdlib_report.workflow import agent, stdlib_report
+from coord.demo.verdict import Verdict, compare_digests, count_tasks
 from coord.localcluster import LocalClusterError
-from examples.playground import ROOT, Playground, playground
-from examples.stdlib_report.corpus import library_folder, list_modules
-from examples.stdlib_report.single_process import compute_report
-from examples.stdlib_report.workflow import agent, stdlib_report
-from scripts.lib.demo_probe import WriteProbe, longest_gap_ms
-from scripts.lib.demo_screen import Screen
-from scripts.lib.demo_verdict import Verdict, compare_digests, count_tasks
+from coord.localcluster.playground import Playground, playground
 
 LONGEST_SECONDS = 180
 WORKFLOW = "report"
@@ -36,6 +32,19 @@ SINGLE_TASKS = 3  # beside those of the maps: find, group and report
 
 class DemoError(Exception):
     """A demo that could not be carried out. The text says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The options of `coord demo`."""
+
+    nodes: int
+    agents: int
+    modules: int
+    kill: bool
+    secure: bool
+    keep: bool
+    report: Path
 
 
 @dataclass(slots=True)
@@ -170,75 +179,23 @@ async def _cancel(*tasks: asyncio.Task[None]) -> None:
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-def main() -> int:
-    options = parse_arguments()
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.default_int_handler)
-    try:
-        with Screen() as screen:
-            verdict = run_demo(options, screen)
-    except (DemoError, LocalClusterError, WorkflowFailedError, CoordError) as error:
-        sys.stderr.write(f"demo: {error}\n")
-        return 1
-    except KeyboardInterrupt:
-        sys.stderr.write("demo: interrupted; everything was stopped and removed\n")
-        return 130
-    screen.verdict(verdict)
-    if options.json:
-        options.json.write_text(json.dumps(verdict.as_json(), indent=2) + "\n", encoding="utf-8")
-    return 0 if verdict.holds else 1
+def run_demo(options: Options, screen: Screen) -> Verdict:
+    """Start everything and run the demo. Leave nothing behind, unless asked to.
 
-
-def run_demo(options: argparse.Namespace, screen: Screen) -> Verdict:
-    """Start everything and run the demo. Leave nothing behind, unless asked to."""
+    Raises DemoError."""
     options.report.parent.mkdir(parents=True, exist_ok=True)
     options.report.unlink(missing_ok=True)
-    with playground(
-        "examples.stdlib_report.workflow",
-        *("--slots", "2"),
-        agents=options.agents,
-        nodes=options.nodes,
-        secure=options.secure,
-        keep=options.keep,
-        say=screen.say,
-    ) as place:
-        demo = Demo(place, screen, options.report.absolute())
-        return asyncio.run(demo.run(options.modules, kill=options.kill))
-
-
-def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/demo", description=__doc__.split("\n")[0])
-    parser.add_argument("--nodes", type=between(1, 9), default=3, help="default 3")
-    parser.add_argument("--agents", type=between(1, 64), default=4, help="default 4")
-    parser.add_argument(
-        "--modules", type=between(0, 100_000), default=0, help="so many modules only; 0 = all"
-    )
-    parser.add_argument("--no-kill", dest="kill", action="store_false", help="kill nothing")
-    parser.add_argument("--secure", action="store_true", help="with TLS, credentials and rules")
-    parser.add_argument("--keep", action="store_true", help="leave the cluster running")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="write the verdict to FILE")
-    parser.add_argument(
-        "--report",
-        type=Path,
-        metavar="FILE",
-        default=ROOT / "out" / "stdlib_report.md",
-        help="where the report goes (default out/stdlib_report.md)",
-    )
-    options = parser.parse_args()
-    if options.kill and options.nodes < 3:
-        parser.error("with fewer than 3 nodes nothing survives the leader; add --no-kill")
-    return options
-
-
-def between(low: int, high: int) -> Callable[[str], int]:
-    def whole_number(text: str) -> int:
-        value = int(text)
-        if not low <= value <= high:
-            raise argparse.ArgumentTypeError(f"must be {low} to {high}, not {value}")
-        return value
-
-    return whole_number
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    try:
+        with playground(
+            "coord.demo.stdlib_report.workflow",
+            *("--slots", "2"),
+            agents=options.agents,
+            nodes=options.nodes,
+            secure=options.secure,
+            keep=options.keep,
+            say=screen.say,
+        ) as place:
+            demo = Demo(place, screen, options.report.absolute())
+            return asyncio.run(demo.run(options.modules, kill=options.kill))
+    except (LocalClusterError, WorkflowFailedError, CoordError) as error:
+        raise DemoError(str(error)) from error

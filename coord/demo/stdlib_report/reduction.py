@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from examples.stdlib_report.analysis import Figures
-from examples.stdlib_report.import_graph import Graph, cycles, importers, reachable
+from coord.demo.stdlib_report.analysis import Figures
+from coord.demo.stdlib_report.import_graph import Graph, cycles, importers, reachable
 
 Summary = dict[str, Any]
 

@@ -1,6 +1,6 @@
 """The same report without a cluster: the reference that the agents' work is compared with.
 
-`python -m examples.stdlib_report.single_process [FILE]` writes it to a file or prints it."""
+`python -m coord.demo.stdlib_report.single_process [FILE]` writes it to a file or prints it."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 
-from examples.stdlib_report.analysis import Figures, analyse_source
-from examples.stdlib_report.corpus import Module, library_folder, list_modules
-from examples.stdlib_report.reduction import reduce_package, render_report
+from coord.demo.stdlib_report.analysis import Figures, analyse_source
+from coord.demo.stdlib_report.corpus import Module, library_folder, list_modules
+from coord.demo.stdlib_report.reduction import reduce_package, render_report
 
 
 def compute_report(folder: Path, modules: Sequence[Module]) -> str:

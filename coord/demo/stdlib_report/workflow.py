@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Any
 
 from agentnode import Agent, Node, Result, Results, minutes
-from examples.stdlib_report.analysis import Figures, analyse_source
-from examples.stdlib_report.corpus import Module, library_folder, list_modules
-from examples.stdlib_report.reduction import Summary, reduce_package, render_report
+from coord.demo.stdlib_report.analysis import Figures, analyse_source
+from coord.demo.stdlib_report.corpus import Module, library_folder, list_modules
+from coord.demo.stdlib_report.reduction import Summary, reduce_package, render_report
 
 agent = Agent(queue="stdlib")
 

@@ -1,0 +1,279 @@
+"""`coord local`: a cluster that runs in the background on this machine."""
+
+from __future__ import annotations
+
+import inspect
+import shlex
+import time
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Concatenate, ParamSpec
+
+import typer
+
+from coord.cli.exits import INTERRUPTED, REFUSED
+from coord.cli.output import Column, Format, Output, note
+from coord.cli.remote import OutputOption, group, output_of
+from coord.localcluster.cluster import (
+    DEFAULT_BASE_PORT,
+    DEFAULT_NODES,
+    LocalCluster,
+    default_directory,
+)
+from coord.localcluster.errors import LocalClusterError
+from coord.localcluster.state import MAX_NODES
+from coord.terminal.entry import complain
+from coord.terminal.help import PlainCommand
+from coord.terminal.interrupts import take_interrupts
+from coord.terminal.options import whole
+from coord.terminal.text import printable
+
+app = group("local", "Run a cluster in the background on this machine.")
+
+Directory = Annotated[
+    Path | None,
+    typer.Option(
+        "--dir",
+        metavar="DIR",
+        help="Directory for the cluster's data, logs and configuration.",
+        show_default="coord/cluster in $XDG_STATE_HOME, or in ~/.local/state",
+    ),
+]
+NodeId = Annotated[str, typer.Argument(metavar="NODE", help="Node id, such as n1.")]
+SomeNode = Annotated[str, typer.Argument(metavar="[NODE]", help="Node id. Default: all nodes.")]
+
+
+@dataclass(frozen=True, slots=True)
+class Local:
+    """The first argument of a command's body: the cluster's directory, and the output."""
+
+    directory: Path
+    out: Output
+
+    @property
+    def cluster(self) -> LocalCluster:
+        return LocalCluster(self.directory)
+
+    def report(self, facts: Mapping[str, Any], *lines: str) -> None:
+        """Print the result: `facts` as JSON, or else `lines`, unwrapped so that a shell can use
+        them."""
+        if self.out.is_json:
+            self.out.json(facts)
+            return
+        for line in lines:
+            typer.echo(printable(line))
+
+
+P = ParamSpec("P")
+
+
+def command(body: Callable[Concatenate[Local, P], None]) -> None:
+    """Register a command, and add `--dir` and `-o` to its own parameters."""
+
+    def run(ctx: typer.Context, directory: Path | None, output: Format | None, **own: Any) -> None:
+        take_interrupts()
+        call: Callable[..., None] = body
+        try:
+            call(Local(directory or default_directory(), output_of(ctx, output)), **own)
+        except LocalClusterError as error:
+            first, *log_lines = str(error).splitlines()
+            complain(first)
+            for line in log_lines:
+                note(line)
+            raise typer.Exit(REFUSED) from None
+        except KeyboardInterrupt:
+            note("interrupted")
+            raise typer.Exit(INTERRUPTED) from None
+
+    kind = inspect.Parameter.KEYWORD_ONLY
+    _, *own = inspect.signature(body, eval_str=True).parameters.values()
+    parameters = [
+        inspect.Parameter("ctx", kind, annotation=typer.Context),
+        *(parameter.replace(kind=kind) for parameter in own),
+        inspect.Parameter("directory", kind, default=None, annotation=Directory),
+        inspect.Parameter("output", kind, default=None, annotation=OutputOption),
+    ]
+    vars(run)["__signature__"] = inspect.Signature(parameters)
+    run.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
+    run.__doc__ = body.__doc__
+    app.command(body.__name__, cls=PlainCommand)(run)
+
+
+@command
+def up(
+    local: Local,
+    nodes: Annotated[
+        int | None,
+        whole(
+            "--nodes",
+            low=1,
+            high=MAX_NODES,
+            help="Number of nodes.",
+            show_default=str(DEFAULT_NODES),
+        ),
+    ] = None,
+    base_port: Annotated[
+        int | None,
+        whole(
+            "--base-port",
+            low=1,
+            high=65_535,
+            metavar="PORT",
+            help="Client port of the first node. The other nodes use the following ports.",
+            show_default=str(DEFAULT_BASE_PORT),
+        ),
+    ] = None,
+    secure: Annotated[
+        bool, typer.Option("--secure", help="Enable TLS, authentication and access control.")
+    ] = False,
+) -> None:
+    """Create the cluster if necessary, start it, and wait until it has a leader."""
+    cluster = LocalCluster(local.directory, nodes, base_port, secure=secure)
+    begun = time.monotonic()
+    started = cluster.up()
+    serving = f"started {', '.join(started)}; a leader serves after {_seconds_since(begun)} s"
+    lines = [serving if started else "already up", _export(cluster.endpoints)]
+    file = cluster.credentials_file
+    if file is not None:
+        lines.append(f"export COORD_CREDENTIALS={shlex.quote(str(file))}")
+    facts = {"started": started, "endpoints": cluster.endpoints, "credentials": file and str(file)}
+    local.report(facts, *lines)
+
+
+@command
+def down(
+    local: Local,
+    wipe: Annotated[bool, typer.Option("--wipe", help="Also delete the data.")] = False,
+) -> None:
+    """Stop all nodes. The data stays unless --wipe is given."""
+    stopped = local.cluster.down(wipe=wipe)
+    line = f"stopped {', '.join(stopped)}" if stopped else "nothing was running"
+    local.report({"stopped": stopped}, line)
+
+
+@command
+def status(local: Local) -> None:
+    """Show every node and its process."""
+    rows = [
+        {
+            "id": node.node_id,
+            "state": node.state.value,
+            "role": node.role or None,
+            "term": node.term if node.role else None,
+            "applied_index": node.applied_index if node.role else None,
+            "pid": node.pid or None,
+            "address": node.client_address,
+            "peer_address": node.peer_address,
+        }
+        for node in local.cluster.status()
+    ]
+    if local.out.is_json:
+        local.out.json({"nodes": rows})
+        return
+    local.out.table(
+        ("node", "state", "role", "term", "applied", Column("pid", rank=1), "clients", "peers"),
+        [["" if cell is None else cell for cell in row.values()] for row in rows],
+    )
+
+
+@command
+def kill(local: Local, node: NodeId) -> None:
+    """Kill a node with SIGKILL."""
+    local.cluster.kill(node)
+    local.report({"killed": [node]}, f"killed {node}")
+
+
+@command
+def stop(local: Local, node: NodeId) -> None:
+    """Stop a node with SIGTERM, and wait until it has shut down."""
+    local.cluster.stop(node)
+    local.report({"stopped": [node]}, f"stopped {node}")
+
+
+@command
+def pause(local: Local, node: NodeId) -> None:
+    """Pause a node with SIGSTOP. Its connections stay open."""
+    local.cluster.pause(node)
+    local.report({"paused": [node]}, f"paused {node}")
+
+
+@command
+def resume(local: Local, node: NodeId) -> None:
+    """Resume a paused node with SIGCONT."""
+    local.cluster.resume(node)
+    local.report({"resumed": [node]}, f"resumed {node}")
+
+
+@command
+def start(local: Local, node: SomeNode = "") -> None:
+    """Start a node, or all nodes that are down."""
+    started = local.cluster.start(node or None)
+    line = f"started {', '.join(started)}" if started else "already running"
+    local.report({"started": started}, line)
+
+
+@command
+def add(local: Local) -> None:
+    """Add a node, and wait until it has caught up and votes."""
+    begun = time.monotonic()
+    node = local.cluster.add()
+    addresses = local.cluster.endpoints
+    line = f"added {node}; it votes after {_seconds_since(begun)} s"
+    local.report({"added": [node], "endpoints": addresses}, line, _export(addresses))
+
+
+@command
+def remove(local: Local, node: NodeId) -> None:
+    """Remove a node from the cluster, whether it is up or down, and delete its data."""
+    local.cluster.remove(node)
+    local.report({"removed": [node]}, f"removed {node}")
+
+
+@command
+def restart(local: Local, node: SomeNode = "") -> None:
+    """Restart a node gracefully, or all nodes one after another."""
+    local.cluster.restart(node or None)
+    restarted = [node] if node else local.cluster.node_ids
+    local.report({"restarted": restarted}, f"restarted {node or 'all nodes'}")
+
+
+@command
+def logs(
+    local: Local,
+    node: SomeNode = "",
+    lines: Annotated[
+        int, whole("-n", "--lines", low=1, high=1_000_000, help="Number of lines per node.")
+    ] = 50,
+) -> None:
+    """Print the last log lines of a node, or of all nodes."""
+    names = [node] if node else local.cluster.node_ids
+    found = {name: local.cluster.logs(name, lines) for name in names}
+    shown = [
+        f"{name}: {line}" if len(names) > 1 else line for name in names for line in found[name]
+    ]
+    local.report({"logs": found}, *shown)
+
+
+@command
+def endpoints(local: Local) -> None:
+    """Print the client addresses, in the format of COORD_ENDPOINTS."""
+    addresses = local.cluster.endpoints
+    local.report({"endpoints": addresses}, ",".join(addresses))
+
+
+@command
+def credentials(local: Local) -> None:
+    """Print the path of the administrator's credentials file, for COORD_CREDENTIALS."""
+    file = local.cluster.credentials_file
+    if file is None:
+        raise LocalClusterError("the cluster is not secured: it needs no credentials")
+    local.report({"credentials": str(file)}, str(file))
+
+
+def _export(addresses: Iterable[str]) -> str:
+    return f"export COORD_ENDPOINTS={','.join(addresses)}"
+
+
+def _seconds_since(begun: float) -> str:
+    return f"{time.monotonic() - begun:.1f}"

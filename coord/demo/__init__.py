@@ -1,0 +1,1 @@
+"""`coord demo`: agents analyse the standard library while the cluster loses its leader."""

@@ -1,0 +1,77 @@
+"""`coord new`, and the commands that replace the scripts of a checkout."""
+
+from __future__ import annotations
+
+import runpy
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from coord.cli import new
+from tests.support.cli import Cli
+
+
+@pytest.fixture
+def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Cli:
+    return Cli(monkeypatch, capsys)
+
+
+@pytest.mark.slow
+def test_the_tests_of_a_new_project_pass_with_plain_pytest(cli: Cli, tmp_path: Path) -> None:
+    project = tmp_path / "new" / "my agent"
+    assert f"cd '{project}'" in cli("new", str(project)).out
+    done = subprocess.run(
+        [sys.executable, "-P", "-m", "pytest", "-q", "-W", "error", "--disable-plugin-autoload"],
+        cwd=project,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert "2 passed" in done.stdout, done.stdout + done.stderr
+
+
+def test_other_files_in_the_directory_stay(cli: Cli, tmp_path: Path) -> None:
+    (tmp_path / "notes.txt").write_text("mine")
+    assert cli("-o", "json", "new", str(tmp_path)).json["files"] == list(new.FILES)
+    assert {path.name for path in tmp_path.iterdir()} == {"notes.txt", *new.FILES}
+
+
+@pytest.mark.parametrize("name", new.FILES)
+def test_no_file_is_overwritten(cli: Cli, tmp_path: Path, name: str) -> None:
+    (tmp_path / name).write_text("mine")
+    result = cli("new", str(tmp_path))
+    assert (result.code, f"already contains {name}" in result.err) == (1, True)
+    assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [(name, "mine")]
+    assert "is not a directory" in cli("new", str(tmp_path / name)).err
+
+
+def test_a_dangling_link_is_not_followed(cli: Cli, tmp_path: Path) -> None:
+    (tmp_path / "agent.py").symlink_to(tmp_path / "elsewhere")
+    assert cli("new", str(tmp_path)).code == 1
+    assert not (tmp_path / "elsewhere").exists()
+
+
+def test_a_failed_write_leaves_no_files(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(new, "FILES", (*new.FILES, "missing/file"))
+    assert cli("new", str(tmp_path)).code == 1
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_coord_chaos_passes_its_arguments_to_chaos(cli: Cli) -> None:
+    assert cli("chaos", "--help").out.startswith("Usage: coord chaos [OPTIONS] COMMAND")
+    assert "--seed" in cli("chaos", "sim", "--help").out
+    result = cli("chaos", "sim", "--nonsense")
+    assert (result.code, "see 'coord chaos sim --help'" in result.err) == (2, True)
+
+
+def test_the_localcluster_module_still_runs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(sys, "argv", ["localcluster", "status", "--dir", str(tmp_path)])
+    with pytest.raises(SystemExit, match="1"):
+        runpy.run_module("coord.localcluster", run_name="__main__")
+    assert "create one with 'coord local up'" in capsys.readouterr().err
