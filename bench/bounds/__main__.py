@@ -1,7 +1,4 @@
-"""Write the tables of docs/reference/limits.md: `python -m bench.bounds`.
-
-The limits come from the code. The times are measured on this machine, which should be idle.
-"""
+"""Write docs/reference/request-times.md: `python -m bench.bounds`. Run it on an idle machine."""
 
 from __future__ import annotations
 
@@ -10,11 +7,11 @@ from pathlib import Path
 from rich.console import Console
 
 from bench.bounds.measure import measure_all
-from bench.bounds.page import rewritten
+from bench.bounds.page import page
 from bench.bounds.world import World
 from bench.scenarios.bounds import KEYS, ROUNDS
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "limits.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "request-times.md"
 
 
 def main() -> None:
@@ -23,7 +20,7 @@ def main() -> None:
     for one in measure_all(World(KEYS), ROUNDS):
         times.append(one)
         console.print(f"{one.name}: {one.median_ms:.1f} ms")
-    PAGE.write_text(rewritten(PAGE.read_text(encoding="utf-8"), times), encoding="utf-8")
+    PAGE.write_text(page(times), encoding="utf-8")
 
 
 if __name__ == "__main__":

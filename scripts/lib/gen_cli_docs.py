@@ -1,31 +1,45 @@
-"""The generator of the command reference at the end of docs/reference/cli.md. It reads the commands
-themselves.
-
-With --verify, it only says whether the file is up to date."""
+"""Generate docs/reference/cli.md from the commands and their help texts."""
 
 from __future__ import annotations
 
 import inspect
-import sys
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Annotated, Any, get_args, get_origin
 
 import typer
 from typer.models import ArgumentInfo, OptionInfo
 
 from coord.cli.app import whole_app
+from coord.cli.remote import (
+    CredentialsOption,
+    EndpointsOption,
+    NamespaceOption,
+    OutputOption,
+    TimeoutOption,
+    TokenOption,
+)
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "cli.md"
-HEADING = "## Reference\n"
-COMMON = {"endpoints", "output", "timeout_ms"}
+INTRODUCTION = """\
+# Command reference
+
+Every `coord` command and its options. Start with the [command line guide](../guides/cli.md).
+Global options, output formats and exit codes are in
+[Command line conventions](cli-conventions.md).
+"""
+# The global options, which cli-conventions.md describes once.
+COMMON = (
+    EndpointsOption,
+    OutputOption,
+    TimeoutOption,
+    TokenOption,
+    CredentialsOption,
+    NamespaceOption,
+)
 
 
-def page(current: str) -> str:
-    """Return the page with its reference as it should be."""
-    written = current.partition(HEADING)[0].rstrip("\n")
+def page() -> str:
     sections = [text for _, text in sorted(_sections(whole_app(), "coord"))]
-    return f"{written}\n\n{HEADING}\n" + "\n".join(sections)
+    return "\n".join([INTRODUCTION, *sections])
 
 
 def _sections(group: typer.Typer, name: str) -> Iterator[tuple[str, str]]:
@@ -42,7 +56,7 @@ def _sections(group: typer.Typer, name: str) -> Iterator[tuple[str, str]]:
 def _section(callback: Callable[..., Any] | None, path: str) -> str:
     assert callback is not None
     found = inspect.signature(callback, eval_str=True).parameters.values()
-    own = [p for p in found if p.name not in COMMON and get_origin(p.annotation) is Annotated]
+    own = [p for p in found if p.annotation not in COMMON and get_origin(p.annotation) is Annotated]
     arguments = [p for p in own if isinstance(_info(p), ArgumentInfo)]
     options = [p for p in own if isinstance(_info(p), OptionInfo)]
     usage = " ".join(
@@ -52,10 +66,10 @@ def _section(callback: Callable[..., Any] | None, path: str) -> str:
             *(str(_info(p).metavar or p.name.upper()) for p in arguments),
         ]
     )
-    lines = [f"### `{path}`", "", f"`{usage}`", ""]
+    lines = [f"## `{path}`", "", f"`{usage}`", ""]
     lines += [_paragraphs(inspect.getdoc(callback) or ""), ""]
     if options:
-        lines += ["| option | meaning |", "| --- | --- |"]
+        lines += ["| Option | Description |", "| --- | --- |"]
         lines += [
             f"| `{_option(p)}` | {_cell(_info(p).help or '')}{_default(p)} |" for p in options
         ]
@@ -97,20 +111,3 @@ def _paragraphs(text: str) -> str:
 
 def _cell(text: str) -> str:
     return " ".join(text.split()).replace("|", "\\|")
-
-
-def main() -> int:
-    current = PAGE.read_text(encoding="utf-8")
-    wanted = page(current)
-    if "--verify" in sys.argv[1:]:
-        if current != wanted:
-            sys.stderr.write(
-                "docs/reference/cli.md is out of date; run scripts/lib/gen_cli_docs.py\n"
-            )
-        return int(current != wanted)
-    PAGE.write_text(wanted, encoding="utf-8")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,18 +1,13 @@
-"""The generator of the reference at the end of docs/reference/client.md. It reads the
-docstrings of the client.
-
-With --verify, it only says whether the file is up to date."""
+"""Generate docs/reference/client.md from the signatures and docstrings of the client."""
 
 from __future__ import annotations
 
 import inspect
 import re
-import sys
 import textwrap
 from collections.abc import Callable, Iterator
 from dataclasses import is_dataclass
 from enum import Enum
-from pathlib import Path
 from typing import Any
 
 import coord.client
@@ -21,8 +16,12 @@ from coord.client.tasks.tasks import Tasks
 from coord.client.tasks.work import Work
 from coord.client.transport import errors
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "client.md"
-HEADING = "## Reference\n"
+INTRODUCTION = """\
+# Client reference
+
+Every method, type and exception of `coord.client`. Start with the
+[client guide](../guides/client.md).
+"""
 LINE = 96
 
 
@@ -40,12 +39,9 @@ def _services() -> dict[str, type]:
 SERVICES = _services()
 
 
-def page(current: str) -> str:
-    """Return the page with its reference as it should be."""
-    written = current.partition(HEADING)[0].rstrip("\n")
-    parts = [_service(name, kind) for name, kind in SERVICES.items()]
-    parts += [_values(), _errors()]
-    return f"{written}\n\n{HEADING}\n" + "\n".join(parts)
+def page() -> str:
+    services = [_service(name, kind) for name, kind in SERVICES.items()]
+    return "\n".join([INTRODUCTION, *services, _values(), _errors()])
 
 
 def methods_of(kind: type) -> Iterator[tuple[str, Callable[..., Any], bool]]:
@@ -63,12 +59,12 @@ def methods_of(kind: type) -> Iterator[tuple[str, Callable[..., Any], bool]]:
 
 
 def _service(name: str, kind: type) -> str:
-    lines = [f"### `{name}`", "", _text(inspect.getdoc(kind)), ""]
+    lines = [f"## `{name}`", "", _text(inspect.getdoc(kind)), ""]
     if kind is Client:
         lines += [_code(_signature("Client", kind.__init__)), ""]
     for method, function, is_property in methods_of(kind):
         path = f"{'client' if kind is Client else name}.{method}"
-        lines += [f"#### `{path}`", ""]
+        lines += [f"### `{path}`", ""]
         if not is_property:
             lines += [_code(_signature(path, function)), ""]
         lines += [_text(inspect.getdoc(function)), ""]
@@ -111,16 +107,14 @@ def _result(annotation: Any) -> str:
 
 
 def _values() -> str:
-    lines = ["### Values", "", "What calls take and return. Everything can be imported from "]
-    lines[-1] += "`coord.client`."
-    lines.append("")
+    lines = ["## Types", "", "Arguments and return values. Import them from `coord.client`.", ""]
     for name in sorted(coord.client.__all__):
         kind = getattr(coord.client, name)
         if not inspect.isclass(kind) or issubclass(kind, errors.CoordError):
             continue
         if kind in SERVICES.values():
             continue
-        lines += [f"#### `{name}`", "", _text(inspect.getdoc(kind)), "", _code(_fields(kind)), ""]
+        lines += [f"### `{name}`", "", _text(inspect.getdoc(kind)), "", _code(_fields(kind)), ""]
     return "\n".join(lines)
 
 
@@ -139,11 +133,11 @@ def _errors() -> str:
     for reason, (kind, _) in errors.REASONS.items():
         reasons.setdefault(kind.__name__, []).append(f"`{reason}`")
     lines = [
-        "### Errors",
+        "## Errors",
         "",
         _text(inspect.getdoc(errors.CoordError)),
         "",
-        "| error | did it happen? | meaning | reasons |",
+        "| Exception | Took effect? | Description | Reasons |",
         "| --- | --- | --- | --- |",
     ]
     for name in sorted(coord.client.__all__):
@@ -152,7 +146,7 @@ def _errors() -> str:
             continue
         if kind is errors.CoordError:
             continue
-        certain = "no" if issubclass(kind, errors.DefiniteError) else "perhaps"
+        certain = "no" if issubclass(kind, errors.DefiniteError) else "unknown"
         meaning = " ".join((inspect.getdoc(kind) or "").split())
         lines.append(f"| `{name}` | {certain} | {meaning} | {', '.join(reasons.get(name, []))} |")
     return "\n".join([*lines, ""])
@@ -171,18 +165,3 @@ def _text(doc: str | None) -> str:
         else:
             parts.append(" ".join(part.split()))
     return "\n\n".join(parts)
-
-
-def main() -> int:
-    current = PAGE.read_text(encoding="utf-8")
-    wanted = page(current)
-    if "--verify" in sys.argv[1:]:
-        if current != wanted:
-            sys.stderr.write("docs/reference/client.md is out of date; run scripts/gen_docs\n")
-        return int(current != wanted)
-    PAGE.write_text(wanted, encoding="utf-8")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,27 +1,24 @@
-"""The generator of the table of settings at the end of docs/reference/configuration.md. It
-reads the settings themselves.
-
-With --verify, it only says whether the file is up to date."""
+"""Generate docs/reference/configuration.md from the fields of `ServerConfig`."""
 
 from __future__ import annotations
 
-import sys
-from pathlib import Path
 from typing import Any
 
 from coord.node.config import ServerConfig
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference" / "configuration.md"
-HEADING = "## Settings\n"
+INTRODUCTION = """\
+# Node settings
+
+Every setting of `coord serve`. [Running a cluster](../operations/cluster.md#configure-a-node)
+explains how to set them with flags, environment variables or a TOML file.
+"""
 UNITS = {"_ms": "milliseconds", "_bytes": "bytes"}
 
 
-def page(current: str) -> str:
-    """Return the page with its table as it should be."""
-    written = current.partition(HEADING)[0].rstrip("\n")
+def page() -> str:
     rows = [_row(name, field) for name, field in ServerConfig.model_fields.items()]
-    head = ["| setting | default | allowed | meaning |", "| --- | --- | --- | --- |"]
-    return f"{written}\n\n{HEADING}\n" + "\n".join([*head, *rows]) + "\n"
+    head = ["| Setting | Default | Allowed values | Description |", "| --- | --- | --- | --- |"]
+    return "\n".join([INTRODUCTION, *head, *rows]) + "\n"
 
 
 def meaning_of(field: Any) -> str:
@@ -38,6 +35,8 @@ def _row(name: str, field: Any) -> str:
 def _default(name: str, value: Any) -> str:
     if value in {None, ""} or value == ():
         return "none"
+    if isinstance(value, tuple):
+        return f"`{','.join(value)}`"
     if isinstance(value, bool):
         return f"`{str(value).lower()}`"
     if isinstance(value, int):
@@ -60,20 +59,3 @@ def _allowed(name: str, field: Any) -> str:
         return str(field.description or "")
     unit = next((unit for end, unit in UNITS.items() if name.endswith(end)), "")
     return f"{bounds['Ge'].ge:,} to {bounds['Le'].le:,} {unit}".strip()
-
-
-def main() -> int:
-    current = PAGE.read_text(encoding="utf-8")
-    wanted = page(current)
-    if "--verify" in sys.argv[1:]:
-        if current != wanted:
-            sys.stderr.write(
-                "docs/reference/configuration.md is out of date; run scripts/gen_docs\n"
-            )
-        return int(current != wanted)
-    PAGE.write_text(wanted, encoding="utf-8")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,12 +1,8 @@
-"""The generator of the tables in docs/reference/errors.md. It reads the reasons in
-proto/coord/v1/errors.proto.
-
-With --verify, it only says whether the file is up to date."""
+"""Generate docs/reference/errors.md from the reasons in proto/coord/v1/errors.proto."""
 
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -18,12 +14,25 @@ from coord.pb import errors_pb2
 
 ROOT = Path(__file__).resolve().parents[2]
 PROTO = ROOT / "proto" / "coord" / "v1" / "errors.proto"
-PAGE = ROOT / "docs" / "reference" / "errors.md"
-HEADING = "## Reasons\n"
+INTRODUCTION = """\
+# Error reasons
+
+Every reason that a node can return. Reasons are stable across releases; messages are not.
+
+A failed call returns a gRPC status with a `google.rpc.ErrorInfo` in the domain `coord`, which holds
+the reason and its metadata. A rejected item of a batch carries the reason in its `ItemError`. The
+[etcd API](etcd.md) uses etcd's codes and messages, and attaches the same reasons. Clients in other
+languages can read this list from `proto/coord/v1/errors.proto`.
+
+| Column | Meaning |
+| --- | --- |
+| Took effect? | `no`: the operation did not happen. `unknown`: it may have happened, or may still happen. Every error also carries this as the metadata key `definite`, for clients that do not know its reason. |
+| Retryable | `yes`: the same call may succeed later. |
+| Exception | What the [Python client](client.md#errors) raises. |"""  # noqa: E501
 _PROPERTIES: Any = errors_pb2.properties
 _LINE = re.compile(r"^  (?:// ?(?P<remark>.*)|REASON_(?P<name>\w+) = (?P<number>\d+).*)$")
 _GROUP = "---- "
-_TITLES = "| reason | meaning | code | did it happen? | again? | Python |"
+_TITLES = "| Reason | Description | gRPC code | Took effect? | Retryable | Exception |"
 _RULE = "| --- | --- | --- | --- | --- | --- |"
 
 
@@ -51,15 +60,13 @@ def rows(proto: str) -> Iterator[Row]:
             remark.append(found["remark"])
 
 
-def page(current: str, proto: str) -> str:
-    """Return the page with its tables as they should be."""
-    written = current.partition(HEADING)[0].rstrip("\n")
-    lines = [written, "", HEADING.rstrip("\n")]
-    for row in rows(proto):
+def page() -> str:
+    lines = [INTRODUCTION]
+    for row in rows(PROTO.read_text(encoding="utf-8")):
         if row.name:
             lines.append(_row(row))
         else:
-            lines += ["", f"### {row.text}", "", _TITLES, _RULE]
+            lines += ["", f"## {row.text}", "", _TITLES, _RULE]
     return "\n".join(lines) + "\n"
 
 
@@ -67,21 +74,6 @@ def _row(row: Row) -> str:
     value = errors_pb2.Reason.DESCRIPTOR.values_by_name[f"REASON_{row.name}"]
     about = value.GetOptions().Extensions[_PROPERTIES]
     code = next(one.name for one in grpc.StatusCode if one.value[0] == about.code)
-    happened, again = "perhaps" if about.indefinite else "no", "yes" if about.retryable else "no"
+    happened, again = "unknown" if about.indefinite else "no", "yes" if about.retryable else "no"
     kind = REASONS[row.name][0].__name__
     return f"| `{row.name}` | {row.text} | `{code}` | {happened} | {again} | `{kind}` |"
-
-
-def main() -> int:
-    current = PAGE.read_text(encoding="utf-8")
-    wanted = page(current, PROTO.read_text(encoding="utf-8"))
-    if "--verify" in sys.argv[1:]:
-        if current != wanted:
-            sys.stderr.write("docs/reference/errors.md is out of date; run scripts/gen_docs\n")
-        return int(current != wanted)
-    PAGE.write_text(wanted, encoding="utf-8")
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -8,18 +8,7 @@ import pytest
 
 import coord.client
 from coord.client.transport.errors import CoordError
-from scripts.lib.gen_client_docs import HEADING, PAGE, SERVICES, methods_of, page
-
-
-def test_the_reference_is_up_to_date() -> None:
-    current = PAGE.read_text(encoding="utf-8")
-    assert HEADING in current
-    assert page(current) == current, "run scripts/gen_docs"
-
-
-def test_a_change_would_be_seen() -> None:
-    current = PAGE.read_text(encoding="utf-8")
-    assert page(current.replace("#### `client.tasks.submit`", "#### `client.tasks.put`")) == current
+from scripts.lib.gen_client_docs import SERVICES, methods_of, page
 
 
 @pytest.mark.parametrize("kind", SERVICES.values(), ids=lambda kind: kind.__name__)
@@ -31,7 +20,7 @@ def test_every_method_says_what_it_does(kind: type) -> None:
 
 
 def test_every_value_and_error_is_described() -> None:
-    text = PAGE.read_text(encoding="utf-8")
+    text = page()
     for name in coord.client.__all__:
         kind = getattr(coord.client, name)
         if inspect.isclass(kind) and kind is not CoordError:

@@ -13,7 +13,7 @@ from coord.replication.port import MembershipRefusal
 from coord.rpc.status import code_of
 from coord.runtime import errors
 from coord.runtime.errors import CallError, ServiceReason
-from scripts.lib.gen_error_docs import HEADING, PAGE, PROTO, page, rows
+from scripts.lib.gen_error_docs import PROTO, page, rows
 
 PROPERTIES: Any = errors_pb2.properties
 VALUES = {one.name.removeprefix("REASON_"): one for one in errors_pb2.Reason.DESCRIPTOR.values[1:]}
@@ -43,21 +43,14 @@ def test_the_list_is_what_nodes_can_say() -> None:
     assert VALUES["INVALID_ARGUMENT"].number == 1  # numbers stay
 
 
-def test_the_page_is_up_to_date() -> None:
-    current = PAGE.read_text(encoding="utf-8")
-    assert HEADING in current
-    proto = PROTO.read_text(encoding="utf-8")
-    assert page(current, proto) == current, "run scripts/gen_docs"
-    assert page(current.replace("`BUSY`", "`LAZY`"), proto) == current
-
-
 def test_every_reason_has_a_meaning_and_stands_on_the_page() -> None:
     listed = {row.name: row.text for row in rows(PROTO.read_text(encoding="utf-8")) if row.name}
     assert set(listed) == set(VALUES)
+    text = page()
     for name, meaning in listed.items():
         assert meaning[:1].isupper(), name
         assert meaning.endswith("."), name
-        assert f"| `{name}` |" in PAGE.read_text(encoding="utf-8")
+        assert f"| `{name}` |" in text
 
 
 @pytest.mark.parametrize("name", VALUES)

@@ -1,0 +1,119 @@
+"""The snippets of the guides to the client, locks and the command line, and of the quota page.
+
+They all run in this process, as the administrator of one secured node."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import shlex
+import threading
+from collections.abc import Iterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+
+from coord.node.config import load_config
+from coord.provision.cluster import CREDENTIALS
+from tests.support.coord_command import coord_here
+from tests.support.secured_endpoint import secured_endpoint
+
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+PRINTED = {
+    "guides/client.md": ["100 of 100 done\n", "this token is read-only\n"],
+    "guides/locks.md": [
+        "done\n",
+        "True\nTrue\nFalse\n",
+        "a is the leader\nb is the leader\n|b is the leader\na is the leader\n",
+        re.escape("[1, 2, 3]\n"),
+    ],
+}
+
+
+def blocks(page: str, language: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```$", (DOCS / page).read_text("utf-8"), re.M | re.S)
+
+
+def commands(page: str) -> list[list[str]]:
+    """Return the arguments of each `coord` command in the page's shell blocks."""
+    lines = [
+        shlex.split(line, comments=True) for line in "".join(blocks(page, "bash")).splitlines()
+    ]
+    assert {line[0] for line in lines} == {"coord"}
+    return [line[1:] for line in lines]
+
+
+@pytest.fixture(scope="module")
+def credentials(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """Run the node in a thread, because the snippets start event loops of their own."""
+    folder = tmp_path_factory.mktemp("manual") / "cluster"
+    loop, stack = asyncio.new_event_loop(), AsyncExitStack()
+    thread = threading.Thread(target=loop.run_forever)
+    thread.start()
+    try:
+        started = stack.enter_async_context(secured_endpoint(folder))
+        asyncio.run_coroutine_threadsafe(started, loop).result()
+        yield folder / CREDENTIALS
+    finally:
+        asyncio.run_coroutine_threadsafe(stack.aclose(), loop).result()
+        loop.call_soon_threadsafe(loop.stop)
+        thread.join()
+        loop.close()
+
+
+@pytest.fixture
+def shell(credentials: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("COORD_CREDENTIALS", str(credentials))
+    monkeypatch.delenv("COORD_ENDPOINTS", raising=False)
+    monkeypatch.chdir(tmp_path)
+    return tmp_path
+
+
+def run_page(page: str, capture: pytest.CaptureFixture[str]) -> dict[str, str]:
+    """Run the page's commands in order. Return the last output of each, by its first two words."""
+    printed = {}
+    for arguments in commands(page):
+        done = coord_here(capture, *arguments)
+        assert done.returncode == 0, f"{arguments}: {done.stderr}"
+        printed[" ".join(arguments[:2])] = done.stdout
+    return printed
+
+
+@pytest.mark.usefixtures("shell")
+@pytest.mark.parametrize("page", PRINTED)
+def test_the_programs_of_a_guide(page: str, capsys: pytest.CaptureFixture[str]) -> None:
+    for program, expected in zip(blocks(page, "python"), PRINTED[page], strict=True):
+        capsys.readouterr()
+        exec(compile(program, page, "exec"), {"__name__": "__main__"})
+        assert re.fullmatch(expected, capsys.readouterr().out)
+
+
+def test_the_command_line_guide(shell: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    (lines,) = blocks("guides/cli.md", "json")
+    (shell / "pages.jsonl").write_text(lines, "utf-8")
+    printed = run_page("guides/cli.md", capfd)
+    assert "deploying" in printed["lock acquire"]
+    assert printed["kv get"] == "hello"
+    assert "submitter" in printed["--credentials ann.credentials"]
+    (bulk,) = [one for one in commands("guides/cli.md") if "--jsonl" in one]
+    again = json.loads(coord_here(capfd, *bulk, "-o", "json").stdout)
+    assert again == {"submitted": 3, "existed": 3}
+
+
+@pytest.mark.usefixtures("shell")
+def test_the_quota_page(capsys: pytest.CaptureFixture[str]) -> None:
+    printed = run_page("operations/quotas.md", capsys)
+    assert "drop_results_oldest" in printed["queue get"]
+    assert "4 GiB" in printed["quota show"]
+
+
+def test_the_cluster_page(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The page names other machines, so its file and its options are only validated."""
+    (text,) = blocks("operations/cluster.md", "toml")
+    (tmp_path / "node.toml").write_text(text, "utf-8")
+    assert len(load_config({}, tmp_path / "node.toml").members) == 3
+    for arguments in commands("operations/cluster.md"):
+        assert coord_here(capsys, *arguments, "--help").returncode == 0, arguments
+    assert coord_here(capsys, "member", "add", "--no-such-option", "--help").returncode == 2
