@@ -91,7 +91,7 @@ def parse(arguments: Sequence[str]) -> Options:
     add("--quick", action="store_true", help="few scenarios, one short round: under a minute")
     add("--full", action="store_true", help="up to 1,000,000 tasks, 1,000 agents, 100 kills")
     add("--json", type=Path, metavar="FILE", help="write everything measured to FILE")
-    add("--markdown", type=Path, metavar="FILE.md", help="write targets and tables as a page")
+    add("--markdown", type=Path, metavar="FILE.md", help="write the results as a page")
     add("--plot", type=Path, metavar="FILE.svg", help="plot ratios; latencies in FILE-latency.svg")
     add("--from", dest="earlier", type=_paths, default=(), metavar="A.json,B.json", help=EARLIER)
     add("--dir", type=Path, help="where data lies; a real disk (default the temporary directory)")

@@ -13,10 +13,10 @@ COLOURS = ("#3b82f6", "#e08a2e", "#2fa36b", "#b565c4", "#d9534f", "#8a7a3f", "#6
 _STYLE = """
 text{font-family:Helvetica,Arial,"DejaVu Sans",sans-serif;font-size:12px;fill:#1f2328}
 .title{font-size:15px;font-weight:600}.strong{font-weight:600}.soft{fill:#656d76}
-.ground{fill:#ffffff}.grid{stroke:#d8dee4}.axis{stroke:#656d76}.goal{stroke:#1f2328;stroke-width:2}
+.ground{fill:#ffffff}.grid{stroke:#d8dee4}.axis{stroke:#656d76}
 @media (prefers-color-scheme:dark){
 text{fill:#e6edf3}.soft{fill:#8d96a0}.ground{fill:#0d1117}.grid{stroke:#30363d}
-.axis{stroke:#8d96a0}.goal{stroke:#e6edf3}}
+.axis{stroke:#8d96a0}}
 """
 
 

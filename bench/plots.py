@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from bench.figures import HEADLINES, Figures, Headline
 from bench.plot import COLOURS, MARGIN, WIDTH, Drawing, LogScale
 from bench.results import REFERENCE
-from bench.targets import goal_of
 from bench.text import number
 
 NAME_WIDTH = 250
@@ -39,8 +38,8 @@ def ratios_svg(figures: Figures) -> str:
     """Plot the ratios. A bar to the right of the line at 1 means that this store is faster, and one
     to the left that it is slower."""
     drawing = Drawing(
-        "How many times faster than others",
-        "right of 1: this store is faster; a mark: the goal; same machine, same run",
+        "Speed relative to other systems",
+        "right of 1: coord is faster; same machine, same run",
     )
     bars = {
         (headline, peer): ratio
@@ -48,8 +47,7 @@ def ratios_svg(figures: Figures) -> str:
         for peer in figures.peers()
         if (ratio := figures.ratio(headline, peer))
     }
-    goals = [goal for headline, peer in bars if (goal := goal_of(headline, peer))]
-    scale = _scale([1.0, *bars.values(), *goals])
+    scale = _scale([1.0, *bars.values()])
     colour = colours(figures)
     _legend(drawing, {f"than {peer}": colour[peer] for _, peer in bars})
     top = drawing.y
@@ -60,9 +58,6 @@ def ratios_svg(figures: Figures) -> str:
             previous = headline
         begin, end = sorted((scale(1.0), scale(ratio)))
         drawing.bar(begin, end - begin, BAR, colour[peer])
-        if goal := goal_of(headline, peer):
-            drawing.upright(scale(goal), drawing.y - BAR / 2 - 2, drawing.y + BAR / 2 + 2, "goal")
-            end = max(end, scale(goal))
         drawing.beside(end + 6, f"{number(ratio)} x")
         drawing.y += STEP
     drawing.upright(scale(1.0), top, drawing.y, "axis")
@@ -74,7 +69,7 @@ def ratios_svg(figures: Figures) -> str:
 def latencies_svg(figures: Figures) -> str:
     """Plot a line for each system from p50 over p99 to p99.9."""
     drawing = Drawing(
-        "How long things take, in milliseconds",
+        "Latency, in milliseconds",
         "dots: half, 99 % and 99.9 % of all calls are as fast; number: half of them",
     )
     colour = colours(figures)

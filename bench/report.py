@@ -19,8 +19,8 @@ from bench.table import show
 from bench.targets import judge, to_dicts
 
 ALL = tuple(SCENARIOS.values())
-RATIOS = "How many times faster than others"
-LATENCIES = "How long things take"
+RATIOS = "Speed relative to other systems"
+LATENCIES = "Latency"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class Report:
             _write(self.plot, ratios_svg(figures))
             _write(latency_plot(self.plot), latencies_svg(figures))
         if self.markdown is not None:
-            page = markdown.page(results, ALL, findings, self._pictures(self.markdown))
+            page = markdown.page(results, ALL, self._pictures(self.markdown))
             _write(self.markdown, page)
         show(results, ALL, findings, output)
 

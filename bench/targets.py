@@ -53,8 +53,7 @@ Measured = Callable[[Figures], float | None]
 class Claim:
     """A bound that `measured` must reach, or must not exceed with `at_most`.
 
-    `headline` and `peer` identify the comparison of a ratio. `broken` returns the errors of failed
-    measurements.
+    `broken` returns the errors of failed measurements.
     """
 
     target: int
@@ -63,8 +62,6 @@ class Claim:
     unit: str
     measured: Measured
     at_most: bool = False
-    headline: Headline | None = None
-    peer: str = ""
     broken: Callable[[Figures], Sequence[str]] = lambda _: ()
 
     @property
@@ -98,7 +95,7 @@ def _ratio(target: int, headline: Headline, peer: str, bound: float) -> Claim:
         return figures.ratio(headline, peer)
 
     text = f"{headline.title}: {'lower than' if headline.less else 'against'} {peer}'s"
-    return Claim(target, text, bound, "x", measured, headline=headline, peer=peer)
+    return Claim(target, text, bound, "x", measured)
 
 
 def _value(
@@ -285,11 +282,3 @@ def _judge(claim: Claim, figures: Figures) -> Finding:
 
 def to_dicts(findings: Sequence[Finding]) -> list[dict[str, Any]]:
     return [dataclasses.asdict(finding) for finding in findings]
-
-
-def goal_of(headline: Headline, peer: str) -> float | None:
-    """Return the target for the ratio, if there is one."""
-    for claim in CLAIMS:
-        if claim.headline is headline and claim.peer == peer:
-            return claim.bound
-    return None

@@ -3,7 +3,7 @@ leader and a follower in one process.
 
     .venv/bin/python -m bench.task_stages [BATCH]
 
-docs/operations/performance.md ("Many tasks in each call") has the minimum of several rounds.
+docs/reference/cpu-profile.md ("CPU time of a task") has the minimum of several rounds.
 """
 
 from __future__ import annotations

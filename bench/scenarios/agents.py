@@ -53,7 +53,7 @@ def idle_cpu(bench: Bench, system: CoordSystem) -> Metrics:
 
 SCENARIO = Scenario(
     "agents",
-    "Idle CPU of a node with connected agents, and the task cycle beside them",
+    "Idle CPU use with connected workers, and the task cycle alongside them",
     "busiest_node_percent",
     "% of a core",
     ("all_nodes_percent", "per_second"),

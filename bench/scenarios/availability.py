@@ -87,7 +87,7 @@ def _saturation(bench: Bench, system: System) -> Mapping[str, Metrics]:
 SCENARIOS = (
     Scenario(
         "failover",
-        "Gap between successful writes when the leader is killed, by kill",
+        "Failover: gap between successful writes after the leader is killed",
         "gap_p50_ms",
         "median ms",
         ("gap_min_ms", "gap_p90_ms", "gap_p99_ms", "gap_worst_ms", "kills", "per_second"),

@@ -139,7 +139,7 @@ SCENARIOS = (
     ),
     Scenario(
         "restart",
-        "Restart of all nodes at once, until a write is acknowledged",
+        "Full restart: time until the first write",
         "serving_s",
         "s",
         ("all_applied_s", "cpu_s"),

@@ -111,7 +111,7 @@ def _slower(name: str, empty: Metrics, now: Metrics) -> Metrics:
 
 SCENARIO = Scenario(
     "depth",
-    "Headline figures on a deep queue",
+    "Throughput with a large backlog",
     "per_second",
     "per second",
     ("p50_ms", "p99_ms", "times_slower", "bytes_each", "pause_ms"),

@@ -78,7 +78,7 @@ async def _work(client: Client, total: int) -> Counter[str]:
 
 SCENARIO = Scenario(
     "fairness",
-    "Shares of tenants with tasks waiting: the one that is furthest from its weight",
+    "Fairness: largest deviation from a tenant's weight",
     "off_percent",
     "% off",
     ("floods_off_percent", "tasks", "per_second"),

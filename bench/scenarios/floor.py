@@ -60,7 +60,7 @@ def _compare(bench: Bench, system: System, floor: System, work: Work) -> Metrics
 
 SCENARIO: Final = Scenario(
     NAME,
-    "Beside a bare loop that does the same durable job",
+    "Comparison with a minimal replicated queue",
     RATIO,
     "coord : floor",
     tuple(name for figure in COMPARED for name in (figure, f"floor_{figure}")),

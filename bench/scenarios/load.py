@@ -105,7 +105,7 @@ SCENARIOS = (
     ),
     Scenario(
         "open",
-        "Task cycle at a fixed rate (latency from the moment it was due)",
+        "Task cycle at a fixed rate: p99 latency from the scheduled time",
         "p99_ms",
         "ms",
         ("p50_ms", "p999_ms", "offered_per_second", "unfinished", "pause_ms"),

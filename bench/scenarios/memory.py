@@ -42,7 +42,7 @@ def _memory(bench: Bench, system: System) -> Mapping[str, Metrics]:
 COORD = frozenset({"coord"})
 SCENARIO = Scenario(
     "memory",
-    "Memory of a node per object, its payload taken off",
+    "Memory per object, excluding the payload",
     "bytes_each",
     "bytes",
     ("objects",),

@@ -139,7 +139,7 @@ class _Run:
 
 SCENARIO = Scenario(
     "sustained",
-    "Steady work, leaders killed: time from a kill until no task is late any more",
+    "Sustained load: recovery time after the leader is killed",
     "drained_worst_s",
     "worst s",
     (

@@ -42,7 +42,7 @@ def _both(bench: Bench, _: System) -> Mapping[str, Metrics]:
 
 SCENARIO = Scenario(
     "tls",
-    "Task cycle with TLS, credentials and rules, beside the same without",
+    "Task cycle with TLS and access control",
     "per_second",
     "tasks/s",
     ("of_plain", "p50_ms", "p99_ms", "pause_ms"),

@@ -73,7 +73,7 @@ def test_a_short_run_measures_and_cleans_up(tmp_path: Path) -> None:
     p99 = next(one for one in found["targets"] if one["text"].endswith("p99"))
     assert p99["measured"] == ours["medians"]["p99_ms"]
     ET.parse(tmp_path / "out.svg")
-    assert "## Targets" in (tmp_path / "out.md").read_text()
+    assert "| 64 callers, 1 task a call | coord |" in (tmp_path / "out.md").read_text()
     assert "tasks/s" in done.stdout
     assert left_behind(tmp_path) == []
 

@@ -224,7 +224,7 @@ def results_of(*samples: Sample) -> Results:
     return Results(["scripts/bench"], {"cores": 2}, samples=list(samples))
 
 
-def test_the_ratio_is_the_median_of_the_rounds_and_opens_the_page(tmp_path: Path) -> None:
+def test_the_ratio_is_the_median_of_the_rounds(tmp_path: Path) -> None:
     results = results_of(*rounds(floor.CYCLE, 0.5, 0.7, 0.6), *rounds(floor.COMMIT, 1.25))
     report = Report(json=tmp_path / "a.json", markdown=tmp_path / "a.md", plot=tmp_path / "a.svg")
     report.make(results, Console(file=io.StringIO(), width=150))
@@ -233,8 +233,7 @@ def test_the_ratio_is_the_median_of_the_rounds_and_opens_the_page(tmp_path: Path
         "commit": 1.25,
     }
     page = (tmp_path / "a.md").read_text()
-    line = f"| {floor.CYCLE.label} | 0.60 x | 0.50 - 0.70 | >= 0.60 x |"
-    assert 0 < page.index(line) < page.index("![")
+    assert f"| {floor.CYCLE.label} | coord | 0.60 | 0.50 - 0.70 |" in page
 
 
 def verdicts(**ratios: float) -> dict[str, bool | None]:
