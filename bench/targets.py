@@ -213,7 +213,6 @@ CLAIMS: tuple[Claim, ...] = (
         0.5,
         "x",
         _leased_of_etcd,
-        peer="etcd",
     ),
     _ratio(6, GET, "etcd", 1),
     Claim(

@@ -145,7 +145,7 @@ def test_everything_is_written_and_can_be_put_together_again(tmp_path: Path) -> 
     page = (tmp_path / "docs/page.md").read_text()
     assert "](img/b.svg)" in page
     assert "](img/b-latency.svg)" in page
-    assert "| etcd | 100 |  | 9 x |" in page
+    assert "| etcd | 100 |  | 9.00 x |" in page
     assert "goal" not in page + (tmp_path / "docs/img/b.svg").read_text()
     assert "`scripts/bench A`" in page
 
