@@ -1,1 +1,1 @@
-"""Programs that show what the store is for."""
+"""Example programs. `scripts/example` lists and runs them."""

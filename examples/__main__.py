@@ -1,4 +1,4 @@
-"""The command behind `scripts/example`: it runs an example, or lists them."""
+"""The entry point of `scripts/example`, which runs an example or lists them all."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ NAMES = ("evaluation", "placement", "planner", "saga", "support", "try_confirm_c
 
 
 def main(arguments: list[str]) -> int:
-    """Run the example that is named, with the arguments after its name."""
+    """Run the named example, and pass it the remaining arguments."""
     if not arguments or arguments[0] not in NAMES:
         print("usage: scripts/example NAME", *_lines(), sep="\n", file=sys.stderr)
         return 2
@@ -30,7 +30,7 @@ def main(arguments: list[str]) -> int:
 
 
 def _lines() -> list[str]:
-    """Return a line for each example: its name, and the first sentence of its module."""
+    """Return a line for each example: its name and the summary from its docstring."""
     width = max(map(len, NAMES))
     docs = {name: importlib.import_module(f"examples.{name}").__doc__ or "" for name in NAMES}
     return [f"  {name.ljust(width)}  {doc.partition(': `')[0]}" for name, doc in docs.items()]

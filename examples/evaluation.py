@@ -1,7 +1,7 @@
-"""1,000 evaluations of prompts, merged into one ranking: `scripts/example evaluation`.
+"""Rank prompts with 1,000 parallel evaluations: `scripts/example evaluation`.
 
-Ten prompts answer a hundred questions each. Every answer is a task of its own, at most 100 of them
-are under way at a time, and one last task merges all scores.
+Ten prompts are scored on 100 questions each. Each evaluation is a separate task, at most 100 run at
+a time, and a final task merges the scores.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import random
 from collections import Counter
 from dataclasses import dataclass
 
-from agentnode import Agent, Node, Result, Results, minutes, permille
+from agentnode import Agent, Node, Result, Results, minutes
 from examples.playground import playground
 
 PROMPTS = (
@@ -25,7 +25,7 @@ agent = Agent(queue="evaluation")
 
 @dataclass(frozen=True)
 class Case:
-    """A question, and the prompt that answers it."""
+    """A prompt and a question to test it on."""
 
     prompt: str
     question: int
@@ -33,7 +33,7 @@ class Case:
 
 @dataclass(frozen=True)
 class Score:
-    """The mark for one answer, from 0 to 10."""
+    """The grade of one answer, from 0 to 10."""
 
     prompt: str
     mark: int
@@ -41,14 +41,14 @@ class Score:
 
 @agent.task()
 async def make_cases(questions: int) -> Result[int]:
-    """Commit the cases as items: the map makes a task of each."""
+    """Return the cases as items, so that the map creates a task for each."""
     cases = [Case(prompt, number) for prompt in PROMPTS for number in range(questions)]
     return Result(len(cases), items=cases)
 
 
 @agent.task()
 async def evaluate(case: Case) -> Score:
-    """Mark one answer. A real one would ask a model here, and another one to judge."""
+    """Grade one answer. Real code would call a model here, and a second model as the judge."""
     answer = random.Random(f"{case.prompt}/{case.question}")
     await asyncio.sleep(answer.uniform(0.01, 0.05))
     return Score(case.prompt, min(10, answer.randrange(11) + PROMPTS.index(case.prompt) // 3))
@@ -56,7 +56,7 @@ async def evaluate(case: Case) -> Score:
 
 @agent.task()
 async def rank(scores: Results[Score]) -> dict[str, int]:
-    """Merge all scores, which come in pages, into the sum of each prompt, the best one first."""
+    """Return the total score of each prompt, best first. The scores are fetched in pages."""
     sums: Counter[str] = Counter()
     async for score in scores:
         sums[score.prompt] += score.mark
@@ -66,7 +66,7 @@ async def rank(scores: Results[Score]) -> dict[str, int]:
 @agent.workflow(deadline=minutes(10))
 def evaluation(questions: int) -> Node[dict[str, int]]:
     cases = make_cases.node(questions)
-    scores = evaluate.map(cases.items, window=100, tolerate=permille(10))
+    scores = evaluate.map(cases.items, window=100, tolerate=0.01)
     return rank.node(scores)
 
 

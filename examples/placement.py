@@ -1,7 +1,7 @@
-"""Two tasks that need a third one, and the right machines: `scripts/example placement`.
+"""Route tasks to machines by GPU and memory: `scripts/example placement`.
 
-`train` and `index` need the data that `clean` makes. `train` also needs a GPU, and `index` 8 GB of
-memory. At first no machine has a GPU, and the cluster says so.
+`train` and `index` both depend on `clean`. `train` needs a GPU, and `index` needs 8 GB of memory.
+At first no worker has a GPU, so the program asks the cluster why `train` is waiting.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ async def publish(model: str, words: str) -> str:
 @agent.workflow(deadline=minutes(10))
 def search_engine(corpus: str) -> Node[str]:
     data = clean.node(corpus)
-    return publish.node(train.node(data), index.node(data))  # begins when both have ended
+    return publish.node(train.node(data), index.node(data))  # waits for both
 
 
-async def who_did_what(client: Client, workflow_id: str) -> dict[str, str]:
-    """Return the agent that has done each node, from the history of the workflow."""
+async def workers_by_node(client: Client, workflow_id: str) -> dict[str, str]:
+    """Return the worker that ran each node, according to the workflow's history."""
     events = await client.workflows.history(workflow_id)
     return {event.node: event.actor for event in events if event.kind == "DONE"}
 
@@ -55,13 +55,13 @@ async def main(place: Playground) -> None:
             if workflow.node("index").state is NodeState.DONE:
                 break
         for node in (await client.workflows.explain("search-1")).nodes:
-            print(f"{node.node} waits: {node.reason}")
+            print(f"{node.node} is waiting: {node.reason}")
 
-        print("a machine with a GPU comes")
+        print("starting a worker with a GPU")
         place.fleet.start("gpu-machine", "--resource", "gpu=1")
         print(await handle.result())
-        for name, worker in (await who_did_what(client, "search-1")).items():
-            print(f"{name.ljust(8)} was done by {worker}")
+        for name, worker in (await workers_by_node(client, "search-1")).items():
+            print(f"{name.ljust(8)} ran on {worker}")
 
 
 if __name__ == "__main__":

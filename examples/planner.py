@@ -1,7 +1,7 @@
-"""A planner that adds its own next steps, within guards and a budget: `scripts/example planner`.
+"""An agent that plans its own tasks within a budget: `scripts/example planner`.
 
-Each question is a task that asks a model. The model answers, or names questions to look into first:
-then the task adds these to its workflow, and one that puts the answers together.
+Each question is a task that calls a model. The model either answers or returns subquestions. In
+that case, the task adds a node for each subquestion, and one that combines the answers.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from coord.client import Budget as LimitBudget
 from coord.client import Client, WorkflowFailedError
 from examples.playground import playground
 
-BUDGET = "investigate/budget"  # the name of the workflow, and "/budget"
+BUDGET = "investigate/budget"  # the workflow's name followed by "/budget"
 
-# A scripted model: what to ask next, or the answer. The last two questions lead to each other.
+# A scripted model that returns subquestions or an answer. The last two questions form a cycle.
 MODEL: dict[str, list[str] | str] = {
     "Why did sales drop?": ["Where did they drop?", "When did they drop?", "What changed then?"],
     "Where did they drop?": ["In which shops?", "For which products?"],
@@ -32,20 +32,20 @@ agent = Agent(queue="planner")
 
 
 async def ask_model(question: str) -> list[str] | str:
-    """Ask the model. A real one is asked here, and says what that has cost."""
+    """Return the scripted reply. Real code would call a model here."""
     await asyncio.sleep(0.05)
     return MODEL[question]
 
 
 @agent.task()
 async def look_into(ctx: Context, question: str) -> str:
-    """Answer a question, or plan what to do before it can be answered."""
+    """Answer a question, or split it into subquestions."""
     reply = await ctx.step(ask_model, question)
     ctx.charge(BUDGET, micro("0.01"))
     if isinstance(reply, str):
         return reply
     answers = [ctx.spawn(look_into, one) for one in reply]
-    ctx.spawn(sum_up, answers)  # its result is that of this task, since nothing comes after it
+    ctx.spawn(sum_up, answers)  # the last node's result becomes this task's result
     return ""
 
 
@@ -60,32 +60,32 @@ def investigate(question: str) -> Node[str]:
 
 
 async def stay_within_the_budget(client: Client) -> None:
-    """Six questions cost 0.06, which is more than there is. So somebody has to agree."""
+    """Six questions cost $0.06, so the run waits until its $0.05 budget is raised."""
     handle = await investigate.start("Why did sales drop?", id="sales")
     async for _ in handle.watch():
         explanation = await client.workflows.explain("sales")
         reasons = [node.reason for node in explanation.nodes if "budget" in node.reason]
         if reasons:
-            print(f"the planner waits: {reasons[0]}")
+            print(f"the planner is waiting: {reasons[0]}")
             break
     more = LimitBudget(micro("0.10"))
     await client.limits.set(BUDGET, budget=more, by="workflow:investigate")
-    print(f"after a raise: sales dropped {await handle.result()}")
+    print(f"with a larger budget: sales dropped {await handle.result()}")
 
 
-async def meet_a_guard() -> None:
-    """A planner that goes round in circles asks the same question again and again."""
+async def hit_a_guard() -> None:
+    """`max_repeats` stops a planner that keeps asking the same question."""
     handle = await investigate.start("Which came first, the chicken or the egg?", id="chicken")
     try:
         await handle.result()
     except WorkflowFailedError as error:
-        print(f"a guard has ended it: {error}")
+        print(f"stopped by a guard: {error}")
 
 
 async def main() -> None:
     async with agent.connect() as client:
         await stay_within_the_budget(client)
-        await meet_a_guard()
+        await hit_a_guard()
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""A trip that is booked completely or not at all, as a saga: `scripts/example saga`.
+"""Book a trip completely or not at all with a saga: `scripts/example saga`.
 
-Each step has a compensation. When a later step fails, the cluster undoes the earlier ones in
-reverse order, also those in the child workflow. The handlers then report how the trip has ended.
+Each booking has a compensation. If a later task fails, the cluster undoes the bookings in reverse
+order, including those of the child workflow. The handlers then report the outcome.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ async def book_car(trip: Trip) -> str:
 
 @agent.task()
 async def cancel(booking: str) -> str:
-    """A compensation receives the result of the step that it undoes."""
+    """A compensation receives the result of the task that it undoes."""
     return f"cancelled the {booking}"
 
 

@@ -20,7 +20,7 @@ agent = Agent(queue="holds")
 
 @agent.task()
 async def try_hold(city: str, what: str) -> str:
-    """A real provider lets a hold expire, in case that its cancellation never arrives."""
+    """Place a hold. A real provider lets it expire in case the cancellation never arrives."""
     if (what, city) in SOLD_OUT:
         raise PermanentError(f"there is no {what} left in {city}")
     return f"{what} in {city}"
@@ -28,7 +28,7 @@ async def try_hold(city: str, what: str) -> str:
 
 @agent.task(max_attempts=20, on_exhausted="ask")
 async def confirm(hold: str) -> str:
-    """Once one hold is confirmed, all must be. So a failure waits for an operator."""
+    """Confirm a hold. A failure waits for an operator, because others may be confirmed."""
     return f"confirmed {hold}"
 
 

@@ -1,12 +1,12 @@
 #!/bin/sh
-# Publishes a text once somebody agrees. Without a line of Python, every part of it happens once,
-# whatever becomes of the worker:
+# Publishes a text after an approval signal. The wait survives a worker crash, and the text is never
+# published twice:
 #
 #   agentnode exec --dialogue --queues texts -- examples/any_language/publish.sh
 #   coord task submit --queue texts --payload '"so many words"'
 #   coord task signal t1 approval
 #
-# The task comes as one line of JSON on standard input, and so does each answer.
+# The task and each reply arrive as one line of JSON on standard input.
 set -eu
 
 ask() {
@@ -17,7 +17,7 @@ ask() {
 
 read -r task
 
-# Until the signal comes, there is no process: this script ends here, and starts again.
+# The script is stopped here, and runs again from the top when the signal arrives.
 ask '{"wait": "approval"}' > /dev/null
 
 answer=$(ask '{"once": "publish"}')

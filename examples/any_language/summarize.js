@@ -1,6 +1,6 @@
 #!/usr/bin/env node
-// Summarizes a text, and shows the summary while it grows. A step whose outcome is recorded does not
-// run again on the next worker:
+// Summarizes a text and streams the summary. If the worker crashes, the next one replays the recorded
+// step instead of running it again:
 //
 //   agentnode exec --dialogue --queues texts -- node examples/any_language/summarize.js
 //   coord task submit --queue texts --payload '"one two three"' --wait
@@ -23,7 +23,7 @@ async function step(name, run) {
 
 async function main() {
   const task = await receive();
-  const words = await step("split", async () => task.payload.split(/\s+/)); // ask a model here
+  const words = await step("split", async () => task.payload.split(/\s+/)); // call a model here
   for (const word of words) tell({ emit: `${word[0]} ` });
   console.log(JSON.stringify(words.map((word) => word[0]).join("")));
   input.close();

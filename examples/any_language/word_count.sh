@@ -1,11 +1,11 @@
 #!/bin/sh
-# Counts the words of a text. A worker without a line of Python:
+# A task handler in shell that counts the words of a text:
 #
 #   agentnode exec --queues words -- examples/any_language/word_count.sh
 #   coord task submit --queue words --payload '{"text": "so many words"}'
 #
-# The task comes as one JSON object on standard input, the result goes to standard output.
-# Exit code 65: this task can never work. Any other but 0: try again.
+# It reads the task as a JSON object from standard input, and writes the result to standard output.
+# Exit code 65 fails the task permanently. Other failures are retried.
 set -eu
 
 task=$(cat)

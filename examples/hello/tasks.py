@@ -1,5 +1,5 @@
-"""Some tasks, and a workflow. `agentnode run examples/hello/tasks.py` is a worker for them, and
-`python examples/hello/tasks.py` submits some."""
+"""A few tasks and a workflow. Start a worker with `agentnode run examples/hello/tasks.py`, then
+submit work with `python examples/hello/tasks.py`."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ agent = Agent(queue="hello")
 
 @agent.task()
 def hello(ctx: TaskContext, name: str) -> str:
-    """Greet somebody. A plain function like this one runs in a thread. Tasks without a type in the
-    queue `hello` come here."""
+    """Return a greeting. A synchronous handler runs in a thread. This one is named after its queue,
+    so it also handles the queue's untyped tasks."""
     ctx.logger.info("greeting", name=name)
     return f"Hello, {name}!"
 
 
 @agent.task()
 async def total(ctx: Context, values: list[int], *, start: int = 0) -> dict[str, int]:
-    """Add up numbers one by one. This is a coroutine. If its worker is killed in between, the next
-    attempt starts from the checkpoint."""
+    """Add up numbers one by one. If the worker is killed, the next attempt resumes from the last
+    checkpoint."""
     state = ctx.checkpoint_json(default={"done": 0, "total": start})
     for index in range(state["done"], len(values)):
         state = {"done": index + 1, "total": state["total"] + values[index]}
@@ -43,8 +43,7 @@ async def total(ctx: Context, values: list[int], *, start: int = 0) -> dict[str,
 
 @agent.task()
 def announce(ctx: TaskContext, text: str) -> str:
-    """Announce something. This side effect, here a log line, happens once, however often the task
-    is attempted."""
+    """Log an announcement. `ctx.once` keeps a retry from repeating the side effect."""
 
     def log() -> str:
         ctx.logger.info("announcement", text=text)
@@ -54,33 +53,33 @@ def announce(ctx: TaskContext, text: str) -> str:
 
 
 async def read(topic: str, part: str) -> str:
-    """Read about a part of a topic. This stands for something that takes longer."""
+    """Simulate a slow call that looks up one aspect of a topic."""
     await asyncio.sleep(1)
     return f"the {part} of {topic}"
 
 
 @agent.task()
 async def research(ctx: Context, topic: str) -> list[str]:
-    """Look into a topic, one part after the other. If the worker is killed in between, the next one
-    has the parts that are done from the journal of the task."""
+    """Research a topic in three steps. If the worker is killed, the next one replays the finished
+    steps from the task's journal."""
     return [await ctx.step(read, topic, part) for part in ("history", "causes", "effects")]
 
 
 @agent.task()
 async def outline(topic: str) -> Result[str]:
-    """Plan an article. Each part that it names becomes a task."""
+    """Plan an article. Each item becomes a task."""
     return Result(topic, items=[f"the {part} of {topic}" for part in ("history", "future")])
 
 
 @agent.task()
 async def write(part: str) -> str:
-    """Write a part of an article."""
+    """Write one section of an article."""
     return f"All about {part}."
 
 
 @agent.task()
 async def publish(parts: Results[str]) -> str:
-    """Put the parts together."""
+    """Join the sections."""
     return " ".join(await parts.all())
 
 
@@ -93,7 +92,7 @@ def article(topic: str) -> Node[str]:
 
 
 async def main() -> None:
-    """Submit tasks, and print their results. Start a workflow, which waits for its editor."""
+    """Submit tasks and print their results, then start a workflow that waits for approval."""
     async with agent.connect():
         greetings = await hello.map(["Ada", "Grace"])
         sum_up = await total.submit([1, 2, 3], start=4)

@@ -1,4 +1,4 @@
-"""Customer service that goes on while its machines are killed: `scripts/example support`.
+"""Customer support that survives killed processes: `scripts/example support`.
 
-`agents` has the tasks and their workflow, `customers` those who use and disturb them.
+`agents` defines the tasks and the workflow. `customers` generates the load and the failures.
 """

@@ -1,4 +1,4 @@
-"""Run the customer service, and end with 1 if the customers were not served well."""
+"""Run the support example, and exit with status 1 if it misses its service targets."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The agents of the customer service.
+"""The tasks and the workflow of the support example.
 
-A conversation is one task. It waits for the customer without holding a worker. If it ends in a
-refund, a person has to agree.
+A conversation is one task. It waits for the customer without occupying a worker. A refund needs a
+person's approval.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ agent = Agent(queue="support")
 
 
 async def model(messages: list[str]) -> AsyncIterator[str]:
-    """A scripted model, which answers word by word. A real one is asked here."""
+    """Stream a scripted answer word by word. Real code would call a model here."""
     if len(messages) == 1:
         text = "Sorry to hear that. What is the number of your order?"
     elif is_lost(int(messages[1])):
-        text = f"Order {messages[1]} has been lost. We will pay you back."
+        text = f"Order {messages[1]} has been lost. We will refund you."
     else:
         text = f"Order {messages[1]} will arrive tomorrow."
     for word in text.split():
@@ -32,7 +32,7 @@ def is_lost(order: int) -> bool:
 
 
 async def answer(ctx: Context, messages: list[str]) -> None:
-    """Let the model answer, and show each word as it comes. A step, once done, is not repeated."""
+    """Stream the model's answer. It is a step, so a replay does not generate it again."""
 
     async def speak() -> str:
         words = []
@@ -42,12 +42,12 @@ async def answer(ctx: Context, messages: list[str]) -> None:
         return "".join(words)
 
     text = await ctx.step(speak, key=f"answer {len(messages)}")
-    ctx.emit({"number": len(messages), "text": text})  # as a whole, for those who missed words
+    ctx.emit({"number": len(messages), "text": text})  # for readers that missed some words
 
 
 @agent.task()
 async def converse(ctx: Context, complaint: str) -> Result[int]:
-    """Talk to a customer. After the wait, this runs again from its top, perhaps elsewhere."""
+    """Talk to a customer. After the wait, the function is replayed, possibly on another worker."""
     await answer(ctx, [complaint])
     order = await ctx.wait("message", returns=str)
     await answer(ctx, [complaint, order])
@@ -55,7 +55,7 @@ async def converse(ctx: Context, complaint: str) -> Result[int]:
 
 
 async def transfer(order: int) -> str:
-    """Pay. The bank knows the order, and does not pay for it twice."""
+    """Pay the refund. The bank deduplicates by order number, so this is safe to repeat."""
     return f"paid for order {order}"
 
 

@@ -1,6 +1,6 @@
-"""The customers of the customer service, the person who agrees to refunds, and the measurement.
+"""Simulates the customers and the refund approver, and measures the service that they get.
 
-Meanwhile, the leader and an agent are killed in turn, with SIGKILL, every few seconds."""
+Every few seconds, it kills either the leader or a worker with SIGKILL."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from examples.playground import Playground
 from examples.support.agents import agent, is_lost, support
 
 AT_A_TIME = 10
-PATIENCE_S = 15  # who waits longer for an answer counts as not served
+PATIENCE_S = 15  # a slower answer counts as unavailable
 GIVES_UP_S = 60
 FIRST_KILL_S = 1.5
 BETWEEN_KILLS_S = 5
@@ -35,7 +35,7 @@ AVAILABLE_PERMILLE = 999
 
 @dataclass
 class Report:
-    """What the customers have seen: how long each answer took, and what went wrong."""
+    """The latencies and errors that the customers observed."""
 
     latencies_s: list[float] = field(default_factory=list)
     refunds: int = 0
@@ -43,7 +43,7 @@ class Report:
     errors: list[str] = field(default_factory=list)
 
     def verdict(self, customers: int) -> bool:
-        """Print the figures, and return whether they are good enough."""
+        """Print the figures, and return whether they meet the targets."""
         served = [one for one in self.latencies_s if one <= PATIENCE_S]
         available = len(served) * 1000 / (2 * customers)
         mean_s = sum(self.latencies_s) / max(1, len(self.latencies_s))
@@ -53,7 +53,7 @@ class Report:
         print(f"availability    {available / 10:.2f} % (at least {AVAILABLE_PERMILLE / 10} %)")
         print(f"mean latency    {mean_s:.2f} s (less than {MEAN_LATENCY_S:.0f} s)")
         print(f"longest         {max(self.latencies_s, default=0):.2f} s")
-        print(f"refunds         {self.refunds} of {due}, each agreed to and paid once")
+        print(f"refunds         {self.refunds} of {due}, each approved and paid once")
         for error in self.errors[:5]:
             print(f"error           {error}")
         is_fast = bool(served) and mean_s < MEAN_LATENCY_S
@@ -63,7 +63,7 @@ class Report:
 
 
 async def serve(place: Playground, customers: int) -> bool:
-    """Let customers come while machines die, and return whether they were served."""
+    """Run the customers while processes are killed, and return whether the targets were met."""
     report = Report()
     async with agent.connect() as client:
         killing = asyncio.create_task(_kill_in_turn(place, report))
@@ -75,13 +75,13 @@ async def serve(place: Playground, customers: int) -> bool:
 
 
 async def _line(client: Client, orders: Iterator[int], report: Report) -> None:
-    """Send one customer after the other."""
+    """Run customers one at a time until no orders are left."""
     for order in orders:
         await _customer(client, order, report)
 
 
 async def _customer(client: Client, order: int, report: Report) -> None:
-    """Complain, answer the question that comes back, and wait for the refund if there is one."""
+    """Complain, answer the follow-up question, and wait for the refund if there is one."""
     try:
         async with asyncio.timeout(GIVES_UP_S):
             handle = await _talk(client, order, report)
@@ -95,9 +95,9 @@ async def _customer(client: Client, order: int, report: Report) -> None:
 
 
 async def _talk(client: Client, order: int, report: Report) -> WorkflowHandle[int]:
-    """Have the conversation. An answer counts when all of it can be read."""
+    """Hold the conversation. An answer counts once it has arrived in full."""
     sent, answers = time.monotonic(), 0
-    handle = await support.start("My parcel has not come!", id=f"customer-{order}")
+    handle = await support.start("My parcel has not arrived!", id=f"customer-{order}")
     async with aclosing(handle.stream("converse")) as events:
         async for event in events:
             if not await _has_answer(client, handle, event, answers + 1):
@@ -114,14 +114,14 @@ async def _talk(client: Client, order: int, report: Report) -> WorkflowHandle[in
 async def _has_answer(
     client: Client, handle: WorkflowHandle[int], event: OutputEvent, number: int
 ) -> bool:
-    """Return whether an answer is complete now. What a dead leader has taken with it is still in
-    the journal."""
+    """Return whether the answer is complete. If its output was lost with the leader, the journal
+    still has it."""
     if isinstance(event, OutputGap):
         steps = await client.journal.read(await _task_of(handle))
         return any(step.key == f"answer {number}" for step in steps)
     if isinstance(event, OutputChunk) and isinstance(event.value, dict):
-        return bool(event.value["number"] == number)  # another attempt shows earlier ones again
-    return False  # a word, or the beginning of another attempt
+        return bool(event.value["number"] == number)  # a replay emits earlier answers again
+    return False  # a word, or the start of a new attempt
 
 
 async def _task_of(handle: WorkflowHandle[int]) -> str:
@@ -129,7 +129,7 @@ async def _task_of(handle: WorkflowHandle[int]) -> str:
 
 
 async def _agree(handle: WorkflowHandle[int]) -> bool:
-    """Agree to the refund when it is asked for, and return whether it was paid."""
+    """Approve the refund when it is requested, and return whether it was paid."""
     async with aclosing(handle.watch()) as changes:
         async for workflow in changes:
             if workflow.node("refund").state is NodeState.OPEN:
@@ -139,7 +139,7 @@ async def _agree(handle: WorkflowHandle[int]) -> bool:
 
 
 async def _kill_in_turn(place: Playground, report: Report) -> None:
-    """Kill the leader and an agent in turn. Another agent comes, and the node comes back."""
+    """Alternate between killing the leader and a worker, and replace each victim."""
     for number in itertools.count(1):
         await asyncio.sleep(FIRST_KILL_S if number == 1 else BETWEEN_KILLS_S)
         if number % 2:

@@ -1,3 +1,3 @@
-"""The fixtures of the chaos harness, for the tests in this folder."""
+"""Loads the fault-injection fixtures for the tests in this directory."""
 
 pytest_plugins = ["chaos.testing"]

@@ -1,4 +1,4 @@
-"""An agent that books orders: a side effect that must happen once, however often it is tried.
+"""An agent that books orders. A booking is a side effect that retries must not repeat.
 
 agentnode run orders.py --queues orders
 """
@@ -16,7 +16,7 @@ registry = Registry()
 
 @registry.task("orders")
 def book(order: str, ctx: TaskContext) -> str:
-    """Take a moment, then book the order in a file beside this one, once."""
+    """Pause briefly, then append the order to the file that ORDERS_FILE names."""
     time.sleep(float(os.environ.get("ORDERS_PAUSE_S", "0.05")))
     return ctx.once("book", lambda: _book(order))
 

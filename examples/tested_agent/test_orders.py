@@ -1,4 +1,4 @@
-"""Tests of an agent against a cluster that breaks: `pytest examples/tested_agent`."""
+"""Test an agent against a cluster with injected faults: `pytest examples/tested_agent`."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ LEASE_MS = 1_000
 
 @contextmanager
 def agent(endpoints: str, orders: Path, pause_s: float = 0.05) -> Iterator[subprocess.Popen[bytes]]:
-    """Run the agent as a separate process, and end it afterwards. It waits for `pause_s` before it
-    books an order."""
+    """Run the agent in a subprocess for the duration of the block. It pauses for `pause_s` before
+    each booking."""
     process = subprocess.Popen(
         [
             *(sys.executable, "-m", "agentnode", "run", "orders.py", "--queues", "orders"),
@@ -42,7 +42,7 @@ def agent(endpoints: str, orders: Path, pause_s: float = 0.05) -> Iterator[subpr
 
 
 def submit(client: Client, names: list[str]) -> list[str]:
-    """Submit each order once, although a call may be repeated: the name is the idempotency key."""
+    """Submit the orders. The idempotency key prevents duplicates if a call is retried."""
     return [
         client.tasks.submit("orders", f'"{name}"'.encode(), idempotency_key=name).task_id
         for name in names
@@ -50,10 +50,10 @@ def submit(client: Client, names: list[str]) -> list[str]:
 
 
 def await_claim(client: Client, task_id: str) -> None:
-    """Return once an agent has the task."""
+    """Wait until a worker has claimed the task."""
     deadline = time.monotonic() + 60
     while client.tasks.get(task_id).state is not TaskState.CLAIMED:
-        assert time.monotonic() < deadline, "nobody has claimed it"
+        assert time.monotonic() < deadline, "no worker claimed the task"
         time.sleep(0.01)
 
 
@@ -80,8 +80,8 @@ def test_another_agent_takes_over_from_one_that_hangs(
     with Client(endpoints) as client, agent(endpoints, booked, pause_s=5) as hangs:
         task_ids = submit(client, names)
         await_claim(client, task_ids[0])
-        # The agent hangs before it books. If it hung while it books, nobody could say whether it
-        # has, and the task would be dead with an unfinished side effect.
+        # Freeze the agent before it books. If it froze during the booking, the outcome would be
+        # unknown, and the task would fail with an unfinished side effect.
         hangs.send_signal(signal.SIGSTOP)
         with agent(endpoints, booked):
             tasks = client.tasks.wait(task_ids, timeout_ms=60_000)

@@ -1,5 +1,5 @@
-# Workflows in a workflow: two texts are written and polished side by side. When both have ended, what
-# has succeeded is sent.
+# Child workflows: write and polish two texts in parallel. When both have finished, send the ones that
+# succeeded.
 name: campaign
 nodes:
   letter: {workflow: {file: polish.json}, args: {topic: a letter to our readers}}

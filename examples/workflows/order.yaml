@@ -1,5 +1,5 @@
-# An order: it is off unless it is paid within three days. Then stock is reserved and shipped, and both
-# are undone if something fails.
+# An order is cancelled unless it is paid within three days. After payment, reserve the stock and ship
+# it. If the workflow fails, compensations undo both.
 name: order
 deadline_ms: 1209600000                 # two weeks
 output: ship
@@ -33,5 +33,5 @@ nodes:
     type: ship
     after: [reserve]
     max_attempts: 10
-    on_exhausted: ask                   # a person decides
+    on_exhausted: ask                   # wait for an operator
     compensate: {queue: shipping, type: recall}

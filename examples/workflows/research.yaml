@@ -1,4 +1,4 @@
-# A report: a plan, its pages side by side, a draft, and an editor who agrees to it.
+# Plan a report, read its sources in parallel, write a draft, and publish it with an editor's approval.
 name: research
 deadline_ms: 7200000
 nodes:

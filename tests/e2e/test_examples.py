@@ -34,7 +34,7 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
         pytest.param(["evaluation"], "twice", marks=pytest.mark.long),
         pytest.param(["saga"], "Sorry, Bob", marks=pytest.mark.long),
         pytest.param(["try_confirm_cancel"], "confirmed room", marks=pytest.mark.long),
-        (["placement"], "train    was done by gpu-machine"),
+        (["placement"], "train    ran on gpu-machine"),
         pytest.param(
             ["planner"], "the guard max_repeats of the definition allows 3", marks=pytest.mark.long
         ),

@@ -1,7 +1,6 @@
-"""docs/guides/examples: its programs are those in examples/, and its pictures those of their
-workflows.
+"""The code and the diagrams in docs/guides/examples match the example programs.
 
-`UPDATE_GRAPHS=1 pytest tests/integration/test_docs_examples.py` draws the pictures anew."""
+`UPDATE_GRAPHS=1 pytest tests/integration/test_docs_examples.py` redraws the diagrams."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
 """Resumes and forks for the model in `tests.support.flow_model`, written from
-docs/reference/workflow-model.md."""
+docs/reference/workflow-recovery.md."""
 
 from __future__ import annotations
 

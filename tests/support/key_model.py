@@ -1,4 +1,4 @@
-"""The reference model of ordered keys: what docs/guides/keys.md promises, with plain lists."""
+"""The reference model of ordered keys: docs/reference/keys.md, with plain lists."""
 
 from __future__ import annotations
 

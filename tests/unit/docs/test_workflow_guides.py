@@ -1,0 +1,163 @@
+"""The snippets of the workflow guides run, and do what the text says."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agentnode import Agent, Node, Result, WorkflowHandle, wait_for
+from agentnode.sdk.workflow import WorkflowOptions
+from coord.client import WorkflowFailedError
+from coord.testing import LocalCluster
+from coord.workflow.files import read_text
+from tests.support.page_reader import Reader
+from tests.support.pages import Page
+
+WORKFLOWS = Page("guides/workflows.md")
+FILES = Page("guides/workflow-files.md")
+MAPS = Page("guides/workflow-maps.md")
+DEPLOYING = Page("guides/deploying.md")
+API = Page("reference/workflow-functions.md")
+WITH_TESTS = [
+    WORKFLOWS,
+    MAPS,
+    DEPLOYING,
+    Page("guides/workflow-failures.md"),
+    Page("guides/workflow-cleanup.md"),
+    Page("guides/keys.md"),
+]
+SHOP = """
+from agentnode import Agent, delay, wait_for
+
+@Agent().workflow()
+def order():
+    return delay(5).after(wait_for("paid"))
+"""
+
+
+@pytest.fixture
+def reader(
+    cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Reader]:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", [*sys.path])  # FILE.py:FUNCTION imports the file
+    yield Reader(cluster)
+    for name in ("flows", "shop"):
+        sys.modules.pop(name, None)
+
+
+async def states(run: WorkflowHandle[Any]) -> dict[str, str]:
+    return {node.name: str(node.state) for node in (await run.info()).nodes}
+
+
+@pytest.mark.parametrize(
+    ("page", "name"),
+    [pytest.param(page, name, id=name) for page in WITH_TESTS for name in page.tests],
+)
+async def test_the_tests_in_the_guides_pass(page: Page, name: str) -> None:
+    await page.run_test(name)
+
+
+async def test_the_commands_work_in_order(reader: Reader) -> None:
+    printed = await reader.follow(WORKFLOWS)
+    assert "raft: 20 pages, 2000 words" in printed
+    assert '"thanks for 5"' in printed
+    assert await reader.modules["flows.py"].expense.handle("expense-7").result() == "paid 500"
+
+    printed = await reader.follow(FILES)
+    assert "raft: 20 pages, 2000 words" in printed
+    assert "paxos: 20 pages, 2000 words" in printed
+    assert printed.endswith("completed\n")
+    from_file = read_text(FILES.block("# research.yaml"))
+    assert reader.modules["build.py"].definition.digest == from_file.digest
+
+
+async def test_loops_children_and_added_nodes(cluster: LocalCluster) -> None:
+    guide = WORKFLOWS.module()
+    cluster.work(guide.agent)
+    for workflow, given, result in (
+        (guide.expense, 5, "paid 5"),
+        (guide.polish, "x", "x!!!"),
+        (guide.article, "a", "a: 20 pages, 2000 words!!!"),
+        (guide.answer, "a b", "a: 20 pages, 2000 words; b: 20 pages, 2000 words"),
+    ):
+        assert await (await workflow.start(given)).result() == result
+
+
+async def test_branches_and_timeouts(cluster: LocalCluster) -> None:
+    guide = WORKFLOWS.module()
+    cluster.work(guide.agent)
+    urgent = await guide.triage.start("an outage")
+    unapproved = await guide.expense.start(500, retention_ms=guide.days(30))
+    await urgent.result()
+    assert await states(urgent) == {"classify": "done", "page": "done", "mail": "skipped"}
+    unpaid = await guide.invoice.start()
+    await unpaid.result()
+    assert await states(unpaid) == {"wait_for_paid": "done", "notify": "done", "thank": "skipped"}
+    with pytest.raises(WorkflowFailedError):
+        await unapproved.result()
+    assert (await states(unapproved))["pay"] == "skipped"
+
+
+async def test_zipped_lists_in_python_and_in_a_file(cluster: LocalCluster) -> None:
+    guide, workflows = MAPS.module(), cluster.client.workflows
+    cluster.work(guide.agent)
+    assert [*await (await guide.totals.start(["ab", "abc"], [5, 10])).result()] == [7, 27]
+    file = read_text(Page("reference/workflow-files.md").block("totals_file"))
+    await workflows.start(file, {"skus": ["ab"], "quantities": [5]}, workflow_id="w")
+    await workflows.wait("w")
+    assert await workflows.results("w") == [b"7"]
+
+
+async def test_an_alias_handles_the_old_name(cluster: LocalCluster) -> None:
+    guide = DEPLOYING.module()
+    task = await guide.greet.submit("Ada")
+    cluster.work(guide.agent)
+    assert await task.result() == "Welcome, Ada"
+
+
+async def test_roll_out_roll_back_and_upgrade(cluster: LocalCluster, reader: Reader) -> None:
+    guide, agent = DEPLOYING.module(), Agent(version="2")
+
+    @agent.workflow()
+    def order() -> Node[Any]:
+        return wait_for("paid")
+
+    for version in ("1", "2"):
+        cluster.work(guide.release(version)[0])
+    await cluster.settle()
+    run = await order.start(id="order-7", attributes={"region": "eu"})
+    Path("shop.py").write_text(SHOP, encoding="utf-8")
+    await reader.follow(DEPLOYING)
+    assert (await states(run)).keys() == {"wait_for_paid", "delay"}
+    review = await guide.release("2")[1].submit()
+    await review.signal("approved")
+    assert await review.result() == "1"
+
+
+async def test_the_snippets_of_the_api_reference(cluster: LocalCluster, reader: Reader) -> None:
+    page = API.module()
+
+    @page.agent.workflow()
+    def booking() -> Node[Any]:
+        return wait_for("booked").after(page.book.node(7))
+
+    cluster.work(page.agent)
+    assert await (await booking.start()).result() == 7
+    assert await cluster.client.locks.acquire("seat/7", ttl_ms=1_000) is not None
+    assert await (await page.answer.start("why")).result() == "42"
+    await reader.follow(API)
+    assert (await cluster.client.limits.get("answer/budget")).budget.amount == 5_000_000
+
+
+def test_the_api_reference_is_complete() -> None:
+    methods = [name for name in vars(WorkflowHandle) if not name.startswith("_")]
+    node_methods = ["after", "join", "when", "loop", "compensate", "named"]
+    assert all(callable(getattr(Node, name)) for name in node_methods)
+    assert [name for name in (*methods, *node_methods) if f"{name}(" not in API.text] == []
+    fields = [*WorkflowOptions.__annotations__, *Result.__annotations__]
+    assert [name for name in fields if f"`{name}`" not in API.text] == []
