@@ -1,5 +1,5 @@
-"""A report with figures about the Python standard library, which a fleet of agents computes.
+"""A report of code metrics for the Python standard library, computed by a fleet of workers.
 
-For each module, one task parses it and computes its figures. For each package, one task adds them
-up. One task writes the report. `single_process` computes the same report without a cluster, so that
-the two can be compared byte by byte."""
+One task per module computes its metrics, one task per package sums them, and a final task writes
+the report. `single_process` computes the same report without a cluster, so that the two can be
+compared byte for byte."""

@@ -1,8 +1,7 @@
-"""The figures of one module, computed from its source alone.
+"""The metrics of one module, computed from its source alone.
 
-They are whole numbers, so that a result is the same wherever it was computed. Cyclomatic complexity
-is McCabe's: one, plus one for every place where the flow can take another branch; a nested function
-counts for itself.
+All metrics are integers, so the result is the same on every machine. Cyclomatic complexity follows
+McCabe: one, plus one for each branch point. Nested functions are counted separately.
 """
 
 from __future__ import annotations
@@ -43,8 +42,8 @@ _PARSING = threading.Lock()
 
 
 def analyse_source(module: str, source: bytes) -> Figures:
-    """Return the figures of one module. For a source that cannot be parsed, `parsed` is false and
-    the figures are zero."""
+    """Return the metrics of one module. If the source cannot be parsed, `parsed` is false and the
+    metrics are zero."""
     figures: Figures = {
         "module": module,
         "parsed": True,
@@ -73,8 +72,7 @@ def analyse_source(module: str, source: bytes) -> Figures:
 
 
 def count_lines(source: bytes) -> tuple[int, int]:
-    """Return the number of lines with code or quoted text on them, and of lines with a comment on
-    them."""
+    """Return the number of lines that contain code or strings, and that contain a comment."""
     code: set[int] = set()
     comments: set[int] = set()
     for token in tokenize.tokenize(io.BytesIO(source).readline):
@@ -86,8 +84,7 @@ def count_lines(source: bytes) -> tuple[int, int]:
 
 
 def complexity(function: Function) -> int:
-    """Return McCabe's number of one function, without the functions and classes that are nested in
-    it."""
+    """Return a function's cyclomatic complexity, excluding nested functions and classes."""
     total = 1
     for node in _own_nodes(function):
         if isinstance(node, BRANCHES):
@@ -100,7 +97,7 @@ def complexity(function: Function) -> int:
 
 
 def imported_packages(tree: ast.Module, module: str) -> set[str]:
-    """Return the outermost packages that a module imports anywhere, except its own."""
+    """Return the top-level packages that a module imports anywhere, except its own."""
     found: set[str] = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
@@ -139,7 +136,7 @@ def _count_docstring(
 
 
 def _definitions(parent: ast.AST, prefix: str) -> Iterator[tuple[str, ast.ClassDef | Function]]:
-    """Return every class and function with its dotted name, in order of the source."""
+    """Return every class and function with its dotted name, in source order."""
     for node in ast.iter_child_nodes(parent):
         if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef):
             name = f"{prefix}{node.name}"

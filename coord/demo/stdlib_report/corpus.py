@@ -1,4 +1,4 @@
-"""The modules that the report is about: the standard library of the running interpreter."""
+"""The modules that the report covers: the standard library of the running interpreter."""
 
 from __future__ import annotations
 
@@ -23,18 +23,17 @@ class Module:
 
     @property
     def package(self) -> str:
-        """The outermost package of the module, or the module itself when it is in none."""
+        """The module's top-level package, or the module itself if it is not in a package."""
         return self.name.partition(".")[0]
 
 
 def library_folder() -> Path:
-    """Return the folder in which the running interpreter keeps its standard library."""
+    """Return the directory of the running interpreter's standard library."""
     return Path(sysconfig.get_path("stdlib"))
 
 
 def list_modules(folder: Path, limit: int = 0) -> list[Module]:
-    """Return all modules below `folder` in order of name. With a limit, return that many, spread
-    evenly."""
+    """Return the modules under `folder`, sorted by name. A limit selects an even sample."""
     found = sorted(_walk(folder, ""))
     if 0 < limit < len(found):
         found = [found[i * len(found) // limit] for i in range(limit)]

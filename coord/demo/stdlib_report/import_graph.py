@@ -1,4 +1,4 @@
-"""Questions about the import graph, with answers in one fixed order."""
+"""Queries on the import graph, with deterministic results."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ Graph = dict[str, set[str]]
 
 
 def importers(graph: Graph) -> Graph:
-    """Return the graph with every arrow reversed."""
+    """Return the graph with every edge reversed."""
     turned: Graph = {name: set() for name in graph}
     for name, targets in graph.items():
         for target in targets:
@@ -15,8 +15,7 @@ def importers(graph: Graph) -> Graph:
 
 
 def reachable(graph: Graph, start: str) -> set[str]:
-    """Return everything that `start` imports, directly or through others, without `start`
-    itself."""
+    """Return everything that `start` imports, directly or indirectly, except `start` itself."""
     seen: set[str] = set()
     waiting = [start]
     while waiting:

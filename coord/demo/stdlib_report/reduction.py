@@ -1,7 +1,6 @@
-"""The reduction of the figures of modules to those of packages, and of those to the report.
+"""Reduces module metrics to package summaries, and renders them as the report.
 
-All functions are pure. So the text is the same byte for byte, whoever calls them, and in whatever
-order the figures have arrived.
+All functions are pure, and the text does not depend on the order in which the metrics arrive.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ NAMED_IN_GROUP = 12
 
 
 def reduce_package(package: str, modules: Iterable[Figures]) -> Summary:
-    """Add up the modules of one package, and keep its most remarkable functions."""
+    """Sum the metrics of a package's modules, and keep its longest and most complex functions."""
     ordered = sorted(modules, key=lambda figures: figures["module"])
     summary: Summary = {name: sum(figures[name] for figures in ordered) for name in SUMS}
     summary["package"] = package
@@ -58,7 +57,7 @@ def render_report(packages: Iterable[Summary], python_version: str) -> str:
 
 
 def _top(modules: Sequence[Figures], what: str, unit: str) -> list[list[Any]]:
-    """Return [number, module.function] of the leading functions, the largest number first."""
+    """Return [number, module.function] for the top functions, in descending order."""
     found: list[list[Any]] = [
         [f[what][unit], f"{f['module']}.{f[what]['name']}"] for f in modules if f[what]["name"]
     ]

@@ -1,4 +1,4 @@
-"""The same report without a cluster: the reference that the agents' work is compared with.
+"""Computes the report without a cluster, as a reference for the workers' result.
 
 `python -m coord.demo.stdlib_report.single_process [FILE]` writes it to a file or prints it."""
 

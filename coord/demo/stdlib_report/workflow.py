@@ -19,7 +19,7 @@ agent = Agent(queue="stdlib")
 
 @dataclass(frozen=True, slots=True)
 class Package:
-    """A package, and the figures of its modules."""
+    """A package and the metrics of its modules."""
 
     name: str
     modules: list[Figures]
@@ -27,20 +27,20 @@ class Package:
 
 @agent.task()
 def find(limit: int) -> Result[int]:
-    """Commit the modules of this interpreter's library as items. 0 means all."""
+    """Return the standard library modules as items. A limit of 0 selects all of them."""
     modules = list_modules(library_folder(), limit)
     return Result(len(modules), items=modules)
 
 
 @agent.task()
 def analyse(module: Module) -> Figures:
-    """Return the figures of one module."""
+    """Return the metrics of one module."""
     return analyse_source(module.name, (library_folder() / module.path).read_bytes())
 
 
 @agent.task()
 def group(modules: Results[Figures]) -> Result[int]:
-    """Commit the packages as items."""
+    """Group the metrics by package, and return the packages as items."""
     packages: dict[str, list[Figures]] = defaultdict(list)
     for figures in modules:
         packages[figures["module"].partition(".")[0]].append(figures)
@@ -49,13 +49,13 @@ def group(modules: Results[Figures]) -> Result[int]:
 
 @agent.task()
 def reduce(package: Package) -> Summary:
-    """Return the figures of one package."""
+    """Return the summary of one package."""
     return reduce_package(package.name, package.modules)
 
 
 @agent.task()
 def report(packages: Results[Summary], path: str) -> dict[str, Any]:
-    """Write the report. A repeated attempt replaces the file by the same one."""
+    """Write the report atomically, so that a retry is harmless."""
     text = render_report(packages, platform.python_version())
     temporary = Path(path).with_name(f".{Path(path).name}.{os.getpid()}")
     temporary.write_text(text, encoding="utf-8")

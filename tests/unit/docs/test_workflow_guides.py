@@ -44,6 +44,7 @@ def reader(
     cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Reader]:
     monkeypatch.chdir(tmp_path)
+    (tmp_path / "shop.py").write_text(SHOP, encoding="utf-8")
     monkeypatch.setattr(sys, "path", [*sys.path])  # FILE.py:FUNCTION imports the file
     yield Reader(cluster)
     for name in ("flows", "shop"):
@@ -131,7 +132,6 @@ async def test_roll_out_roll_back_and_upgrade(cluster: LocalCluster, reader: Rea
         cluster.work(guide.release(version)[0])
     await cluster.settle()
     run = await order.start(id="order-7", attributes={"region": "eu"})
-    Path("shop.py").write_text(SHOP, encoding="utf-8")
     await reader.follow(DEPLOYING)
     assert (await states(run)).keys() == {"wait_for_paid", "delay"}
     review = await guide.release("2")[1].submit()
