@@ -24,7 +24,8 @@ from examples.support import agents as support
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = ROOT / "docs" / "guides" / "examples"
 PICTURE = re.compile(r"^(?:```mermaid\n.*?^```|GRAPH \w+)$", re.M | re.S)
-SOURCES = "\n".join([path.read_text("utf-8") for path in (ROOT / "examples").rglob("*.py")])
+PROGRAMS = [*(ROOT / "examples").rglob("*.py"), Path(report.__file__)]
+SOURCES = "\n".join([path.read_text("utf-8") for path in PROGRAMS])
 
 pytestmark = pytest.mark.integration
 
