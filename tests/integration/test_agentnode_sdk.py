@@ -31,7 +31,7 @@ from tests.support.rpc import LocalNode, local_node
 from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
-GUIDE, HELLO = ROOT / "docs" / "guides" / "agents.md", ROOT / "examples" / "hello" / "tasks.py"
+HELLO = ROOT / "examples" / "hello" / "tasks.py"
 
 pytestmark = pytest.mark.integration
 
@@ -309,33 +309,16 @@ async def test_a_worker_that_reloads_runs_what_its_sources_say_now(
         assert await worker.wait() == 0
 
 
-def first_program(file: Path) -> str:
-    """Return a program, or the first one on a page."""
-    text = file.read_text("utf-8")
-    return text if file.suffix == ".py" else text.partition("```python\n")[2].partition("```")[0]
-
-
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    ("file", "said"),
-    [
-        (GUIDE, "3\n[1, 2, 3]\n"),
-        (HELLO, "['Hello, Ada!', 'Hello, Grace!'] {'total': 10}\n"),
-    ],
-    ids=["guide", "hello"],
-)
-async def test_the_first_examples_work_when_pasted(
-    node: LocalNode, tmp_path: Path, file: Path, said: str
-) -> None:
-    program = first_program(file).replace("127.0.0.1:7400", node.address)
-    (tmp_path / "tasks.py").write_text(program)
+async def test_the_hello_example_works_when_pasted(node: LocalNode, tmp_path: Path) -> None:
+    (tmp_path / "tasks.py").write_text(HELLO.read_text("utf-8"))
     env = {**os.environ, "COORD_ENDPOINTS": node.address}
     async with agent(tmp_path, "run", "tasks.py", "--slots", "8", env=env):
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "tasks.py"), env=env, cwd=tmp_path, stdout=asyncio.subprocess.PIPE
         )
         out, _ = await process.communicate()
-    assert out.decode() == said
+    assert out.decode() == "['Hello, Ada!', 'Hello, Grace!'] {'total': 10}\n"
 
 
 async def test_the_cluster_comes_from_the_environment_or_from_a_client(

@@ -6,8 +6,6 @@ import asyncio
 import contextlib
 import json
 import re
-import sys
-import types
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -39,7 +37,6 @@ from tests.support.rpc import local_node
 from tests.support.waiting import eventually
 
 ROOT = Path(__file__).parents[2]
-GUIDE = ROOT / "docs" / "guides" / "agents.md"
 EXAMPLE = ROOT / "examples" / "any_language" / "publish.sh"
 
 
@@ -267,22 +264,6 @@ async def test_a_waiting_task_can_be_cancelled(client: Client) -> None:
         assert await handle.cancel("not needed") is TaskState.CANCELLED
         with pytest.raises(FailedPreconditionError):
             await client.tasks.signal(handle.task_id, "never")
-
-
-async def test_the_guide(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
-    guide = types.ModuleType("the_guide")
-    monkeypatch.setitem(sys.modules, guide.__name__, guide)
-    for block in re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL):
-        exec(compile(block, str(GUIDE), "exec"), vars(guide))
-    config = WorkerConfig(queues=("text",), slots=1, name="w")
-    worker = Worker(client, RegistryRunner(guide.agent.registry), config)
-    running = asyncio.create_task(worker.run())
-    async with guide.agent.connect(client):
-        handle = await guide.publish.submit("hello")
-        await client.tasks.signal(handle.task_id, "decision", {"ok": True, "by": "ada"})
-        assert await handle.result(timeout_ms=20_000) == "Hello (ada)"
-    worker.stop()
-    await running
 
 
 async def test_a_command_in_any_language_waits_too(client: Client) -> None:

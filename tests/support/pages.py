@@ -94,7 +94,9 @@ class Shell:
         printed = ""
         for line in script.replace("\\\n", " ").splitlines():
             if assignment := re.fullmatch(r"(\w+)=\$\((.*)\)(\s+#.*)?", line):
-                self.variables[assignment[1]] = (await self.run(assignment[2])).strip()
+                # The last line: in-process handlers may have printed before it.
+                output = await self.run(assignment[2])
+                self.variables[assignment[1]] = output.strip().rpartition("\n")[2]
             elif words := shlex.split(line, comments=True):
                 program, *arguments = [self._expand(word) for word in words]
                 with redirect_stdout(io.TextIOWrapper(io.BytesIO())) as out, capture_logs():

@@ -1,0 +1,109 @@
+"""The tour and the tutorial work on real nodes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import pytest
+
+from agentnode import RegistryRunner, Worker, WorkerConfig
+from coord.client import Client
+from coord.localcluster import LocalCluster, free_base_port
+from examples.hello import tasks as hello
+from tests.support.page_project import save_files
+from tests.support.pages import Page, Shell
+
+ROOT = Path(__file__).resolve().parents[2]
+TOUR = Page("guides/tour.md")
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def port(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
+    """Give `coord local` a directory of its own and a free base port, and clean up after it."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    yield free_base_port(3)
+    LocalCluster(tmp_path / "coord" / "cluster").down(wipe=True)
+
+
+def commands(page: Page, port: int) -> str:
+    """Return the page's commands, from the start of its cluster onward."""
+    _, up, rest = "".join(page.blocks("bash")).partition("coord local up")
+    return f"{up} --base-port {port}{rest}"
+
+
+def test_the_workflow_of_the_tour_is_that_of_the_example() -> None:
+    source = Path(hello.__file__).read_text("utf-8").splitlines()
+    code = "\n".join(line.partition("  #")[0] for line in source)
+    assert TOUR.block("@agent.workflow") in code
+
+
+@pytest.mark.slow
+async def test_the_tour_works_on_real_nodes(port: int, capfd: pytest.CaptureFixture[str]) -> None:
+    """Only the nodes are processes. The commands and the worker run in this one."""
+
+    async def export(assignment: str) -> None:
+        assert assignment == "COORD_ENDPOINTS=$(coord local endpoints)"
+        shell.endpoints = (await shell.run("coord local endpoints")).strip()
+
+    async def agentnode(*arguments: str) -> None:
+        assert arguments == ("run", "examples/hello/tasks.py", "--slots", "4", "&")
+        client = await background.enter_async_context(Client(shell.endpoints))
+        worker = Worker(client, RegistryRunner(hello.agent.registry), WorkerConfig(("hello",), 4))
+        running = asyncio.create_task(worker.run())
+        background.push_async_callback(asyncio.wait_for, running, None)
+        background.callback(worker.stop)
+
+    async def python(file: str) -> None:
+        assert ROOT / file == Path(hello.__file__)
+        os.environ["COORD_ENDPOINTS"] = shell.endpoints
+        await hello.main()
+
+    async with AsyncExitStack() as background:
+        shell = Shell(
+            (),
+            export=export,
+            agentnode=agentnode,
+            python=python,
+            kill=lambda _: background.aclose(),
+        )
+        before, after = commands(TOUR, port).split("coord local kill n1\n")
+        printed = await shell.run(before)
+        leader = json.loads(await shell.run("coord status -o json"))["leader"]
+        printed += await shell.run(f"coord local kill {leader}\n{after}")
+    for name in ("Ada", "Grace", "Edsger", "Alan"):
+        assert f"Hello, {name}!" in printed
+    assert "All about the history of tides. All about the future of tides." in printed
+    assert "large" in printed
+    assert "fencing token: " in capfd.readouterr().out
+
+
+def paste(script: str, folder: Path, port: int) -> str:
+    """Run a script in bash, and return its output."""
+    environment = {
+        **os.environ,
+        "COORD_ENDPOINTS": f"127.0.0.1:{port}",
+        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+        "PYTHONUNBUFFERED": "1",
+    }
+    command = ["bash", "-c", f"set -eo pipefail\ntrap 'kill $(jobs -p) || true' EXIT\n{script}"]
+    return subprocess.check_output(command, cwd=folder, env=environment, text=True, timeout=200)
+
+
+@pytest.mark.long
+def test_the_tutorial_works_when_pasted(port: int, tmp_path: Path) -> None:
+    page = Page("guides/tutorial.md")
+    save_files(page, tmp_path)
+    first_step = 'until [[ $(coord task journal "$task") == *ask_model* ]]; do :; done\n'
+    printed = paste(commands(page, port).replace("kill -9", f"{first_step}kill -9"), tmp_path, port)
+    assert printed.count("asking: the history") == printed.count("published:") == 1
+    assert '"Approved by Ada"' in printed
+    assert "1 passed" in printed

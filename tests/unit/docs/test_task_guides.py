@@ -1,0 +1,140 @@
+"""The snippets of the README and of the guides to tasks run on the in-memory cluster."""
+
+from __future__ import annotations
+
+import json
+from contextlib import AsyncExitStack
+
+import pytest
+
+from coord.client import TaskFailedError, TaskState
+from coord.testing import LocalCluster, crash_everywhere
+from tests.support.page_project import project_of
+from tests.support.pages import Page, Shell
+
+
+@pytest.fixture
+async def open_page(cluster, tmp_path):
+    async with AsyncExitStack() as stack:
+
+        async def opened(name):
+            page = Page(name)
+            return page, await stack.enter_async_context(project_of(page, cluster, tmp_path))
+
+        yield opened
+
+
+async def test_readme(open_page):
+    """tests/e2e/test_tour.py runs `coord local`."""
+    page, project = await open_page("../README.md")
+    lines = page.block("agentnode run").splitlines()
+    script = [line for line in lines if not line.startswith(("source ", "coord local "))]
+    assert '"All about tides, approved by Ada"' in await project.run("\n".join(script))
+
+
+async def test_tutorial(open_page, cluster):
+    page, project = await open_page("guides/tutorial.md")
+    await project.run(page.block("task=$("))
+    await cluster.advance(7)
+    await project.run(page.block("kill -9"))
+    await cluster.advance(30)
+    assert (await project.run(page.block("coord task journal"))).count("ask_model:") == 3
+    printed = await project.run(page.block("coord task signal"))
+    assert '"Approved by Ada"' in printed
+    assert printed.count("published: Notes on the history of tides.") == 1
+    assert "asking" not in printed
+
+
+async def test_the_test_of_the_tutorial(open_page, cluster, capsys):
+    page, project = await open_page("guides/tutorial.md")
+    (name,) = page.tests
+    await getattr(project.load("test_reporter.py"), name)(cluster, capsys)
+
+
+async def test_tasks(open_page):
+    page, project = await open_page("guides/agents.md")
+    assert await project.run(page.block("python tasks.py")) == "3\n[1, 2]\n"
+    assert await project.run(page.block("--type print_report")) == "6\n"
+    tasks = project.load("tasks.py")
+    assert tasks.print_report(tasks.Report("May", 3)) == 3
+    assert [await tasks.ask_urgently("r1") for _ in range(2)] == ["WHY?", "WHY?"]
+
+
+async def test_workers(open_page):
+    page, project = await open_page("guides/workers.md")
+    await project.run("".join(page.blocks("bash")))
+    handle = await project.load("tasks.py").add_up.submit([1, 2, 3])
+    assert await handle.result() == 6
+
+
+async def test_waits(open_page, cluster):
+    page, project = await open_page("guides/waits.md")
+    guide = project.load("tasks.py")
+    cluster.work(guide.agent)
+    await project.run(page.block("coord task signal"))
+    approved, twice, ignored = [
+        guide.publish.handle(project.variables["task"]),
+        *await guide.publish.map(["Sport", "Weather"]),
+    ]
+    for _ in range(2):
+        await guide.on_approval(twice.task_id, "event-1")
+    assert await approved.result() == "News, approved by Ada"
+    assert await twice.result() == "Sport, approved by Ada"
+    assert await ignored.result() == "expired"
+
+
+async def test_streaming(open_page, cluster):
+    page, project = await open_page("guides/streaming.md")
+    guide = project.load("tasks.py")
+    cluster.work(guide.agent)
+    assert (await project.run(page.block("coord task follow"))).strip() == "HELLO WORLD"
+    assert await guide.read(project.variables["task"]) == "HELLO WORLD "
+
+
+async def test_side_effects():
+    guide = Page("guides/side-effects.md").module()
+    unknown_outcomes = []
+
+    async def scenario(cluster):
+        guide.outbox.clear()
+        cluster.work(guide.agent)
+        await (await guide.welcome_reliably.submit("ada")).result()
+        try:
+            await (await guide.welcome.submit("grace")).result()
+        except TaskFailedError as error:
+            unknown_outcomes.append(str(error))
+        assert guide.outbox.count("ada") == 1
+        assert guide.outbox.count("grace") <= 1
+
+    await crash_everywhere(scenario)
+    assert unknown_outcomes
+    assert all("UnfinishedSideEffectError" in error for error in unknown_outcomes)
+
+
+async def test_any_language(open_page):
+    page, project = await open_page("guides/any-language.md")
+    assert json.loads(await project.run(page.block("agentnode exec")))["bytes"] > len("hello")
+
+
+async def test_the_commands_for_retries(cluster):
+    """tests/unit/agentnode/test_retry_errors.py runs the page's retry policy."""
+    page, shell = Page("guides/retries.md"), Shell(cluster.client.endpoints)
+    guide = page.module()  # without a provider, so that every attempt fails
+    workers = cluster.work(guide.agent)
+    handle = await guide.summarize.options(max_attempts=1).submit("text")
+    with pytest.raises(TaskFailedError):
+        await handle.result()
+    await workers.stop()
+    shell.variables["task"] = handle.task_id
+    assert "post_to_provider" in await shell.run("".join(page.blocks("bash")))
+    assert await handle.status() is TaskState.READY
+
+
+async def test_the_worker_reference():
+    page = Page("reference/worker.md").module()
+    async with LocalCluster(roles=["worker"]) as cluster:
+        cluster.work(page.agent)
+        cluster.work(page.registry, queues=["texts"])
+        assert (await (await page.export.submit(["printenv", "COORD_TOKEN"])).result()).strip()
+        task = await cluster.client.tasks.submit("texts", b'"quiet"')
+        assert await cluster.client.tasks.result(task.task_id) == b'"QUIET"'
