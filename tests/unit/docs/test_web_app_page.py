@@ -101,6 +101,7 @@ async def test_a_browser_that_reconnects_gets_each_word_once(project):
     after = await events_of(project, run, last_event_id=before[-1]["id"])
     assert (chunks(before), chunks(after)) == ("You asked: ", f"{QUESTION} ")
     assert after[-1] == {"event": "end", "data": json.dumps(ANSWER)}
+    assert await events_of(project, run, last_event_id="junk") == before + after
 
 
 async def test_a_crash_of_the_worker_resets_the_output(project):
