@@ -4,8 +4,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -70,7 +69,7 @@ class JournalItem(_message.Message):
     outcome: bytes
     repeatable: bool
     charges: _scheduling_pb2.Charges
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: _Optional[bool] = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., repeatable: bool = ..., charges: _Optional[_Union[_scheduling_pb2.Charges, _Mapping]] = ...) -> None: ...
 
 class WriteJournalRequest(_message.Message):
     __slots__ = ("header", "items")
@@ -108,7 +107,7 @@ class ReadJournalRequest(_message.Message):
     after_number: int
     limit: int
     omit_outcomes: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: _Optional[bool] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: bool = ...) -> None: ...
 
 class ReadJournalResponse(_message.Message):
     __slots__ = ("header", "entries", "more")
@@ -118,7 +117,7 @@ class ReadJournalResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     entries: _containers.RepeatedCompositeFieldContainer[JournalEntry]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class ForkTaskRequest(_message.Message):
     __slots__ = ("header", "task_id", "after", "payload", "idempotency_key")
@@ -144,7 +143,7 @@ class ForkTaskResponse(_message.Message):
     task_id: str
     revision: int
     existed: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: bool = ...) -> None: ...
 
 class Handover(_message.Message):
     __slots__ = ("worker", "attempt", "reason", "ended_unix_ms", "journal_length", "journal", "open_effects", "wait_key", "wait_deadline_ms")

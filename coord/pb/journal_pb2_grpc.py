@@ -5,7 +5,7 @@ import warnings
 
 from coord.pb import journal_pb2 as coord_dot_v1_dot_journal__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in coord/v1/journal_pb2_grpc.py depends on'
+        + f' but the generated code in coord/v1/journal_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class JournalStub:
+class JournalStub(object):
     """From feature level 4 on.
     """
 
@@ -52,7 +52,7 @@ class JournalStub:
                 _registered_method=True)
 
 
-class JournalServicer:
+class JournalServicer(object):
     """From feature level 4 on.
     """
 
@@ -103,7 +103,7 @@ def add_JournalServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Journal:
+class Journal(object):
     """From feature level 4 on.
     """
 

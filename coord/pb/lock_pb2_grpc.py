@@ -5,7 +5,7 @@ import warnings
 
 from coord.pb import lock_pb2 as coord_dot_v1_dot_lock__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in coord/v1/lock_pb2_grpc.py depends on'
+        + f' but the generated code in coord/v1/lock_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class LocksStub:
+class LocksStub(object):
     """Missing associated documentation comment in .proto file."""
 
     def __init__(self, channel):
@@ -61,7 +61,7 @@ class LocksStub:
                 _registered_method=True)
 
 
-class LocksServicer:
+class LocksServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Acquire(self, request, context):
@@ -132,7 +132,7 @@ def add_LocksServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class Locks:
+class Locks(object):
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod

@@ -3,8 +3,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -203,7 +202,7 @@ class TakeLimitResponse(_message.Message):
     TAKEN_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     taken: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., taken: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., taken: bool = ...) -> None: ...
 
 class ReturnLimitRequest(_message.Message):
     __slots__ = ("header", "task_id", "fencing_token", "name", "use", "outcome", "charge")
@@ -299,7 +298,7 @@ class LimitInfo(_message.Message):
     by: str
     keys_in_use: int
     changing: bool
-    def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: _Optional[bool] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., slots: _Optional[int] = ..., in_use: _Optional[int] = ..., rate: _Optional[_Union[Rate, _Mapping]] = ..., budget: _Optional[_Union[Budget, _Mapping]] = ..., spent: _Optional[int] = ..., breaker: _Optional[_Union[Breaker, _Mapping]] = ..., breaker_state: _Optional[str] = ..., paused_ms: _Optional[int] = ..., opens_in_ms: _Optional[int] = ..., by: _Optional[str] = ..., keys_in_use: _Optional[int] = ..., changing: bool = ...) -> None: ...
 
 class LimitKeyInfo(_message.Message):
     __slots__ = ("key", "in_use", "spent", "breaker_state", "paused_ms", "opens_in_ms")
@@ -335,7 +334,7 @@ class ListLimitsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     limits: _containers.RepeatedCompositeFieldContainer[LimitInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., limits: _Optional[_Iterable[_Union[LimitInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., limits: _Optional[_Iterable[_Union[LimitInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class ListLimitKeysRequest(_message.Message):
     __slots__ = ("name", "key", "limit", "after_key")
@@ -357,7 +356,7 @@ class ListLimitKeysResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     keys: _containers.RepeatedCompositeFieldContainer[LimitKeyInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., keys: _Optional[_Iterable[_Union[LimitKeyInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., keys: _Optional[_Iterable[_Union[LimitKeyInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class SetWorkerRequest(_message.Message):
     __slots__ = ("header", "types", "labels", "resources", "slots", "version")
@@ -403,7 +402,7 @@ class DrainWorkerRequest(_message.Message):
     header: _common_pb2.RequestHeader
     session_id: int
     draining: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., session_id: _Optional[int] = ..., draining: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., session_id: _Optional[int] = ..., draining: bool = ...) -> None: ...
 
 class DrainWorkerResponse(_message.Message):
     __slots__ = ("header",)
@@ -450,7 +449,7 @@ class WorkerInfo(_message.Message):
     busy: int
     stuck_task_ids: _containers.RepeatedScalarFieldContainer[str]
     draining: bool
-    def __init__(self, session_id: _Optional[int] = ..., name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Iterable[_Union[ResourceInfo, _Mapping]]] = ..., slots: _Optional[int] = ..., busy: _Optional[int] = ..., stuck_task_ids: _Optional[_Iterable[str]] = ..., draining: _Optional[bool] = ...) -> None: ...
+    def __init__(self, session_id: _Optional[int] = ..., name: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., resources: _Optional[_Iterable[_Union[ResourceInfo, _Mapping]]] = ..., slots: _Optional[int] = ..., busy: _Optional[int] = ..., stuck_task_ids: _Optional[_Iterable[str]] = ..., draining: bool = ...) -> None: ...
 
 class ListWorkersRequest(_message.Message):
     __slots__ = ("limit", "after_session_id")
@@ -468,7 +467,7 @@ class ListWorkersResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     workers: _containers.RepeatedCompositeFieldContainer[WorkerInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workers: _Optional[_Iterable[_Union[WorkerInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workers: _Optional[_Iterable[_Union[WorkerInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class Blocker(_message.Message):
     __slots__ = ("kind", "name", "since_ms", "unblocks_when")

@@ -7,8 +7,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 from coord.pb.task_spec_pb2 import Parent as Parent
 from coord.pb.task_spec_pb2 import Child as Child
 from coord.pb.task_spec_pb2 import Relatives as Relatives
@@ -115,7 +114,7 @@ class SubmitRequest(_message.Message):
     gang: bool
     parent: _task_spec_pb2.Parent
     version: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: _Optional[bool] = ..., gang: _Optional[bool] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: bool = ..., gang: bool = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ...) -> None: ...
 
 class SubmittedTask(_message.Message):
     __slots__ = ("task_id", "revision", "existed")
@@ -125,7 +124,7 @@ class SubmittedTask(_message.Message):
     task_id: str
     revision: int
     existed: bool
-    def __init__(self, task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: _Optional[bool] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., revision: _Optional[int] = ..., existed: bool = ...) -> None: ...
 
 class SubmitResponse(_message.Message):
     __slots__ = ("header", "tasks")
@@ -357,7 +356,7 @@ class FailItem(_message.Message):
     charges: _containers.ScalarMap[str, int]
     fault: bool
     error_class: ErrorClass
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., error: _Optional[str] = ..., retryable: _Optional[bool] = ..., retry_after_ms: _Optional[int] = ..., charges: _Optional[_Mapping[str, int]] = ..., fault: _Optional[bool] = ..., error_class: _Optional[_Union[ErrorClass, str]] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., error: _Optional[str] = ..., retryable: bool = ..., retry_after_ms: _Optional[int] = ..., charges: _Optional[_Mapping[str, int]] = ..., fault: bool = ..., error_class: _Optional[_Union[ErrorClass, str]] = ...) -> None: ...
 
 class FailRequest(_message.Message):
     __slots__ = ("header", "items")
@@ -457,7 +456,7 @@ class TaskInfo(_message.Message):
     workflow: _workflow_pb2.WorkflowPart
     relatives: _task_spec_pb2.Relatives
     input: bytes
-    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: _Optional[bool] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ...) -> None: ...
 
 class GetTaskRequest(_message.Message):
     __slots__ = ("task_id", "omit_payload")
@@ -465,7 +464,7 @@ class GetTaskRequest(_message.Message):
     OMIT_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     omit_payload: bool
-    def __init__(self, task_id: _Optional[str] = ..., omit_payload: _Optional[bool] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., omit_payload: bool = ...) -> None: ...
 
 class GetTaskResponse(_message.Message):
     __slots__ = ("header", "task")
@@ -485,7 +484,7 @@ class WaitTasksRequest(_message.Message):
     wait_ms: int
     omit_payload: bool
     until_any: bool
-    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: _Optional[bool] = ..., until_any: _Optional[bool] = ...) -> None: ...
+    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: bool = ..., until_any: bool = ...) -> None: ...
 
 class WaitTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "all_done", "unknown_task_ids")
@@ -497,7 +496,7 @@ class WaitTasksResponse(_message.Message):
     tasks: _containers.RepeatedCompositeFieldContainer[TaskInfo]
     all_done: bool
     unknown_task_ids: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., all_done: _Optional[bool] = ..., unknown_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., all_done: bool = ..., unknown_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
     __slots__ = ("queue", "states", "limit", "after_task_id", "omit_payload")
@@ -511,7 +510,7 @@ class ListTasksRequest(_message.Message):
     limit: int
     after_task_id: str
     omit_payload: bool
-    def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: _Optional[bool] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: bool = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "more")
@@ -521,7 +520,7 @@ class ListTasksResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     tasks: _containers.RepeatedCompositeFieldContainer[TaskInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class CancelTaskRequest(_message.Message):
     __slots__ = ("header", "task_id", "reason")
@@ -671,7 +670,7 @@ class QueueInfo(_message.Message):
     placement_seed: int
     blocked: int
     suspended: int
-    def __init__(self, queue: _Optional[str] = ..., paused: _Optional[bool] = ..., ready: _Optional[int] = ..., scheduled: _Optional[int] = ..., claimed: _Optional[int] = ..., submitted_total: _Optional[int] = ..., completed_total: _Optional[int] = ..., dead_total: _Optional[int] = ..., cancelled_total: _Optional[int] = ..., lost_leases_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_ready_ms: _Optional[int] = ..., kept: _Optional[int] = ..., size_bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., forgotten_early_total: _Optional[int] = ..., quota_tasks: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., policy: _Optional[_Union[RetentionPolicy, str]] = ..., full_by: _Optional[str] = ..., deleting: _Optional[bool] = ..., retries_per_minute: _Optional[int] = ..., paused_by_task_id: _Optional[str] = ..., order: _Optional[_Union[OrderPolicy, str]] = ..., ageing_ms: _Optional[int] = ..., speeds: _Optional[_Iterable[int]] = ..., fairness_charge: _Optional[_Union[FairnessCharge, str]] = ..., reordering: _Optional[bool] = ..., placement: _Optional[_Union[PlacementPolicy, str]] = ..., placement_seed: _Optional[int] = ..., blocked: _Optional[int] = ..., suspended: _Optional[int] = ...) -> None: ...
+    def __init__(self, queue: _Optional[str] = ..., paused: bool = ..., ready: _Optional[int] = ..., scheduled: _Optional[int] = ..., claimed: _Optional[int] = ..., submitted_total: _Optional[int] = ..., completed_total: _Optional[int] = ..., dead_total: _Optional[int] = ..., cancelled_total: _Optional[int] = ..., lost_leases_total: _Optional[int] = ..., retried_total: _Optional[int] = ..., dead: _Optional[int] = ..., oldest_ready_ms: _Optional[int] = ..., kept: _Optional[int] = ..., size_bytes: _Optional[int] = ..., tombstones: _Optional[int] = ..., forgotten_early_total: _Optional[int] = ..., quota_tasks: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., policy: _Optional[_Union[RetentionPolicy, str]] = ..., full_by: _Optional[str] = ..., deleting: bool = ..., retries_per_minute: _Optional[int] = ..., paused_by_task_id: _Optional[str] = ..., order: _Optional[_Union[OrderPolicy, str]] = ..., ageing_ms: _Optional[int] = ..., speeds: _Optional[_Iterable[int]] = ..., fairness_charge: _Optional[_Union[FairnessCharge, str]] = ..., reordering: bool = ..., placement: _Optional[_Union[PlacementPolicy, str]] = ..., placement_seed: _Optional[int] = ..., blocked: _Optional[int] = ..., suspended: _Optional[int] = ...) -> None: ...
 
 class ListQueuesRequest(_message.Message):
     __slots__ = ("queue", "limit", "after_queue")
@@ -691,7 +690,7 @@ class ListQueuesResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     queues: _containers.RepeatedCompositeFieldContainer[QueueInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., queues: _Optional[_Iterable[_Union[QueueInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class QueueStatsRequest(_message.Message):
     __slots__ = ("queue",)
@@ -737,7 +736,7 @@ class PauseQueueRequest(_message.Message):
     header: _common_pb2.RequestHeader
     queue: str
     paused: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., paused: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., paused: bool = ...) -> None: ...
 
 class PauseQueueResponse(_message.Message):
     __slots__ = ("header",)
@@ -798,7 +797,7 @@ class DeleteQueueRequest(_message.Message):
     queue: str
     force: bool
     limit: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., force: _Optional[bool] = ..., limit: _Optional[int] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., force: bool = ..., limit: _Optional[int] = ...) -> None: ...
 
 class DeleteQueueResponse(_message.Message):
     __slots__ = ("header", "deleted", "remaining")

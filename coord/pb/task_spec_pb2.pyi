@@ -3,8 +3,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -38,7 +37,7 @@ class Parent(_message.Message):
     fencing_token: int
     called: bool
     hedged: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: _Optional[bool] = ..., hedged: _Optional[bool] = ...) -> None: ...
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., called: bool = ..., hedged: bool = ...) -> None: ...
 
 class Child(_message.Message):
     __slots__ = ("id", "is_workflow", "state", "finished")
@@ -50,7 +49,7 @@ class Child(_message.Message):
     is_workflow: bool
     state: str
     finished: bool
-    def __init__(self, id: _Optional[str] = ..., is_workflow: _Optional[bool] = ..., state: _Optional[str] = ..., finished: _Optional[bool] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., is_workflow: bool = ..., state: _Optional[str] = ..., finished: bool = ...) -> None: ...
 
 class Relatives(_message.Message):
     __slots__ = ("parent_task_id", "child_count", "children")

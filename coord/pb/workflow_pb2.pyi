@@ -6,8 +6,7 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from collections.abc import Iterable as _Iterable, Mapping as _Mapping
-from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -126,7 +125,7 @@ class FactValue(_message.Message):
     number: int
     flag: bool
     real: float
-    def __init__(self, text: _Optional[str] = ..., number: _Optional[int] = ..., flag: _Optional[bool] = ..., real: _Optional[float] = ...) -> None: ...
+    def __init__(self, text: _Optional[str] = ..., number: _Optional[int] = ..., flag: bool = ..., real: _Optional[float] = ...) -> None: ...
 
 class Edge(_message.Message):
     __slots__ = ("node", "on")
@@ -185,7 +184,7 @@ class ApprovalNode(_message.Message):
     answer_schema: bytes
     starter_may_decide: bool
     question: str
-    def __init__(self, roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., on_timeout: _Optional[_Union[OnTimeout, str]] = ..., answer_schema: _Optional[bytes] = ..., starter_may_decide: _Optional[bool] = ..., question: _Optional[str] = ...) -> None: ...
+    def __init__(self, roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., on_timeout: _Optional[_Union[OnTimeout, str]] = ..., answer_schema: _Optional[bytes] = ..., starter_may_decide: bool = ..., question: _Optional[str] = ...) -> None: ...
 
 class WaitNode(_message.Message):
     __slots__ = ("signals", "all", "timeout_ms", "on_timeout")
@@ -197,7 +196,7 @@ class WaitNode(_message.Message):
     all: bool
     timeout_ms: int
     on_timeout: OnTimeout
-    def __init__(self, signals: _Optional[_Iterable[str]] = ..., all: _Optional[bool] = ..., timeout_ms: _Optional[int] = ..., on_timeout: _Optional[_Union[OnTimeout, str]] = ...) -> None: ...
+    def __init__(self, signals: _Optional[_Iterable[str]] = ..., all: bool = ..., timeout_ms: _Optional[int] = ..., on_timeout: _Optional[_Union[OnTimeout, str]] = ...) -> None: ...
 
 class ChildNode(_message.Message):
     __slots__ = ("digest", "abandon", "limits")
@@ -214,7 +213,7 @@ class ChildNode(_message.Message):
     digest: str
     abandon: bool
     limits: _containers.ScalarMap[str, int]
-    def __init__(self, digest: _Optional[str] = ..., abandon: _Optional[bool] = ..., limits: _Optional[_Mapping[str, int]] = ...) -> None: ...
+    def __init__(self, digest: _Optional[str] = ..., abandon: bool = ..., limits: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class MapList(_message.Message):
     __slots__ = ("items_of", "node", "input", "value", "flatten", "field")
@@ -246,7 +245,7 @@ class MapSpec(_message.Message):
     tolerate_permille: int
     batch: int
     finish_all: bool
-    def __init__(self, over: _Optional[str] = ..., lists: _Optional[_Iterable[_Union[MapList, _Mapping]]] = ..., window: _Optional[int] = ..., tolerate_permille: _Optional[int] = ..., batch: _Optional[int] = ..., finish_all: _Optional[bool] = ...) -> None: ...
+    def __init__(self, over: _Optional[str] = ..., lists: _Optional[_Iterable[_Union[MapList, _Mapping]]] = ..., window: _Optional[int] = ..., tolerate_permille: _Optional[int] = ..., batch: _Optional[int] = ..., finish_all: bool = ...) -> None: ...
 
 class LoopSpec(_message.Message):
     __slots__ = ("until", "max_iterations")
@@ -276,7 +275,7 @@ class Argument(_message.Message):
     field: str
     in_list: bool
     list_index: int
-    def __init__(self, name: _Optional[str] = ..., node: _Optional[str] = ..., input: _Optional[str] = ..., value: _Optional[bytes] = ..., item: _Optional[bool] = ..., fact_of: _Optional[str] = ..., field: _Optional[str] = ..., in_list: _Optional[bool] = ..., list_index: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., node: _Optional[str] = ..., input: _Optional[str] = ..., value: _Optional[bytes] = ..., item: bool = ..., fact_of: _Optional[str] = ..., field: _Optional[str] = ..., in_list: bool = ..., list_index: _Optional[int] = ...) -> None: ...
 
 class NodeSpec(_message.Message):
     __slots__ = ("name", "after", "join", "when", "args", "input", "task", "approve", "wait", "workflow", "map", "loop", "compensate", "computed")
@@ -352,7 +351,7 @@ class WorkflowDefinition(_message.Message):
     on_exit: TaskNode
     keep_children: bool
     keys: WorkflowKeys
-    def __init__(self, name: _Optional[str] = ..., deadline_ms: _Optional[int] = ..., guards: _Optional[_Union[Guards, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., output: _Optional[str] = ..., input_schema: _Optional[bytes] = ..., on_failure: _Optional[_Union[TaskNode, _Mapping]] = ..., on_exit: _Optional[_Union[TaskNode, _Mapping]] = ..., keep_children: _Optional[bool] = ..., keys: _Optional[_Union[WorkflowKeys, _Mapping]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., deadline_ms: _Optional[int] = ..., guards: _Optional[_Union[Guards, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., output: _Optional[str] = ..., input_schema: _Optional[bytes] = ..., on_failure: _Optional[_Union[TaskNode, _Mapping]] = ..., on_exit: _Optional[_Union[TaskNode, _Mapping]] = ..., keep_children: bool = ..., keys: _Optional[_Union[WorkflowKeys, _Mapping]] = ...) -> None: ...
 
 class MapItem(_message.Message):
     __slots__ = ("payload", "fairness_key", "limits")
@@ -410,7 +409,7 @@ class Commit(_message.Message):
     signals: _containers.RepeatedCompositeFieldContainer[WorkflowSignal]
     releases: _containers.RepeatedCompositeFieldContainer[HeldLock]
     items_in_result: bool
-    def __init__(self, facts: _Optional[_Mapping[str, FactValue]] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., children: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., signals: _Optional[_Iterable[_Union[WorkflowSignal, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., items_in_result: _Optional[bool] = ...) -> None: ...
+    def __init__(self, facts: _Optional[_Mapping[str, FactValue]] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., children: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., signals: _Optional[_Iterable[_Union[WorkflowSignal, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., items_in_result: bool = ...) -> None: ...
 
 class NodeInput(_message.Message):
     __slots__ = ("node", "count", "results", "left_out", "is_list")
@@ -424,7 +423,7 @@ class NodeInput(_message.Message):
     results: _containers.RepeatedCompositeFieldContainer[NodeResult]
     left_out: bool
     is_list: bool
-    def __init__(self, node: _Optional[str] = ..., count: _Optional[int] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., left_out: _Optional[bool] = ..., is_list: _Optional[bool] = ...) -> None: ...
+    def __init__(self, node: _Optional[str] = ..., count: _Optional[int] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., left_out: bool = ..., is_list: bool = ...) -> None: ...
 
 class WorkflowPart(_message.Message):
     __slots__ = ("workflow_id", "node", "index", "iteration", "items", "inputs", "compensates", "arguments", "workflow_input", "is_value", "limits_around", "is_handler", "items_wanted")
@@ -454,7 +453,7 @@ class WorkflowPart(_message.Message):
     limits_around: _containers.RepeatedScalarFieldContainer[str]
     is_handler: bool
     items_wanted: bool
-    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: _Optional[bool] = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: _Optional[bool] = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: _Optional[bool] = ..., items_wanted: _Optional[bool] = ...) -> None: ...
+    def __init__(self, workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., index: _Optional[int] = ..., iteration: _Optional[int] = ..., items: _Optional[_Iterable[bytes]] = ..., inputs: _Optional[_Iterable[_Union[NodeInput, _Mapping]]] = ..., compensates: bool = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., workflow_input: _Optional[bytes] = ..., is_value: bool = ..., limits_around: _Optional[_Iterable[str]] = ..., is_handler: bool = ..., items_wanted: bool = ...) -> None: ...
 
 class WorkflowNode(_message.Message):
     __slots__ = ("name", "state", "task_ids", "attempts", "facts", "error", "total", "done", "failed", "live", "workflow_id", "iteration", "after", "join", "kind", "added_by", "asks", "decisions", "quorum", "question")
@@ -471,7 +470,7 @@ class WorkflowNode(_message.Message):
         VALUE_FIELD_NUMBER: _ClassVar[int]
         key: str
         value: bool
-        def __init__(self, key: _Optional[str] = ..., value: _Optional[bool] = ...) -> None: ...
+        def __init__(self, key: _Optional[str] = ..., value: bool = ...) -> None: ...
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
@@ -585,7 +584,7 @@ class WorkflowInfo(_message.Message):
     forked_at: str
     resumes: int
     stuck: str
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: _Optional[bool] = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: _Optional[bool] = ..., blocks_key: _Optional[bool] = ..., input: _Optional[bytes] = ..., forked_from: _Optional[str] = ..., forked_at: _Optional[str] = ..., resumes: _Optional[int] = ..., stuck: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: bool = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: bool = ..., blocks_key: bool = ..., input: _Optional[bytes] = ..., forked_from: _Optional[str] = ..., forked_at: _Optional[str] = ..., resumes: _Optional[int] = ..., stuck: _Optional[str] = ...) -> None: ...
 
 class PutDefinitionRequest(_message.Message):
     __slots__ = ("header", "definition")
@@ -651,7 +650,7 @@ class ListDefinitionsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     definitions: _containers.RepeatedCompositeFieldContainer[DefinitionInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., definitions: _Optional[_Iterable[_Union[DefinitionInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., definitions: _Optional[_Iterable[_Union[DefinitionInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class DeleteDefinitionRequest(_message.Message):
     __slots__ = ("header", "digest")
@@ -702,7 +701,7 @@ class StartWorkflowResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     id: str
     existed: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., existed: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., existed: bool = ...) -> None: ...
 
 class GetWorkflowRequest(_message.Message):
     __slots__ = ("id", "without_nodes", "after_node", "limit")
@@ -714,7 +713,7 @@ class GetWorkflowRequest(_message.Message):
     without_nodes: bool
     after_node: str
     limit: int
-    def __init__(self, id: _Optional[str] = ..., without_nodes: _Optional[bool] = ..., after_node: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., without_nodes: bool = ..., after_node: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class GetWorkflowResponse(_message.Message):
     __slots__ = ("header", "workflow", "more_nodes")
@@ -724,7 +723,7 @@ class GetWorkflowResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     workflow: WorkflowInfo
     more_nodes: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflow: _Optional[_Union[WorkflowInfo, _Mapping]] = ..., more_nodes: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflow: _Optional[_Union[WorkflowInfo, _Mapping]] = ..., more_nodes: bool = ...) -> None: ...
 
 class WaitWorkflowRequest(_message.Message):
     __slots__ = ("id", "after_revision", "wait_ms", "without_nodes", "for_handlers")
@@ -738,7 +737,7 @@ class WaitWorkflowRequest(_message.Message):
     wait_ms: int
     without_nodes: bool
     for_handlers: bool
-    def __init__(self, id: _Optional[str] = ..., after_revision: _Optional[int] = ..., wait_ms: _Optional[int] = ..., without_nodes: _Optional[bool] = ..., for_handlers: _Optional[bool] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., after_revision: _Optional[int] = ..., wait_ms: _Optional[int] = ..., without_nodes: bool = ..., for_handlers: bool = ...) -> None: ...
 
 class FactRange(_message.Message):
     __slots__ = ("low", "high")
@@ -786,7 +785,7 @@ class ListWorkflowsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     workflows: _containers.RepeatedCompositeFieldContainer[WorkflowInfo]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflows: _Optional[_Iterable[_Union[WorkflowInfo, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflows: _Optional[_Iterable[_Union[WorkflowInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class NodeResultsRequest(_message.Message):
     __slots__ = ("id", "node", "first", "limit", "task_id", "fencing_token")
@@ -820,7 +819,7 @@ class NodeResultsResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     results: _containers.RepeatedCompositeFieldContainer[NodeResult]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[NodeResult, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class WorkflowEvent(_message.Message):
     __slots__ = ("number", "revision", "unix_ms", "kind", "node", "actor", "token", "detail")
@@ -860,7 +859,7 @@ class HistoryResponse(_message.Message):
     header: _common_pb2.ResponseHeader
     events: _containers.RepeatedCompositeFieldContainer[WorkflowEvent]
     more: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., events: _Optional[_Iterable[_Union[WorkflowEvent, _Mapping]]] = ..., more: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., events: _Optional[_Iterable[_Union[WorkflowEvent, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class ExplainWorkflowRequest(_message.Message):
     __slots__ = ("id",)
@@ -908,7 +907,7 @@ class SignalWorkflowResponse(_message.Message):
     EXISTED_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     existed: bool
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., existed: _Optional[bool] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., existed: bool = ...) -> None: ...
 
 class DecideRequest(_message.Message):
     __slots__ = ("header", "id", "node", "approve", "answer", "by")
@@ -924,7 +923,7 @@ class DecideRequest(_message.Message):
     approve: bool
     answer: bytes
     by: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., approve: _Optional[bool] = ..., answer: _Optional[bytes] = ..., by: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., approve: bool = ..., answer: _Optional[bytes] = ..., by: _Optional[str] = ...) -> None: ...
 
 class DecideResponse(_message.Message):
     __slots__ = ("header", "state")

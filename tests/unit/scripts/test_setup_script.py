@@ -45,11 +45,12 @@ def test_each_stage_is_told_and_the_second_time_nothing(clone: Path) -> None:
     first = setup(clone)
     assert (first.returncode, first.stdout) == (0, "")
     lines = first.stderr.splitlines()
-    assert [line.rstrip(". ") for line in lines[:2]] == [
+    assert [line.rstrip(". ") for line in lines[:3]] == [
         "setup: making .venv (once)",
         "setup: installing packages (once, a minute or so)",
+        "setup: installing the proto compiler",
     ]
-    assert lines[2].startswith("setup: done in ")
+    assert lines[3].startswith("setup: done in ")
     assert "pip was here" not in first.stderr
     again = setup(clone)
     assert (again.returncode, again.stdout, again.stderr) == (0, "", "")
