@@ -231,14 +231,14 @@ def _live_nodes(filler: Filler, at: int) -> None:
 
 
 KINDS: Final[dict[str, tuple[str, Callable[[Filler, int], None]]]] = {
-    "pending": (f"task that waits, payload of {PAYLOAD_BYTES} bytes", _pending),
+    "pending": (f"pending task, payload of {PAYLOAD_BYTES} bytes", _pending),
     "claimed": ("the same, claimed", _claimed),
-    "limited": ("task that waits, with a key of a limit", _waiting_with_key),
+    "limited": ("pending task, with a key of a limit", _waiting_with_key),
     "holding": ("the same, claimed", _claimed_with_key),
     "completed": (f"completed task, result of {RESULT_BYTES} bytes", _completed),
     "keyed": ("the same with an idempotency key", _keyed),
     "dead": ("dead task with its payload", _dead),
-    "tombstone": ("idempotency key of a forgotten task", _tombstone),
+    "tombstone": ("idempotency key of a purged task", _tombstone),
     "step": (f"recorded step, outcome of {RESULT_BYTES} bytes", _step),
     "session": ("session", _session),
     "queue": ("queue without tasks", _queue),
