@@ -52,6 +52,10 @@ class TextFileError(OSError):
         return f"{self.filename}: {self.strerror}"
 
 
+class TooLargeError(TextFileError):
+    """A file, or a line, that exceeds its limit."""
+
+
 def standard_input() -> IO[bytes]:
     """Return standard input as a source. Raises OSError if it is closed."""
     if sys.stdin is None:
@@ -64,7 +68,7 @@ def read_bytes(source: Source, limit: int = MAX_BYTES) -> bytes:
     with _opened(source) as file:
         data = file.read(limit + 1)
     if len(data) > limit:
-        raise TextFileError(_name_of(source), f"it is larger than the limit of {_size(limit)}")
+        raise TooLargeError(_name_of(source), f"it is larger than the limit of {_size(limit)}")
     return data
 
 
@@ -97,7 +101,7 @@ def read_lines(source: Source, limit: int = MAX_BYTES) -> Iterator[tuple[int, st
                     raise TextFileError(name, cause, number)
                 yield number, line
             if splitter.pending > limit:
-                raise TextFileError(name, f"it is longer than {_size(limit)}", number + 1)
+                raise TooLargeError(name, f"it is longer than {_size(limit)}", number + 1)
             if not chunk:
                 return
 

@@ -56,7 +56,9 @@ def task_of(line: str, number: int, defaults: Defaults) -> TaskSpec:
 def _object(line: str) -> dict[str, Any]:
     try:
         found = json.loads(line)
-    except (ValueError, RecursionError) as error:
+    except RecursionError:
+        raise BadLineError("it is not JSON: it is nested too deeply") from None
+    except ValueError as error:
         raise BadLineError(f"it is not JSON: {error}") from None
     if not isinstance(found, dict):
         raise BadLineError("it is not a JSON object")
@@ -82,7 +84,7 @@ def _payload(given: dict[str, Any], default: bytes) -> bytes:
         return text.encode()
     except binascii.Error as error:
         raise BadLineError(f"payload_base64 is not base64: {error}") from None
-    except ValueError as error:
+    except (ValueError, RecursionError) as error:
         raise BadLineError(f"its payload cannot be encoded: {error}") from None
 
 

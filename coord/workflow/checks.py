@@ -7,19 +7,21 @@ in the graph is not known, because it could not be read.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from itertools import islice
 from typing import Final
 
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.canonical import in_order, predecessors
 from coord.workflow.computed import place_of
 from coord.workflow.conditions import comparisons
-from coord.workflow.forms import DEFAULT_MAX_TASKS, MAX_DEPTH, MAX_NODES
+from coord.workflow.forms import DEFAULT_MAX_TASKS, MAX_DEPTH
 from coord.workflow.joins import Joins, too_high
 from coord.workflow.lists import lists_in, node_of
-from coord.workflow.problems import Path, Problem, did_you_mean
+from coord.workflow.problems import MAX_PROBLEMS, Path, Problem, did_you_mean
 
 MAX_EDGES: Final = 4_000
 MAX_BYTES: Final = 1_048_576
+_MAX_HINTS: Final = 20  # each compares a name with all others
 _MAX_NODE_NAME_BYTES: Final = 256
 _FACTS: Final = {
     "approve": {"approved": "flag", "decided_by": "text"},
@@ -34,7 +36,11 @@ def graph_problems(
 ) -> list[Problem]:
     """Return what is wrong between the nodes of a definition. `depth` is how deep the workflows in
     it stand in each other."""
-    found = [*_Checker(definition, unclear).problems()]
+    if found := [*_size_problems(definition)]:
+        return found  # the other checks take long on a graph beyond the limits
+    found = [*islice(_Checker(definition, unclear).problems(), MAX_PROBLEMS + 1)]
+    if len(found) > MAX_PROBLEMS:
+        found[-1] = Problem("too many mistakes; the rest was not checked", found[-1].path)
     most = definition.guards.max_depth or MAX_DEPTH
     if depth > most:
         text = f"workflows stand {depth} deep in this one, and guards.max_depth is {most}"
@@ -42,14 +48,27 @@ def graph_problems(
     return found
 
 
+def _size_problems(definition: pb.WorkflowDefinition) -> Iterator[Problem]:
+    edges = sum(len(node.after) for node in definition.nodes)
+    if (size := definition.ByteSize()) > MAX_BYTES:
+        text = f"this has {size} bytes, more than {MAX_BYTES}: keep large inputs elsewhere"
+        yield Problem(text, ("nodes",))
+    if not definition.nodes:
+        yield Problem("a workflow has at least one node: add one", ("nodes",))
+    if edges > MAX_EDGES:
+        text = f"{edges} edges are more than {MAX_EDGES}: put a node between the many and the many"
+        yield Problem(text, ("nodes",))
+
+
 class _Checker:
     def __init__(self, definition: pb.WorkflowDefinition, unclear: Collection[str]) -> None:
         self._definition = definition
+        self._hints_left = _MAX_HINTS
         self._nodes = {node.name: node for node in definition.nodes}
         self._before = predecessors(definition.nodes)
         self._order = in_order(self._before)
         self._unclear = {*unclear} | {
-            name for name, before in self._before.items() if before - self._nodes.keys()
+            name for name, before in self._before.items() if not before <= self._nodes.keys()
         }
         self._unclear |= self._nodes.keys() - {*self._order}
         self._above: dict[str, set[str]] = {}  # all nodes that come before one
@@ -58,7 +77,6 @@ class _Checker:
             self._above[name] = above.union(*(self._above[one] for one in above))
 
     def problems(self) -> Iterator[Problem]:
-        yield from self._size()
         for node in self._definition.nodes:
             yield from self._name(node.name)
             yield from self._references(node)
@@ -77,22 +95,6 @@ class _Checker:
 
     # ---- names and references
 
-    def _size(self) -> Iterator[Problem]:
-        count, edges = len(self._nodes), sum(len(node.after) for node in self._nodes.values())
-        if (size := self._definition.ByteSize()) > MAX_BYTES:
-            text = f"this has {size} bytes, more than {MAX_BYTES}: keep large inputs elsewhere"
-            yield Problem(text, ("nodes",))
-        if not count:
-            yield Problem("a workflow has at least one node: add one", ("nodes",))
-        if count > MAX_NODES:
-            text = f"{count} nodes are more than {MAX_NODES}: use a map, or a workflow in this one"
-            yield Problem(text, ("nodes",))
-        if edges > MAX_EDGES:
-            text = (
-                f"{edges} edges are more than {MAX_EDGES}: put a node between the many and the many"
-            )
-            yield Problem(text, ("nodes",))
-
     def _name(self, name: str) -> Iterator[Problem]:
         is_long = len(name.encode()) > _MAX_NODE_NAME_BYTES
         if not name or "/" in name or not name.isprintable() or is_long:
@@ -105,7 +107,10 @@ class _Checker:
 
     def _missing(self, name: str, path: Path) -> Iterator[Problem]:
         if name not in self._nodes:
-            others = [one for one in self._nodes if one not in path]
+            self._hints_left -= 1
+            others = (
+                [one for one in self._nodes if one not in path] if self._hints_left >= 0 else []
+            )
             yield Problem(f"there is no node {name!r}{did_you_mean(name, others)}", path)
 
     def _circles(self) -> Iterator[Problem]:
@@ -113,21 +118,21 @@ class _Checker:
         seen: set[str] = set()
         for start in left:
             way = self._way_back(start, seen)
-            seen.update(way)
             if way:
                 text = f"{' -> '.join([*way, way[0]])} is a circle: remove one of these edges"
                 yield Problem(text, ("nodes", way[0], "after"))
 
-    def _way_back(self, start: str, seen: Collection[str]) -> list[str]:
+    def _way_back(self, start: str, seen: set[str]) -> list[str]:
         """Return a circle that one comes to when one goes back from a node, in the direction in
-        which its nodes run; [] if it is known."""
+        which its nodes run; [] if it is known. Add the nodes on the way to `seen`."""
         way: dict[str, int] = {}
         name = start
         while name not in way:
             if name in seen:
                 return []
             way[name] = len(way)
-            name = min(one for one in self._before[name] & self._nodes.keys() - self._above.keys())
+            seen.add(name)
+            name = min(x for x in self._before[name] if x in self._nodes and x not in self._above)
         circle = [*way][way[name] :][::-1]
         first = circle.index(min(circle))
         return circle[first:] + circle[:first]

@@ -19,6 +19,7 @@ from coord.workflow.computed import drop_stand_ins, read_keys, take_computed
 from coord.workflow.conditions import condition_of
 from coord.workflow.enums import number_of
 from coord.workflow.forms import (
+    MAX_NODES,
     ApproveForm,
     ArgumentForm,
     DefinitionForm,
@@ -30,7 +31,7 @@ from coord.workflow.forms import (
     WorkflowForm,
 )
 from coord.workflow.lists import nodes_mapped, read_lists
-from coord.workflow.problems import DefinitionError, Path, Problem, shown
+from coord.workflow.problems import MAX_PROBLEMS, DefinitionError, Path, Problem, shown
 from coord.workflow.requirements import requirement_of
 from coord.workflow.schemas import json_bytes, schema_problems
 from coord.workflow.validating import filled
@@ -58,7 +59,7 @@ def read_definition(data: Any, depth: int = 0) -> tuple[pb.WorkflowDefinition, l
     reader = _Reader()
     definition = reader.definition(data)
     problems = reader.problems
-    if isinstance(data, dict) and isinstance(data.get("nodes"), dict):
+    if isinstance(data, dict) and isinstance(data.get("nodes"), dict) and not reader.gave_up:
         problems += graph_problems(definition, reader.unclear, depth)
     return (definition if problems else arranged(definition)), problems
 
@@ -69,6 +70,8 @@ class _Reader:
     def __init__(self) -> None:
         self.problems: list[Problem] = []
         self.unclear: set[str] = set()
+        self.gave_up = False
+        self._schemas: dict[Path, bytes] = {}
         self._after_map: list[pb.NodeSpec] = []  # those that say only over what they map
 
     def definition(self, data: Any) -> pb.WorkflowDefinition:
@@ -83,12 +86,29 @@ class _Reader:
             self._cleanup(found, form)
             read_keys(found, form, self.problems)
         if isinstance(nodes, dict):
-            specs = [self.node(name, nodes[name]) for name in nodes]
-            for node in self._after_map:
-                sources = [one for one in nodes_mapped(node.map) if one in nodes]
-                node.after.extend([pb.Edge(node=one) for one in sources if one != node.name])
-            found.nodes.extend(specs)
+            found.nodes.extend(self._nodes(nodes))
+        self.problems += schema_problems(self._schemas)
         return found
+
+    def _nodes(self, nodes: dict[str, Any]) -> list[pb.NodeSpec]:
+        if len(nodes) > MAX_NODES:
+            text = f"{len(nodes)} nodes are more than {MAX_NODES}"
+            return self._give_up(f"{text}: use a map, or a workflow in this one", ("nodes",))
+        specs = []
+        for name, node in nodes.items():
+            if len(self.problems) > MAX_PROBLEMS:
+                text = "too many mistakes; this node and those after it were not checked"
+                return self._give_up(text, ("nodes", name))
+            specs.append(self.node(name, node))
+        for node in self._after_map:
+            sources = [one for one in nodes_mapped(node.map) if one in nodes]
+            node.after.extend([pb.Edge(node=one) for one in sources if one != node.name])
+        return specs
+
+    def _give_up(self, message: str, path: Path) -> list[pb.NodeSpec]:
+        self.problems.append(Problem(message, path))
+        self.gave_up = True
+        return []
 
     def _cleanup(self, found: pb.WorkflowDefinition, form: DefinitionForm) -> None:
         found.keep_children = not form.compensate_children
@@ -175,6 +195,8 @@ class _Reader:
                 continue
             one = {"value": []} if one == [] else one
             for number, part in enumerate(one if in_list else [one]):
+                if len(self.problems) > MAX_PROBLEMS:
+                    return
                 place = (*path, name, number) if in_list else (*path, name)
                 argument = self._argument(part, place)
                 argument.name = name if isinstance(name, str) else ""
@@ -294,9 +316,9 @@ class _Reader:
     def _schema(self, schema: Any, path: Path) -> bytes:
         if schema is None:
             return b""
-        found = schema_problems(schema, path)
-        self.problems += found
-        return b"" if found else self._json(schema, path)
+        if found := self._json(schema, path):
+            self._schemas[path] = found
+        return found
 
 
 _KINDS: Final[dict[str, tuple[type[Form], Callable[..., None]]]] = {

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from coord.pb import workflow_pb2 as pb
-from coord.workflow.problems import Path, Problem, did_you_mean, shown
+from coord.workflow.problems import MAX_PROBLEMS, Path, Problem, did_you_mean, shown
 
 MAX_COMPARISONS: Final = 32
 MAX_CONDITION_DEPTH: Final = 4
@@ -115,7 +115,11 @@ def _read_several(
     if not isinstance(data, list) or not data:
         problems.append(Problem(f"{kind!r} takes a list of conditions, not {shown(data)}", path))
         return None
-    found = [_read(one, (*path, number), problems, depth + 1) for number, one in enumerate(data)]
+    found = [
+        _read(one, (*path, number), problems, depth + 1)
+        for number, one in enumerate(data)
+        if len(problems) <= MAX_PROBLEMS
+    ]
     of = pb.Condition.Combined(of=[one for one in found if one is not None])
     return pb.Condition(all=of) if kind == "all" else pb.Condition(any=of)
 

@@ -10,10 +10,11 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from coord.workflow.problems import DefinitionError, Path, Problem, shown
+from coord.workflow.problems import MAX_PROBLEMS, DefinitionError, Path, Problem, shown
 
 MAX_DEPTH: Final = 64
 MAX_VALUES: Final = 100_000  # of one document; a value that has an alias counts each time
+MAX_CHARACTERS: Final = 4 * 1024 * 1024  # of all keys and values, counted in the same way
 
 
 class Mark(NamedTuple):
@@ -31,6 +32,7 @@ class Spot:
     keys: dict[str | int, Mark] = field(default_factory=dict)
     inside: dict[str | int, Spot] = field(default_factory=dict)
     size: int = 1  # values, with those inside
+    characters: int = 0  # of keys and values, with those inside
 
 
 class Open(NamedTuple):
@@ -70,6 +72,7 @@ class Document:
     def __init__(self, data: Any, spot: Spot, problems: list[Problem]) -> None:
         self.data = data
         self.problems = problems
+        self.values = spot.size
         self._spot = spot
 
     def mark(self, path: Path, *, of_key: bool = False) -> Mark:
@@ -84,14 +87,19 @@ class Document:
         return spot.mark
 
 
-def _check_text(event: Scalar) -> None:
-    """Refuse half of a surrogate pair, which JSON can escape but no UTF-8 has."""
+def _length(event: Scalar) -> int:
+    """Return the length of a scalar as text. Refuse half of a surrogate pair, which JSON can escape
+    but no UTF-8 has."""
     try:
-        str(event.value).encode()
+        text = str(event.value)
+        text.encode()
     except UnicodeEncodeError:
         raise fatal(
             "this text is not valid Unicode: write its characters anew", event.mark
         ) from None
+    except ValueError:
+        raise fatal("this number has too many digits: put it in quotes", event.mark) from None
+    return len(text)
 
 
 def fatal(message: str, mark: Mark) -> DefinitionError:
@@ -115,6 +123,7 @@ class _Builder:
     def __init__(self) -> None:
         self.problems: list[Problem] = []
         self.done: tuple[Any, Spot] | None = None
+        self._values = self._characters = 0
         self._frames: list[_Frame] = []
         self._anchors: dict[str, tuple[Any, Spot]] = {}
 
@@ -129,12 +138,23 @@ class _Builder:
         elif isinstance(event, Open):
             if len(self._frames) == MAX_DEPTH:
                 raise fatal(f"this is more than {MAX_DEPTH} levels deep", event.mark)
+            self._count(1, 0, event.mark)
             self._frames.append(_Frame(event.data, Spot(event.mark), event.anchor))
         elif isinstance(event, Alias):
             self._take_alias(event)
         else:
-            _check_text(event)
-            self._add(event.value, Spot(event.mark), event.anchor)
+            spot = Spot(event.mark, characters=_length(event))
+            self._count(1, spot.characters, event.mark)
+            self._add(event.value, spot, event.anchor)
+
+    def _count(self, values: int, characters: int, mark: Mark) -> None:
+        self._values += values
+        self._characters += characters
+        if self._values > MAX_VALUES:
+            raise fatal(f"there are more than {MAX_VALUES} values in this", mark)
+        if self._characters > MAX_CHARACTERS:
+            text = f"with its aliases expanded, this has more than {MAX_CHARACTERS} characters"
+            raise fatal(f"{text}: keep large inputs elsewhere", mark)
 
     def _expects_key(self) -> bool:
         if not self._frames:
@@ -150,7 +170,9 @@ class _Builder:
         if not isinstance(event, Scalar):
             assert not isinstance(event, Close)
             raise fatal("a key is a text, not an alias, a mapping or a list", event.mark)
-        _check_text(event)
+        length = _length(event)
+        self._count(0, length, event.mark)
+        frame.spot.characters += length
         key = event.value
         if not isinstance(key, str):
             text = f"a key is a text: write {shown(str(key))}, not {shown(key)}"
@@ -168,7 +190,9 @@ class _Builder:
             raise fatal(
                 f"*{event.anchor}: no value before this one has &{event.anchor}", event.mark
             )
-        self._add(*self._anchors[event.anchor], "")
+        value, spot = self._anchors[event.anchor]
+        self._count(spot.size, spot.characters, event.mark)
+        self._add(value, spot, "")
 
     def _add(self, value: Any, spot: Spot, anchor: str) -> None:
         """Put a complete value where it belongs."""
@@ -179,8 +203,7 @@ class _Builder:
             return
         frame = self._frames[-1]
         frame.spot.size += spot.size
-        if frame.spot.size > MAX_VALUES:
-            raise fatal(f"there are more than {MAX_VALUES} values in this", frame.spot.mark)
+        frame.spot.characters += spot.characters
         if frame.is_merging:
             frame.merged.append((value, spot))
             frame.is_merging = False
@@ -214,6 +237,8 @@ def built(events: Iterable[Event]) -> Document:
     builder = _Builder()
     for event in events:
         builder.take(event)
+        if len(builder.problems) > MAX_PROBLEMS:
+            raise DefinitionError(builder.problems)
     if builder.done is None:
         raise fatal("there is nothing in it: a definition has a name and nodes", Mark(1, 1))
     return Document(*builder.done, builder.problems)

@@ -11,12 +11,14 @@ A file can name others, for workflows in this one: `workflow: {file: other.yaml}
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from coord import textfiles
 from coord.workflow.bundle import Bundle, depth_with
 from coord.workflow.compiling import read_definition
 from coord.workflow.digest import DIGEST_LENGTH
@@ -28,7 +30,13 @@ from coord.workflow.problems import DefinitionError, Problem, shown
 from coord.workflow.problems import Path as Place
 from coord.workflow.yaml_text import yaml_events
 
-MAX_FILE_BYTES: Final = 1_048_576
+MAX_FILE_BYTES: Final = 1_048_576  # as UTF-8
+MAX_FILES: Final = 1_000  # that one file includes, directly or not
+MAX_TOTAL_BYTES: Final = 8 * MAX_FILE_BYTES  # of these files
+MAX_TOTAL_VALUES: Final = 1_000_000
+_MAX_ENCODED_BYTES: Final = 4 * MAX_FILE_BYTES  # in UTF-32
+_KEEPS_BLANK_LINES: Final = re.compile(r"[|>]\d?\+")  # a YAML block whose last lines are content
+_TOO_LARGE: Final = f"this has more than {MAX_FILE_BYTES} bytes: use maps, or several files"
 _JSON: Final = re.compile(r'\s*{\s*["}]')
 _UNREAD: Final = "0" * DIGEST_LENGTH
 
@@ -36,7 +44,7 @@ _UNREAD: Final = "0" * DIGEST_LENGTH
 def read_file(path: str | Path) -> Bundle:
     """Return the definition in a file, with those that it names. Raises DefinitionError with all
     mistakes and their places, and OSError if the file cannot be read."""
-    return _read(Path(path), ())
+    return _Files().read(Path(path), ())
 
 
 def read_text(text: str | bytes, *, file: str = "") -> Bundle:
@@ -44,15 +52,89 @@ def read_text(text: str | bytes, *, file: str = "") -> Bundle:
     all mistakes and their places."""
     data = text.encode("utf-8", "surrogatepass") if isinstance(text, str) else text
     document = _document(data, file)
-    return _bundle(document, file, *_others(document, None, ()))
+    return _bundle(document, file, *_Files().included(document, None, ()))
 
 
-def _read(path: Path, above: tuple[Path, ...]) -> Bundle:
-    with path.open("rb") as file:
-        data = file.read(MAX_FILE_BYTES + 1)
-    document = _document(data, str(path))
-    children, problems = _others(document, path, (*above, path.resolve()))
-    return _bundle(document, str(path), children, problems)
+class _Files:
+    """A file and those that it includes. Each is read once, however often it is named."""
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[str, str], Bundle | None] = {}  # None: it has mistakes
+        self._bytes = self._values = 0
+        self._is_over_limit = False
+
+    def read(self, path: Path, above: tuple[str, ...]) -> Bundle:
+        try:
+            data = textfiles.read_bytes(path, _MAX_ENCODED_BYTES)
+        except textfiles.TooLargeError:
+            raise DefinitionError([Problem(_TOO_LARGE, (), 1, 1, str(path))]) from None
+        self._bytes += len(data)
+        document = _document(data, str(path))
+        self._values += document.values
+        children, problems = self.included(document, path, (*above, os.path.realpath(path)))
+        return _bundle(document, str(path), children, problems)
+
+    def included(
+        self, document: Document, path: Path | None, above: tuple[str, ...]
+    ) -> tuple[list[Bundle], list[Problem]]:
+        """Read the files that nodes name, and replace their names with digests."""
+        found: dict[str, Bundle] = {}
+        problems: list[Problem] = []
+        for place, child in _children(document.data):
+            name = child.pop("file")
+            child.setdefault("digest", _UNREAD)
+            if not isinstance(name, str) or "\0" in name or child["digest"] != _UNREAD:
+                text = "a workflow in this one has either a digest or the name of a file"
+                problems.append(Problem(f"{text}, {shown(name)}", place))
+            elif path is None:
+                text = "only a file can name other files: write the digest of the other workflow"
+                problems.append(Problem(text, place))
+            else:
+                try:
+                    if bundle := self._include(path.parent, name, above, place):
+                        found[bundle.digest] = bundle
+                        child["digest"] = bundle.digest
+                except DefinitionError as error:
+                    problems += error.problems
+        return [*found.values()], problems
+
+    def _include(
+        self, folder: Path, name: str, above: tuple[str, ...], place: Place
+    ) -> Bundle | None:
+        """Return an included definition, or None if its mistakes have been reported already."""
+        path = folder / name
+        real = os.path.realpath(path)
+        key = real, os.path.realpath(path.parent)  # its own includes are relative to the link
+        known = self._known.get(key)
+        if real in above:
+            text = f"{name} is the file of a workflow that this one is in: start it from a task"
+        elif len(above) + (known.depth if known else 0) >= MAX_DEPTH:
+            text = f"workflows are at most {MAX_DEPTH} deep in each other: start this from a task"
+        elif key in self._known or self._is_over_limit:
+            return known
+        elif text := self._limit_reached():
+            self._is_over_limit = True
+        elif os.path.exists(real) and not os.path.isfile(real):  # a pipe could block forever
+            text = f"{path} cannot be read: it is not a regular file"
+        else:
+            self._known[key] = None
+            try:
+                self._known[key] = self.read(path, above)
+            except OSError as error:
+                text = f"{path} cannot be read: {error.strerror}"
+            else:
+                return self._known[key]
+        raise DefinitionError([Problem(text, place)])
+
+    def _limit_reached(self) -> str:
+        for used, limit, unit in (
+            (len(self._known), MAX_FILES, "files"),
+            (self._bytes, MAX_TOTAL_BYTES, "bytes"),
+            (self._values, MAX_TOTAL_VALUES, "values"),
+        ):
+            if used >= limit:
+                return f"the included files exceed {limit} {unit}: name stored workflows by digest"
+        return ""
 
 
 def _bundle(
@@ -88,53 +170,15 @@ def _document(data: bytes, file: str) -> Document:
 
 
 def _decoded(data: bytes) -> str:
-    if len(data) > MAX_FILE_BYTES:
-        text = f"this has more than {MAX_FILE_BYTES} bytes: use maps, or several files"
-        raise fatal(text, Mark(1, 1))
+    if len(data) > _MAX_ENCODED_BYTES:
+        raise fatal(_TOO_LARGE, Mark(1, 1))
     try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        column = error.start - data.rfind(b"\n", 0, error.start)
-        text = "this is not UTF-8: save the file in that encoding"
-        raise fatal(text, Mark(line, column)) from None
-
-
-def _others(
-    document: Document, path: Path | None, above: tuple[Path, ...]
-) -> tuple[list[Bundle], list[Problem]]:
-    """Read the files that nodes name, and put digests in the place of their names."""
-    found: list[Bundle] = []
-    problems: list[Problem] = []
-    for place, child in _children(document.data):
-        name = child.pop("file")
-        child.setdefault("digest", _UNREAD)
-        if not isinstance(name, str) or child["digest"] != _UNREAD:
-            text = (
-                f"a workflow in this one has either a digest or the name of a file, {shown(name)}"
-            )
-            problems.append(Problem(text, place))
-            continue
-        if path is None:
-            text = "only a file can name other files: write the digest of the other workflow"
-            problems.append(Problem(text, place))
-            continue
-        other = path.parent / name
-        if other.resolve() in above:
-            text = f"{name} is the file of a workflow that this one is in: start it from a task"
-            problems.append(Problem(text, place))
-        elif len(above) == MAX_DEPTH:
-            text = f"workflows are at most {MAX_DEPTH} deep in each other: start this from a task"
-            problems.append(Problem(text, place))
-        else:
-            try:
-                found.append(_read(other, above))
-                child["digest"] = found[-1].digest
-            except OSError as error:
-                problems.append(Problem(f"{other} cannot be read: {error.strerror}", place))
-            except DefinitionError as error:
-                problems += error.problems
-    return found, problems
+        text = textfiles.decode(data, "")
+    except textfiles.TextFileError as error:
+        raise fatal(error.cause, Mark(error.line or 1, error.column or 1)) from None
+    if len(text.encode()) > MAX_FILE_BYTES:
+        raise fatal(_TOO_LARGE, Mark(1, 1))
+    return text if _KEEPS_BLANK_LINES.search(text) else textfiles.trimmed(text)
 
 
 def _children(data: Any) -> Iterator[tuple[Place, dict[str, Any]]]:

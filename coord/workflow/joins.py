@@ -8,7 +8,7 @@ is.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from coord.pb import workflow_pb2 as pb
@@ -97,18 +97,15 @@ def _too_few(node: pb.NodeSpec) -> str:
     edges, needed = node.after, node.join or len(node.after)
     if needed > len(edges):
         return too_high(node)
-    names = dict.fromkeys(edge.node for edge in edges)
-    most = {name: _most_held(edges, name) for name in names}
+    kinds: dict[str, list[tuple[bool, bool, bool]]] = {}
+    for edge in edges:
+        kinds.setdefault(edge.node, []).append(_HOLDS[edge.on])
+    # How many of the edges from one node can hold together.
+    most = {name: max(map(sum, zip(*ways, strict=True))) for name, ways in kinds.items()}
     if sum(most.values()) >= needed:
         return ""
-    torn = next(name for name in names if most[name] < sum(edge.node == name for edge in edges))
+    torn = next(name for name in kinds if most[name] < len(kinds[name]))
     return (
         f"this can never open: {torn!r} ends in one way only; write one edge"
         f" {{node: {torn}, on: done}}, or join: any"
     )
-
-
-def _most_held(edges: Iterable[pb.Edge], name: str) -> int:
-    """Return how many of the edges from one node can hold together."""
-    kinds = [_HOLDS[edge.on] for edge in edges if edge.node == name]
-    return max(sum(way) for way in zip(*kinds, strict=True))

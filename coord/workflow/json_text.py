@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Final
 
 from coord.workflow.document import MAX_DEPTH, Close, Event, Mark, Open, Scalar, fatal
+from coord.workflow.schemas import reject_constant
 
-_TOKEN: Final = re.compile(r'"(?:[^"\\]|\\.)*"|[][{}]|[^][{}\s:,"]+|\n')
+_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[][{}]|[^][{}\s:,"]+|\n')
 
 
 def json_events(text: str) -> Iterator[Event]:
@@ -26,20 +27,18 @@ def json_events(text: str) -> Iterator[Event]:
             yield Open(mark, {} if found == "{" else [])
         elif found in "}]":
             yield Close()
+        elif found[0] == '"' and "\\" not in found:
+            yield Scalar(mark, found[1:-1])
         else:
             yield Scalar(mark, json.loads(found))
 
 
 def _check(text: str) -> None:
     try:
-        json.loads(text, parse_constant=_no_constant)
+        json.loads(text, parse_constant=reject_constant)
     except json.JSONDecodeError as error:
         raise fatal(f"this is not JSON: {error.msg}", Mark(error.lineno, error.colno)) from None
     except RecursionError:
         raise fatal(f"this is more than {MAX_DEPTH} levels deep", Mark(1, 1)) from None
     except ValueError as error:
         raise fatal(f"this is not JSON: {error}", Mark(1, 1)) from None
-
-
-def _no_constant(name: str) -> Any:
-    raise ValueError(f"{name} is not a number in JSON")

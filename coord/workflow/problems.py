@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 import difflib
+import heapq
 import json
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Final
 
 Path = tuple[str | int, ...]
 """The place of a value in a definition: ("nodes", "plan", "after", 0)."""
 
+MAX_PROBLEMS: Final = 200
+"""Checking stops after about this many mistakes."""
+
+_MAX_COMPARED_CHARS: Final = 80  # difflib takes up to cubic time
+_MAX_CANDIDATES: Final = 50
 _MAX_SHOWN: Final = 60
 _MAX_LISTED: Final = 12
 
@@ -59,7 +66,13 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
 
 def closest(name: str, known: Iterable[str]) -> str:
     """Return the known name that is like an unknown one; "" if none is."""
-    return next(iter(difflib.get_close_matches(name, [*known], 1, 0.6)), "")
+    if len(name) > _MAX_COMPARED_CHARS:
+        return ""
+    names = [one for one in known if len(one) <= _MAX_COMPARED_CHARS]
+    if len(names) > _MAX_CANDIDATES:
+        pairs = {*pairwise(name)}
+        names = heapq.nsmallest(10, names, key=lambda one: len(pairs ^ {*pairwise(one)}))
+    return next(iter(difflib.get_close_matches(name, names, 1, 0.6)), "")
 
 
 def shown(value: object) -> str:

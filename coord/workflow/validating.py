@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar, get_args
 from pydantic import BaseModel, ValidationError
 from pydantic_core import ErrorDetails
 
-from coord.workflow.problems import Path, Problem, closest, did_you_mean, shown
+from coord.workflow.problems import MAX_PROBLEMS, Path, Problem, closest, did_you_mean, shown
 
 F = TypeVar("F", bound=BaseModel)
 
@@ -70,8 +70,14 @@ def filled(
         except ValidationError as error:
             details = error.errors(include_url=False)
         if not told:
-            problems += _problems(details, path, form, kinds)
+            problems += _problems(details[:MAX_PROBLEMS], path, form, kinds)
             told = True
+        if len(details) > MAX_PROBLEMS:  # removing them one by one would take quadratic time
+            wrong = {one["loc"][0] for one in details}
+            if wrong.isdisjoint(left):
+                return None
+            left = {name: value for name, value in left.items() if name not in wrong}
+            continue
         before = left
         for one in reversed(details):  # so that the places of those before it stay right
             place = _in_data(one["loc"])

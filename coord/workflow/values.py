@@ -1,15 +1,12 @@
-"""Values compared with JSON Schemas, in bounded time.
-
-Schemas come from users, and a small one can ask for endless work: by a regular expression that
-backtracks, or by references that double with each step. So every step looks at the clock."""
+"""Validates values against JSON Schemas. The work happens in the sandbox, which limits it."""
 
 from __future__ import annotations
 
 import json
-import time
-from collections.abc import Callable, Iterator
-from contextvars import ContextVar
-from functools import cache, lru_cache, partial
+import math
+from collections.abc import Iterator
+from fractions import Fraction
+from functools import cache, lru_cache
 from itertools import islice
 from typing import Any, Final
 
@@ -19,96 +16,104 @@ from jsonschema.validators import extend, validator_for
 from referencing import Registry
 from referencing.exceptions import Unresolvable
 
-from coord.workflow.schemas import DRAFT, error_text, json_bytes
+from coord.workflow import sandbox
+from coord.workflow.schemas import CPU_S_PER_BYTE, DRAFT, error_text, reject_constant, subschemas
 
 _MAX_ERRORS: Final = 10
-_WITHIN_S: Final = 1.0
-_PLAIN: Final = frozenset({"const", "default", "enum", "examples"})  # hold values, not schemas
-_ends_at: ContextVar[float] = ContextVar("_ends_at")
+_MAX_PATH_CHARS: Final = 300
+_CPU_S: Final = 2.0
 
 
-class _TooSlowError(Exception):
-    """The time for a comparison is over."""
-
-
-def value_problems(schema: bytes, value: bytes, within_s: float = _WITHIN_S) -> list[str]:
-    """Return in what a value differs from a JSON Schema. Without a schema, anything will do."""
+def value_problems(schema: bytes, value: bytes, within_s: float = _CPU_S) -> list[str]:
+    """Return how a value differs from a JSON Schema. Without a schema, any value is valid.
+    `within_s` is CPU time. Blocks, and raises SandboxError."""
     if not schema:
         return []
-    token = _ends_at.set(time.monotonic() + within_s)
+    texts = schema.decode("latin-1"), value.decode("latin-1")
     try:
-        data = json.loads(value or b"null")
-        errors = [*islice(_validator(schema).iter_errors(data), _MAX_ERRORS)]
+        cpu_s = within_s + len(schema) * CPU_S_PER_BYTE
+        problems: list[str] = sandbox.call(_compare, *texts, cpu_s=cpu_s)
+    except sandbox.OverLimitError:
+        return [
+            f"comparing it with its schema takes more than {within_s:g} s or"
+            f" {sandbox.MAX_MEMORY_BYTES >> 20} MiB: simplify the schema"
+        ]
+    return problems
+
+
+def _compare(schema: str, value: str) -> list[str]:
+    try:
+        text = value.encode("latin-1") or b"null"
+        data = json.loads(text, parse_constant=reject_constant, parse_float=_finite)
     except ValueError as error:
         return [f"it is not JSON: {error}"]
+    except RecursionError:
+        return ["it is too deep"]
+    try:
+        errors = [*islice(_validator(schema).iter_errors(data), _MAX_ERRORS)]
     except Unresolvable:
         return ["its schema refers to a part that it does not have: correct the definition"]
     except RecursionError:
         return ["it, or its schema, is too deep"]
-    except (_TooSlowError, TimeoutError):
-        return [f"comparing it with its schema takes more than {within_s:g} s: simplify the schema"]
-    finally:
-        _ends_at.reset(token)
+    except MemoryError:
+        raise
+    except Exception as error:  # a reference can lead to a part that was never checked as a schema
+        why = f"{type(error).__name__}: {str(error).partition(chr(10))[0][:200]}"
+        return [f"its schema cannot be evaluated ({why}): correct the definition"]
     errors.sort(key=lambda one: one.json_path)
-    return [f"{one.json_path}: {error_text(one)}" for one in errors]
+    return [f"{one.json_path[:_MAX_PATH_CHARS]}: {error_text(one)}" for one in errors]
+
+
+def _finite(text: str) -> float:
+    number = float(text)
+    if math.isinf(number):
+        raise ValueError(f"{text[:30]} is too large for a 64-bit float")
+    return number
 
 
 @lru_cache(maxsize=64)
-def _validator(schema: bytes) -> Any:
-    known = json.loads(schema)
-    kind = _bounded(validator_for(known, DRAFT))
-    return kind(_without_draft(known), registry=Registry())
-
-
-def _without_draft(schema: Any) -> Any:
-    """Return a schema without `$schema`, for which jsonschema would take its own keywords again."""
-    if isinstance(schema, list):
-        return [_without_draft(one) for one in schema]
-    if not isinstance(schema, dict):
-        return schema
-    return {
-        name: one if name in _PLAIN else _without_draft(one)
-        for name, one in schema.items()
-        if name != "$schema" or not isinstance(one, str)
-    }
+def _validator(text: str) -> Any:
+    schema = json.loads(text.encode("latin-1"))
+    kind = _with_own_keywords(validator_for(schema, DRAFT))
+    for _, part in subschemas(schema):
+        part.pop("$schema", None)  # it would make jsonschema switch back to its own keywords
+    return kind(schema, registry=Registry())
 
 
 @cache
-def _bounded(kind: Any) -> Any:
-    """Return a validator whose keywords look at the clock."""
-    own = {"pattern": _pattern, "uniqueItems": _unique_items}
-    keywords = {**kind.VALIDATORS, **own}
-    in_time = {name: partial(_in_time, check) for name, check in keywords.items()}
-    return extend(kind, in_time)  # type: ignore[no-untyped-call]
-
-
-def _in_time(
-    check: Callable[..., Any], validator: Any, value: Any, instance: Any, schema: Any
-) -> Iterator[Any]:
-    _left_s()
-    yield from check(validator, value, instance, schema) or ()
-
-
-def _left_s() -> float:
-    left_s = _ends_at.get() - time.monotonic()
-    if left_s <= 0:
-        raise _TooSlowError
-    return left_s
+def _with_own_keywords(kind: Any) -> Any:
+    own = {
+        "pattern": _pattern,
+        "uniqueItems": _unique_items,
+        "multipleOf": _multiple_of,
+        "divisibleBy": _multiple_of,  # its name in draft 3
+    }
+    known = {name: check for name, check in own.items() if name in kind.VALIDATORS}
+    return extend(kind, known)  # type: ignore[no-untyped-call]
 
 
 def _pattern(validator: Any, pattern: str, instance: Any, schema: Any) -> Iterator[Any]:
-    if isinstance(instance, str) and not regex.search(pattern, instance, timeout=_left_s()):
+    """Use `regex`, which unlike `re` knows Unicode properties such as \\p{L}."""
+    if isinstance(instance, str) and not regex.search(pattern, instance):
         yield jsonschema.ValidationError(f"{instance!r} does not match {pattern!r}")
 
 
+def _multiple_of(validator: Any, step: float, instance: Any, schema: Any) -> Iterator[Any]:
+    """Divide the numbers as they are written: as floats, 19.99 is no multiple of 0.01."""
+    if validator.is_type(instance, "number") and Fraction(repr(instance)) % Fraction(repr(step)):
+        yield jsonschema.ValidationError(f"{instance!r} is not a multiple of {step!r}")
+
+
 def _unique_items(validator: Any, unique: bool, instance: Any, schema: Any) -> Iterator[Any]:
-    """Compare the items as texts: jsonschema compares each with each."""
-    if not unique or not isinstance(instance, list):
-        return
-    if len({json_bytes(_number(item)) for item in instance}) < len(instance):
+    """Use a set: jsonschema compares every pair of items."""
+    if unique and isinstance(instance, list) and len({*map(_identity, instance)}) < len(instance):
         yield jsonschema.ValidationError(f"{instance!r} has an item twice")
 
 
-def _number(value: Any) -> Any:
-    """Return 1 for 1.0: to JSON Schema, they are equal."""
-    return int(value) if isinstance(value, float) and value.is_integer() else value
+def _identity(value: Any) -> object:
+    """Return a key that is equal for values that are equal in JSON: 1 is 1.0, but not true."""
+    if isinstance(value, dict):
+        return frozenset([(name, _identity(one)) for name, one in value.items()])
+    if isinstance(value, list):
+        return tuple(map(_identity, value))
+    return (bool, value) if isinstance(value, bool) else value

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Any, Final
 
@@ -18,12 +19,21 @@ from ruamel.yaml.events import (
 )
 from ruamel.yaml.nodes import ScalarNode
 from ruamel.yaml.reader import ReaderError
+from ruamel.yaml.scanner import Scanner
 
-from coord.workflow.document import Alias, Close, Event, Mark, Open, Scalar, fatal
+from coord.workflow.document import MAX_DEPTH, Alias, Close, Event, Mark, Open, Scalar, fatal
+from coord.workflow.problems import DefinitionError
 
 _CORE: Final = "tag:yaml.org,2002:"
 _MERGE: Final = f"{_CORE}merge"
-_TEXTS: Final = frozenset({f"{_CORE}str", f"{_CORE}timestamp"})  # JSON has no times
+_TEXTS: Final = frozenset({f"{_CORE}str", f"{_CORE}timestamp", f"{_CORE}value"})  # value: =
+_NUMBERS: Final = frozenset({f"{_CORE}int", f"{_CORE}float"})
+_MAX_NUMBER_CHARS: Final = 4_300  # Python's limit for integers
+# Underscores belong to a decimal number only if they separate thousands: 2024_01 is a name.
+_GROUPED: Final = re.compile(
+    r"[-+]?(?:0[box].*|(?:[1-9]\d{0,2}(?:_\d{3})+|\d*)"
+    r"(?:\.(?:(?:\d{3}_)+\d{1,3}|\d*))?(?:[eE][-+]?\d+)?)"
+)
 _PLAIN: Final = frozenset({f"{_CORE}{name}" for name in ("null", "bool", "int", "float")})
 _DATA: Final = frozenset({f"{_CORE}map", f"{_CORE}seq", "!"})
 _NO_END: Final = "the text that begins here has no closing quote"
@@ -40,9 +50,21 @@ _WORDS: Final = {
 }
 
 
+class _Scanner(Scanner):
+    """Stops at deep brackets. The scanner reads far ahead of the events, in quadratic time."""
+
+    def fetch_flow_collection_start(self, *args: Any, **options: Any) -> None:
+        if self.flow_level > MAX_DEPTH:
+            start = self.possible_simple_keys.get(MAX_DEPTH) or self.reader
+            mark = Mark(start.line + 1, start.column + 1)
+            raise fatal(f"this is more than {MAX_DEPTH} levels deep", mark)
+        super().fetch_flow_collection_start(*args, **options)
+
+
 def yaml_events(text: str) -> Iterator[Event]:
     """Yield what is in a text. Raises DefinitionError where it is not YAML."""
     reader = YAML(typ="safe", pure=True)
+    reader.Scanner = _Scanner
     documents = 0
     try:
         for event in reader.parse(text):
@@ -58,7 +80,9 @@ def yaml_events(text: str) -> Iterator[Event]:
         before = text[: error.position]
         mark = Mark(before.count("\n") + 1, len(before) - before.rfind("\n"))
         raise fatal(f"the character {chr(error.character)!r} cannot stand here", mark) from None
-    except YAMLError as error:
+    except DefinitionError:
+        raise
+    except (YAMLError, ValueError, OverflowError, AssertionError) as error:  # as for "\UFFFFFFFF"
         raise fatal(f"this is not YAML: {error}", Mark(1, 1)) from None
 
 
@@ -95,9 +119,13 @@ def _scalar(event: Any, reader: YAML) -> Scalar:
         return Scalar(mark, event.value, anchor)
     if tag not in _PLAIN:
         raise _tagged(event)
+    if tag in _NUMBERS and len(event.value) > _MAX_NUMBER_CHARS:
+        raise fatal("this number has too many digits: put it in quotes", mark)
+    if not event.tag and "_" in event.value and not _GROUPED.fullmatch(event.value):
+        return Scalar(mark, event.value, anchor)
     try:
         value = reader.constructor.construct_object(ScalarNode(tag, event.value))
-    except (ValueError, KeyError, YAMLError):
+    except (ValueError, LookupError, OverflowError, YAMLError):
         raise fatal(f"{event.value[:60]!r} is no {tag.removeprefix(_CORE)}", mark) from None
     return Scalar(mark, value, anchor)
 

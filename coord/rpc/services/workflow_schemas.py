@@ -1,14 +1,18 @@
 """The JSON Schemas of workflows: inputs and answers are compared with them before they are logged.
 
-Schemas and values come from users, so a comparison has an end, and happens in a thread of its
-own."""
+Schemas and values come from users, so the work happens in `coord.workflow.sandbox`. A thread waits
+for it."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Final
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import structlog
 
 from coord.core.workflows.approvals import answer_schema
 from coord.core.workflows.commands import Decide, PutDefinition, StartWorkflow
@@ -17,12 +21,17 @@ from coord.core.workflows.queries import flow_tables, schema_of_input
 from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, checked
 from coord.runtime import errors
-from coord.workflow.schemas import text_problems
+from coord.workflow.problems import Path
+from coord.workflow.sandbox import SandboxError
+from coord.workflow.schemas import schema_problems
 from coord.workflow.values import value_problems
 
 _MAX_WAITING: Final = 64
+_MAX_MESSAGE_CHARS: Final = 4_000
 _RETRY_AFTER_MS: Final = 1_000
-_MAX_SCHEMA_BYTES: Final = 65_536  # of a definition, together
+
+T = TypeVar("T")
+log = structlog.get_logger("coord.rpc")
 
 
 class WorkflowSchemas:
@@ -48,33 +57,29 @@ class WorkflowSchemas:
             await self._compare("answer", schema, command.answer)
 
     async def _check_schemas(self, definition: Definition) -> None:
-        schemas = {"input_schema": definition.input_schema}
+        schemas: dict[Path, bytes] = {("input_schema",): definition.input_schema}
         for node in definition.nodes:
             if isinstance(node.does, Approval):
-                schemas[f"nodes.{node.name}.approve.answer_schema"] = node.does.answer_schema
-        size = sum(len(schema) for schema in schemas.values())
-        if size > _MAX_SCHEMA_BYTES:
-            raise errors.invalid(
-                f"the JSON Schemas of this definition have {size} bytes; at most"
-                f" {_MAX_SCHEMA_BYTES} are allowed",
-                "input_schema",
-            )
-        for field, schema in schemas.items():
-            if schema:
-                _raise(field, await self._run(text_problems, schema))
+                schemas[(f"nodes.{node.name}.approve.answer_schema",)] = node.does.answer_schema
+        schemas = {path: schema for path, schema in schemas.items() if schema}
+        if schemas and (found := await self._run(partial(schema_problems, schemas, on_node=True))):
+            field = found[0].path[0]
+            own = [replace(one, path=one.path[1:]) for one in found if one.path[0] == field]
+            _raise(str(field), map(str, own))
 
     async def _compare(self, field: str, schema: bytes, value: bytes) -> None:
         if schema:
-            _raise(field, await self._run(value_problems, schema, value))
+            _raise(field, await self._run(partial(value_problems, schema, value)))
 
-    async def _run(self, compare: Any, *args: bytes) -> list[str]:
+    async def _run(self, check: Callable[[], T]) -> T:
         if self._waiting >= _MAX_WAITING:
             raise errors.busy(_RETRY_AFTER_MS)
         self._waiting += 1
         try:
-            loop = asyncio.get_running_loop()
-            found: list[str] = await loop.run_in_executor(self._thread, compare, *args)
-            return found
+            return await asyncio.get_running_loop().run_in_executor(self._thread, check)
+        except SandboxError as error:
+            log.warning("the process that checks JSON Schemas is unavailable", reason=str(error))
+            raise errors.busy(_RETRY_AFTER_MS) from error
         finally:
             self._waiting -= 1
 
@@ -82,4 +87,5 @@ class WorkflowSchemas:
 def _raise(field: str, problems: Iterable[str]) -> None:
     """Raise what is wrong with a value, in one line."""
     if said := "; ".join(problems):
-        raise errors.invalid(f"{field}: {said}", field)
+        said = said.encode(errors="backslashreplace").decode()  # JSON allows lone surrogates
+        raise errors.invalid(f"{field}: {said[:_MAX_MESSAGE_CHARS]}", field)

@@ -20,6 +20,7 @@ from coord.codec.kinds import CommandKind
 from coord.codec.shape import check_bytes
 from coord.pb.task_pb2 import SubmitRequest
 from tests.support.cli import Cli
+from tests.support.saved_files import SAVED
 
 
 @pytest.fixture
@@ -269,3 +270,17 @@ def test_wrong_usage(cli: Cli, wrong: list[str]) -> None:
     assert result.err.startswith("error: ")
     assert result.err.count("\n") == 1
     assert cli.client.calls == []
+
+
+@pytest.mark.parametrize("way", ["bom", "powershell"])
+def test_lines_may_be_saved_as_on_windows(cli: Cli, file: Path, way: str) -> None:
+    file.write_bytes(SAVED[way]('{"payload": "Café"}\n{"payload": "b"}\n'))
+    assert cli("task", "submit", "--jsonl", str(file), "-q", "q").code == 0
+    assert [task.payload for task in sent(cli)] == ["Café".encode(), b"b"]
+
+
+def test_an_undecodable_line_ends_the_command_after_those_before_it(cli: Cli, file: Path) -> None:
+    file.write_bytes(b'{"payload": "a"}\n{"payload": "Caf\xe9"}\n')
+    result = cli("task", "submit", "--jsonl", str(file), "-q", "q")
+    assert "line 2: byte 0xE9 is not UTF-8" in result.err
+    assert [task.payload for task in sent(cli)] == [b"a"]

@@ -34,7 +34,7 @@ def said_of(text: str | bytes) -> str:
         ("a: @b", "line 1, column 4: this is not YAML: put a text that begins with this charac"),
         ('a:\n  b: "c\nd: 1', "line 2, column 6: this is not YAML: the text that begins here has"),
         ("a: 1\n\x00", "line 2, column 1: the character '\\x00' cannot stand here"),
-        (b"a: \xff", "line 1, column 4: this is not UTF-8: save the file in that encoding"),
+        (b"a: \xff", "line 1, column 4: byte 0xFF is not UTF-8"),
         ("a: *b", "line 1, column 4: *b: no value before this one has &b"),
         ("a: &a [*a]", "line 1, column 8: *a: no value before this one has &a"),
         ("a: !!python/object:os.system x", "line 1, column 4: a definition is plain data: remove"),

@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import json
+import operator
+import os
+import signal
+import sys
 from typing import Any
 from unittest import mock
 
 import pytest
 from referencing import Registry
 
-from coord.workflow.schemas import text_problems
+from coord.workflow import sandbox
+from coord.workflow.schemas import schema_problems
 from coord.workflow.values import value_problems
+
+
+def text_problems(schema: bytes) -> list[str]:
+    return [str(one) for one in schema_problems({(): schema})]
 
 
 def problems(schema: Any, value: Any, within_s: float = 5.0) -> list[str]:
@@ -25,6 +34,12 @@ def problems(schema: Any, value: Any, within_s: float = 5.0) -> list[str]:
         ({"pattern": "^a+$"}, "b", "does not match"),
         ({"uniqueItems": True}, [1, {"a": 1}, {"a": 1}], "has an item twice"),
         ({"uniqueItems": True}, [1, 1.0], "has an item twice"),
+        ({"uniqueItems": True}, [{"a": [1]}, {"a": [1.0]}], "has an item twice"),
+        ({"multipleOf": 0.01}, 19.995, "is not a multiple of 0.01"),
+        pytest.param({"multipleOf": 0.3}, 10**400, "is not a multiple of 0.3", id="huge"),
+        ({"minimum": 0, "maximum": 1}, float("nan"), "NaN is not a number in JSON"),
+        ({}, [float("-inf")], "-Infinity is not a number in JSON"),
+        ({"$ref": "#/default", "default": {"pattern": "("}}, "a", "cannot be evaluated"),
         ({"$schema": "http://json-schema.org/draft-07/schema#", "maximum": 3}, 4, "greater than"),
         ({"$defs": {"n": {"type": "null"}}, "$ref": "#/$defs/n"}, 4, "is not of type 'null'"),
     ],
@@ -48,6 +63,7 @@ def test_a_value_that_is_not_json() -> None:
 DOUBLING = {f"d{n}": {"allOf": [{"$ref": f"#/$defs/d{n + 1}"}] * 2} for n in range(40)}
 
 
+@pytest.mark.slow  # each case ends the sandbox, which then has to start again
 @pytest.mark.parametrize(
     ("schema", "value"),
     [
@@ -66,12 +82,14 @@ DOUBLING = {f"d{n}": {"allOf": [{"$ref": f"#/$defs/d{n + 1}"}] * 2} for n in ran
             },
             {"a": "a" * 60 + "b"},
         ),
+        ({"pattern": "^[a-z]{100000000}$"}, "a"),
+        ({"pattern": "a" * 4_000}, "b" * 100_000),  # `regex` ignores its own timeout here
     ],
-    ids=["pattern", "references", "draft"],
+    ids=["pattern", "references", "draft", "count", "literal"],
 )
 def test_every_comparison_has_an_end(schema: Any, value: Any) -> None:
     (problem,) = problems(schema, value, within_s=0.1)
-    assert "takes more than 0.1 s: simplify the schema" in problem
+    assert "takes more than 0.1 s or 512 MiB: simplify the schema" in problem
 
 
 def test_a_schema_that_refers_to_itself_without_end() -> None:
@@ -132,3 +150,105 @@ def test_a_schema_that_is_hard_to_walk_through_raises_nothing(schema: Any) -> No
     assert text_problems(json.dumps(schema).encode()) == []
     (problem,) = text_problems(json.dumps({**schema, "not": {"$ref": "#"}}).encode())
     assert "cannot be followed" in problem
+
+
+def test_decimal_multiples_are_exact() -> None:
+    assert problems({"items": {"multipleOf": 0.01}}, [19.99, 0.07, -4.35, 3, 1e308, "a"]) == []
+
+
+def test_a_number_that_would_become_infinite_is_rejected() -> None:
+    assert "too large" in value_problems(b'{"type": "number"}', b"1e999")[0]
+
+
+@pytest.mark.parametrize("keyword", ["examples", "enum", "const", "default"])
+def test_values_in_a_schema_are_not_taken_for_schemas(keyword: str) -> None:
+    value = {"pattern": "(", "$ref": "other.json", "patternProperties": {}, "$schema": "a"}
+    schema = {keyword: [value] if keyword in {"examples", "enum"} else value}
+    assert text_problems(json.dumps(schema).encode()) == []
+    assert problems(schema, value) == []
+    (problem,) = text_problems(json.dumps({"properties": {keyword: {"pattern": "("}}}).encode())
+    assert "no regular expression" in problem
+
+
+@pytest.mark.parametrize(
+    ("pattern", "good", "bad"),
+    [
+        (r"^(?=.*\d)(?!.*x)\w+(?<!_)$", "a1", "a1_"),
+        (r"^(\w+)-\1$", "ab-ab", "ab-ba"),
+        (r"(?i)^\p{L}+$", "Café", "1"),
+        (r"^[a-z]{20000}$", "a" * 20_000, "a"),
+    ],
+    ids=["look-around", "back-reference", "property", "count"],
+)
+def test_patterns_that_earlier_releases_accepted_still_work(
+    pattern: str, good: str, bad: str
+) -> None:
+    assert text_problems(json.dumps({"pattern": pattern}).encode()) == []
+    assert problems({"pattern": pattern}, good) == []
+    assert problems({"pattern": pattern}, bad)
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    ["^[a-z]{10000000}$", "((a{500}){500}){500}", "(" * 40 + "a" + ")+" * 40, "(?x)a{9 999 999}"],
+)
+def test_a_client_never_compiles_a_large_pattern_itself(pattern: str) -> None:
+    with (
+        mock.patch.object(sandbox, "call", side_effect=sandbox.OverLimitError),
+        mock.patch("regex.compile") as compile_here,
+    ):
+        (problem,) = text_problems(json.dumps({"pattern": pattern}).encode())
+    assert "too large to compile" in problem
+    compile_here.assert_not_called()
+
+
+def test_a_client_checks_an_ordinary_schema_without_the_sandbox() -> None:
+    with mock.patch.object(sandbox, "call") as call:
+        assert text_problems(rb'{"pattern": "^\\d{4}-\\d{2}(-[a-z]+)?$"}') == []
+    call.assert_not_called()
+
+
+@pytest.mark.parametrize(
+    ("schema", "said"),
+    [
+        (b'{"$schema": []}', "$schema must be"),
+        (b'{"maximum": NaN}', "NaN is not a number"),
+        (b'{"pattern": "(?V0)(?V1)"}', "no regular expression"),
+        (b'{"$ref": "https://example.com/a.json"}', "stands by itself"),
+        (b'{"not":' * 900 + b"{}" + b"}" * 900, "too deep"),
+        (b'{"title": "%b"}' % (b"x" * 70_000), "at most 65536"),
+    ],
+    ids=["draft", "nan", "flags", "remote", "deep", "large"],
+)
+def test_a_bad_schema_is_one_problem(schema: bytes, said: str) -> None:
+    (problem,) = text_problems(schema)
+    assert said in problem
+
+
+@pytest.mark.slow
+def test_a_node_refuses_a_huge_pattern_and_keeps_validating() -> None:
+    (problem,) = schema_problems({("a",): b'{"pattern": "[a-z]{100000000}"}'}, on_node=True)
+    assert (problem.path, "too large to compile" in problem.message) == (("a",), True)
+    assert problems({"type": "null"}, None) == []
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the memory limit")
+def test_the_sandbox_limits_memory() -> None:
+    with pytest.raises(sandbox.OverLimitError):
+        sandbox.call(operator.mul, "a", sandbox.MAX_MEMORY_BYTES, cpu_s=60)
+
+
+def test_a_sandbox_that_has_exited_is_replaced() -> None:
+    first = sandbox.call(os.getpid, cpu_s=1)
+    os.kill(first, signal.SIGALRM)  # as when it has been idle
+    os.waitid(os.P_PID, first, os.WEXITED | os.WNOWAIT)
+    assert sandbox.call(os.getpid, cpu_s=1) not in {first, os.getpid()}
+
+
+def test_without_a_sandbox_a_client_leaves_the_check_to_the_node() -> None:
+    schemas: Any = {(): b'{"pattern": "b{20000}"}'}
+    with mock.patch.object(sandbox, "call", side_effect=sandbox.SandboxError):
+        assert schema_problems(schemas) == []
+        with pytest.raises(sandbox.SandboxError):
+            schema_problems(schemas, on_node=True)
