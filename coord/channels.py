@@ -1,6 +1,7 @@
 """The only module that creates gRPC channels and opens the port of a server.
 
-It alone decides how a connection is secured: not at all, or with TLS."""
+It alone decides how a connection is secured: not at all, or with TLS. It also decides
+whether a connection uses a proxy, and how soon a host name is resolved again."""
 
 from __future__ import annotations
 
@@ -14,8 +15,16 @@ import grpc
 import grpc.aio
 
 from coord.security.identity import NODE_NAME
+from coord.security.proxies import host_of, is_loopback, proxy_for
 
-Options = Sequence[tuple[str, int]]
+Options = Sequence[tuple[str, int | str]]
+
+_NO_PROXY: Final = ("grpc.enable_http_proxy", 0)
+DIRECT: Final[Options] = (_NO_PROXY, ("grpc.address_http_proxy_enabled_addresses", ""))
+"""The options of a channel that never uses a proxy, as between nodes."""
+
+# gRPC resolves a name again after a connection fails, but by default only every 30 s.
+_RESOLVE_AGAIN: Final = ("grpc.dns_min_time_between_resolutions_ms", 1_000)
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,9 +85,9 @@ def aio_channel(
     if address in _in_process:
         return _in_process[address]()
     if security is None:
-        return grpc.aio.insecure_channel(address, options=list(options))
+        return grpc.aio.insecure_channel(address, options=_options(address, options, security))
     return grpc.aio.secure_channel(
-        address, _client_credentials(security), options=_with_name(options, security)
+        address, _client_credentials(security), options=_options(address, options, security)
     )
 
 
@@ -87,9 +96,9 @@ def blocking_channel(
 ) -> grpc.Channel:
     """Return a channel to `address` (host:port) whose calls block."""
     if security is None:
-        return grpc.insecure_channel(address, options=list(options))
+        return grpc.insecure_channel(address, options=_options(address, options, security))
     return grpc.secure_channel(
-        address, _client_credentials(security), options=_with_name(options, security)
+        address, _client_credentials(security), options=_options(address, options, security)
     )
 
 
@@ -131,8 +140,12 @@ def _client_credentials(security: Security) -> grpc.ChannelCredentials:
     return grpc.ssl_channel_credentials(pem.roots or None, pem.key or None, pem.certificate or None)
 
 
-def _with_name(options: Options, security: Security) -> list[tuple[str, int | str]]:
-    named: list[tuple[str, int | str]] = list(options)
-    if security.server_name:
-        named.append(("grpc.ssl_target_name_override", security.server_name))
-    return named
+def _options(address: str, given: Options, security: Security | None) -> Options:
+    options = [*given, _RESOLVE_AGAIN]
+    if is_loopback(host_of(address)):
+        options += DIRECT
+    elif proxy_for(address) is None:
+        options.append(_NO_PROXY)
+    if security is not None and security.server_name:
+        options.append(("grpc.ssl_target_name_override", security.server_name))
+    return list(dict(options).items())

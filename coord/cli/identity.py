@@ -96,7 +96,8 @@ async def login(
     if not known.roots:
         address = cli.endpoints.split(",")[0].strip()
         fingerprint = fingerprint or await _confirmed(address)
-        known = replace(known, roots=await roots_of(address, fingerprint))
+        roots = await roots_of(address, fingerprint, server_name=known.server_name)
+        known = replace(known, roots=roots)
     known = replace(known, token="", endpoints=cli.endpoints)
     password = ask_password(f"Password of {user}: ")
     async with cli.client(credentials=known, use_session=False) as client:

@@ -18,7 +18,7 @@ import grpc.aio
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from coord.channels import Pem, Security, aio_channel
+from coord.channels import DIRECT, Pem, Security, aio_channel
 from coord.client.transport.errors import CoordError, from_rpc_error
 from coord.client.transport.roots import roots_of
 from coord.client.transport.wording import HUNG_UP
@@ -114,7 +114,7 @@ async def _join(token: Token, newcomer: Newcomer, patience_s: float) -> None:
 async def _ask(
     endpoint: str, token: Token, node_id: str, places: _Places, key: ec.EllipticCurvePrivateKey
 ) -> pb.JoinResponse:
-    roots = await roots_of(endpoint, token.fingerprint)
+    roots = await roots_of(endpoint, token.fingerprint, direct=True)
     request = pb.JoinRequest(
         secret=token.secret,
         node_id=node_id,
@@ -122,7 +122,7 @@ async def _ask(
         peer_address=places.peer_address,
         certificate_request=request_for(key),
     )
-    async with aio_channel(endpoint, security=Security(Pem(roots))) as channel:
+    async with aio_channel(endpoint, DIRECT, Security(Pem(roots))) as channel:
         call: Any = channel.unary_unary(
             _JOIN,
             request_serializer=pb.JoinRequest.SerializeToString,

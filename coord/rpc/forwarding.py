@@ -14,7 +14,7 @@ from urllib.parse import quote
 import grpc
 import grpc.aio
 
-from coord.channels import INSECURE, Security, aio_channel
+from coord.channels import DIRECT, INSECURE, Security, aio_channel
 from coord.codec.principal import principal_text
 from coord.core.base.principal import INTERNAL, Principal
 from coord.replication.forward_keys import ForwardKeys
@@ -68,7 +68,14 @@ _OPTIONS: Final = (
     ("grpc.min_reconnect_backoff_ms", 1_000),  # in fact the time-out of a connection attempt
     ("grpc.max_reconnect_backoff_ms", 1_000),
     ("grpc.enable_retries", 0),
+    ("grpc.use_local_subchannel_pool", 1),  # so that a replaced channel starts without back-off
+    # A node that has moved may leave a connection behind that is open but silent.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 3_000),
+    *DIRECT,
 )
+# After a failed DNS lookup, gRPC backs off for up to two minutes, and no option shortens that.
+_REPLACE_FAILING_AFTER_S: Final = 2.0
 
 
 class NodeChannels(Protocol):
@@ -93,6 +100,7 @@ class _Channel:
         self._methods: dict[str, Any] = {}
         self._holders = 0
         self._retired = False
+        self._failing_since_s: float | None = None
         self._closing: asyncio.Task[None] | None = None
         self.calls: set[Any] = set()
 
@@ -110,6 +118,16 @@ class _Channel:
     def is_closed(self) -> bool:
         """True once it was retired and nobody holds it."""
         return self._closing is not None
+
+    @property
+    def is_stuck(self) -> bool:
+        """True if connecting has failed for so long that a new channel should try."""
+        since_s = self._failing_since_s
+        return (
+            since_s is not None
+            and asyncio.get_running_loop().time() - since_s >= _REPLACE_FAILING_AFTER_S
+            and self._channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
+        )
 
     def retire(self) -> None:
         """Close the connection once nobody holds it any more."""
@@ -130,10 +148,13 @@ class _Channel:
                 while state is not grpc.ChannelConnectivity.READY:
                     if state is grpc.ChannelConnectivity.SHUTDOWN:
                         return False
+                    if self._failing_since_s is None:
+                        self._failing_since_s = asyncio.get_running_loop().time()
                     await channel.wait_for_state_change(state)
                     state = channel.get_state(try_to_connect=True)
         except TimeoutError:
             return False
+        self._failing_since_s = None
         return True
 
     def start(self, path: str, raw: bytes, timeout_s: float, metadata: Any) -> Any:
@@ -172,7 +193,7 @@ class Forwarder:
         self._leadership = leadership
         self._connect_timeout_s = connect_timeout_ms / 1000
         self._channels: dict[str, _Channel] = {}
-        self._retired: list[_Channel] = []  # connections with earlier certificates, still in use
+        self._retired: list[_Channel] = []  # replaced connections that are still in use
         self._abandoning: SlicedCalls[tuple[_Channel, Any]] = SlicedCalls(
             asyncio.get_running_loop().call_soon, _abandon
         )
@@ -247,7 +268,7 @@ class Forwarder:
         """Return the connection to a node, made with the present certificates."""
         security = None if self._security is None else self._security.present()
         channel = self._channels.get(address)
-        if channel is not None and channel.security is not security:
+        if channel is not None and (channel.security is not security or channel.is_stuck):
             channel.retire()
             self._retired = [one for one in (*self._retired, channel) if not one.is_closed]
             channel = None

@@ -7,7 +7,6 @@ the blocking part. It belongs in a thread."""
 from __future__ import annotations
 
 import json
-import urllib.request
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,6 +16,7 @@ import jwt
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509 import load_pem_x509_certificate
 
+from coord.security.downloads import download
 from coord.textfiles import read_text
 
 MAX_CHARS: Final = 8_192
@@ -153,8 +153,7 @@ def _ask_issuer(issuer: str) -> bytes:
 def _fetch(url: str) -> bytes:
     if not url.startswith(("https://", *_LOOPBACK)):
         raise ValueError("the address must begin with https://")
-    with urllib.request.urlopen(url, timeout=_TIMEOUT_S) as response:
-        data: bytes = response.read(_MAX_KEYS_BYTES + 1)
+    data = download(url, _MAX_KEYS_BYTES + 1, _TIMEOUT_S)
     if len(data) > _MAX_KEYS_BYTES:
         raise ValueError(f"the answer has more than {_MAX_KEYS_BYTES} bytes")
     return data

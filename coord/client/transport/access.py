@@ -149,14 +149,18 @@ class Access:
     async def _learn(self, address: str, timeout_s: float) -> None:
         given = self.credentials
         own = Pem(b"", given.certificate, given.key)
-        learned = await roots_of(address, self._fingerprint, own=own, timeout_s=timeout_s)
+        learned = await roots_of(
+            address, self._fingerprint, own=own, timeout_s=timeout_s, server_name=given.server_name
+        )
         if not self._learned:  # another call may have been quicker
             self._take(learned)
 
     async def _ask_again(self, address: str, timeout_s: float) -> None:
         given = self.credentials
         own = Pem(b"", given.certificate, given.key)
-        learned = await ask_roots(address, self._learned, own, timeout_s)
+        learned = await ask_roots(
+            address, self._learned, own, timeout_s, server_name=given.server_name
+        )
         if learned and learned != self._learned:
             self._take(learned)
             self.version += 1

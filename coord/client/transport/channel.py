@@ -28,6 +28,7 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.forks import note_use
 from coord.client.transport.patience import Patience
+from coord.client.transport.roots import naming_proxy
 from coord.client.transport.stream import MAX_CALL_BYTES, CallStream, NoStreamsError
 
 Req = TypeVar("Req", bound=Message)
@@ -111,7 +112,7 @@ class Connection:
         except UnavailableError as error:
             explained = await access.explained(self.address, error, timeout_s)
             self._refused = isinstance(explained, UnauthenticatedError)
-            raise explained from None
+            raise naming_proxy(explained, self.address) from None
         except UnauthenticatedError:
             self._refused = True
             if not access.renewed(version):

@@ -188,3 +188,22 @@ async def test_a_node_whose_certificate_is_no_good_is_passed_over() -> None:
             await nodes[0].start()
             await client.kv.put("a", b"2")
             assert nodes[0].count(methods.PUT) == 1
+
+
+async def test_a_certificate_may_be_renewed_while_a_client_learns_the_authority(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    port, token = NodePort(authority()), access_token(authority()).text
+
+    async def greet_then_renew(address: str, timeout_s: float, *, direct: bool) -> object:
+        monkeypatch.setattr("coord.client.transport.roots.greet", greet)
+        greeting = await greet(address, timeout_s, direct=direct)
+        port.replace(authority())
+        return greeting
+
+    monkeypatch.setattr("coord.client.transport.roots.greet", greet_then_renew)
+    async with fake_cluster(1, port) as (node,):
+        with pytest.raises(UnavailableError, match="changed while connecting") as caught:
+            await roots_of(node.address, token.split(".")[1])
+        assert caught.value.retryable
+        assert await roots_of(node.address, token.split(".")[1]) == authority().pem

@@ -1,0 +1,64 @@
+"""Nodes and clients follow a host name to its new address. All addresses are on loopback."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import grpc
+import pytest
+
+from coord.channels import aio_channel
+from coord.client.transport.channel import OPTIONS
+from coord.client.transport.liveness import NODE_STATUS
+from coord.rpc import forwarding
+from tests.support.client import fake_cluster
+from tests.support.forwarders import lone_forwarder
+from tests.support.network_mocks import MockDns, mock_dns
+from tests.support.waiting import eventually
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs 127.0.0.2")
+PATIENCE_S = 20  # gRPC's default would wait 30 s before it resolves the name again
+
+
+@asynccontextmanager
+async def misplaced_node(ip: str) -> AsyncIterator[tuple[MockDns, str]]:
+    """Yield a DNS server that gives the wrong address of a node, and the node's name."""
+    async with fake_cluster() as (node,), mock_dns(ip) as dns:
+        yield dns, dns.target(node.address.rpartition(":")[2])
+
+
+async def test_forwarding_follows_a_name() -> None:
+    async with misplaced_node("127.0.0.2") as (dns, target), lone_forwarder() as forwarder:
+        asked = asyncio.create_task(forwarder.ask(target, NODE_STATUS.path, b"", PATIENCE_S))
+        await eventually(lambda: dns.lookups)
+        dns.ip = "127.0.0.1"
+        assert await asked
+
+
+async def test_forwarding_does_not_wait_for_the_back_off_of_failed_lookups(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(forwarding, "_REPLACE_FAILING_AFTER_S", 0)
+    async with misplaced_node("") as (dns, target), lone_forwarder() as forwarder:
+        first = forwarder._channel(target)
+        assert not await first.connect(0.01)
+        await eventually(lambda: first.is_stuck)
+        dns.ip = "127.0.0.1"
+        assert await forwarder.ask(target, NODE_STATUS.path, b"", PATIENCE_S)
+        assert first.is_closed
+        assert not forwarder._channel(target).is_stuck
+
+
+async def test_the_channel_of_a_client_follows_a_name() -> None:
+    async with (
+        misplaced_node("127.0.0.2") as (dns, target),
+        aio_channel(target, OPTIONS) as channel,
+    ):
+        failed = grpc.ChannelConnectivity.TRANSIENT_FAILURE
+        await eventually(lambda: channel.get_state(try_to_connect=True) is failed)
+        dns.ip = "127.0.0.1"
+        call = channel.unary_unary(NODE_STATUS.path)
+        assert await call(b"", timeout=PATIENCE_S, wait_for_ready=True)
