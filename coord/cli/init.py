@@ -81,6 +81,14 @@ def init(
             show_default=KEEP,
         ),
     ] = None,
+    drop_legacy_usage: Annotated[
+        bool,
+        typer.Option(
+            "--drop-legacy-usage",
+            help="With --renew: issue certificates that Go programs accept. Upgrade all nodes to "
+            "0.3 first.",
+        ),
+    ] = False,
     days: DaysOption = None,
     output: OutputOption = None,
 ) -> None:
@@ -93,6 +101,8 @@ def init(
         raise CommandError(f"{' and '.join(changes)} are given; choose one", USAGE)
     if keep_old is not None and not new_authority:
         raise CommandError("--keep-old belongs to --new-authority", USAGE)
+    if drop_legacy_usage and not renew:
+        raise CommandError("--drop-legacy-usage requires --renew", USAGE)
     fresh = (nodes, cluster_id, client_certificates or None, offline_authority or None)
     if changes and any(value is not None for value in fresh):
         raise CommandError(f"{changes[0]} changes a cluster that is set up; it takes --dir", USAGE)
@@ -103,7 +113,7 @@ def init(
     if add is not None:
         setup.add(add)
     elif renew:
-        setup.renew()
+        setup.renew(drop_legacy_usage=drop_legacy_usage)
     elif new_authority:
         setup.replace_authority(KEEP if keep_old is None else keep_old)
     else:

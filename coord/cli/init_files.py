@@ -6,6 +6,7 @@ import datetime as dt
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import typer
@@ -64,10 +65,12 @@ class Setup:
             files = _existing(self._directory, self._days).add(node)
         self._show(files, _how_to_add(files, node))
 
-    def renew(self) -> None:
+    def renew(self, *, drop_legacy_usage: bool = False) -> None:
         """Replace all certificates."""
         with _explained():
             files = _existing(self._directory, self._days)
+            if drop_legacy_usage:
+                files = replace(files, legacy=False)
             files.renew()
         self._show(files, _how_to_renew(files, "The certificates are new."))
 
@@ -191,6 +194,9 @@ def _how_to_renew(files: ClusterFiles, what: str) -> Iterator[str]:
     yield f"The credentials of the administrator are new too: {files.credentials}"
     if (files.directory / "users").exists():
         yield f"So are those of users, in {files.directory / 'users'}."
+    if files.legacy:
+        yield "The certificates keep a key usage that 0.2 nodes require and Go programs reject."
+        yield "Once all nodes run 0.3 or later, renew with --renew --drop-legacy-usage."
 
 
 def _copy(files: ClusterFiles, node: NodePlan) -> str:

@@ -17,7 +17,7 @@ from coord.journal.errors import StorageError
 from coord.journal.filesystem import FileSystem, OsFileSystem
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
-from coord.node.security import NodeSecurity
+from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
 from coord.ratelimit import LogLimiter
 from coord.replication.election import ElectionTimes
 from coord.replication.errors import (
@@ -136,6 +136,9 @@ class Node:
                 self.security.certificates.is_revoked = lambda serial: is_certificate_revoked(
                     server.state_machine.state, f"{serial:x}"
                 )
+                self.security.authority.is_upgraded = lambda: (
+                    server.state_machine.state.level >= STANDARD_CERTIFICATES_LEVEL
+                )
             replicator = self._server.replicator
             replicator.on_fatal(self._on_fatal)
             replicator.on_role_change(self._on_role_change)
@@ -153,6 +156,7 @@ class Node:
             config.tls_dir,
             config.cluster_id,
             config.node_id,
+            host=config.advertise.rpartition(":")[0] if len(config.members) > 1 else "",
             clients_need_certificates=config.client_certificates,
             log=self._log,
         )

@@ -22,6 +22,9 @@ from coord.security.signing import Admission, NodeAuthority
 
 LOOK_AGAIN_S: Final = 3.0
 RENEW_AGAIN_S: Final = 3600.0
+RETRY_UPGRADE_S: Final = 30.0
+STANDARD_CERTIFICATES_LEVEL: Final = 8
+"""The feature level at which no member requires the legacy key usage."""
 EXPIRES_SOON: Final = dt.timedelta(days=30)
 _WARN_AGAIN_S: Final = 86_400.0
 _LOOKS_BETWEEN_REPORTS: Final = 200
@@ -47,9 +50,10 @@ class NodeSecurity:
         *,
         clients_need_certificates: bool,
         log: Any,
+        host: str = "",
     ) -> None:
         self.clients_need_certificates = clients_need_certificates
-        self.certificates = NodeCertificates(directory, cluster_id, node_id)
+        self.certificates = NodeCertificates(directory, cluster_id, node_id, host=host)
         self.forward_keys = ForwardKeys()
         self.peers = PeerSecurity(self.certificates, self.forward_keys)
         self._log = log
@@ -58,7 +62,7 @@ class NodeSecurity:
         self._failed_looks = 0
         self.authority = NodeAuthority(directory, cluster_id)
         self.ask_leader: AskLeader = _nobody
-        self._renew_at_s = 0.0
+        self._renew_at_s = self._upgrade_at_s = 0.0
         self._use(self.certificates.files)
 
     @property
@@ -90,16 +94,20 @@ class NodeSecurity:
     async def _renew(self) -> None:
         """Renew the certificate of this node in time, with the key of the authority or through the
         leader. The files are looked at next."""
-        loop = asyncio.get_running_loop()
-        if loop.time() < self._renew_at_s:
+        now_s = asyncio.get_running_loop().time()
+        is_outdated = self.certificates.files.is_legacy and self.authority.is_upgraded()
+        if now_s < self._renew_at_s and not (is_outdated and now_s >= self._upgrade_at_s):
             return
-        self._renew_at_s = loop.time() + RENEW_AGAIN_S
+        self._renew_at_s = now_s + RENEW_AGAIN_S
+        if is_outdated:
+            self._upgrade_at_s = now_s + RETRY_UPGRADE_S  # there may be no leader yet
         try:
             if await asyncio.to_thread(self.authority.can_sign):
                 await asyncio.to_thread(self.authority.renew_own, utc_now())
-            else:
+            elif await asyncio.to_thread(self.authority.is_renewable):
                 await self._renew_through_leader()
         except (OSError, ValueError) as error:
+            self._upgrade_at_s = self._renew_at_s
             self._log.warning("node.certificate_not_renewed", why=str(error))
 
     async def _renew_through_leader(self) -> None:
@@ -127,9 +135,11 @@ class NodeSecurity:
             self._log.error("node.certificates_not_replaced", why=str(error))
 
     def _warn_if_it_expires_soon(self) -> None:
-        left = self.expires_at - utc_now()
+        files, left = self.certificates.files, self.expires_at - utc_now()
         if left > EXPIRES_SOON:
             return
+        if files.is_secret and left > (files.expires_at - files.begins_at) / 4:
+            return  # cert-manager renews when a third is left
         if left > dt.timedelta():
             event = "node.certificate_expires_soon"
             why = f"the certificate of this node is valid for {left.days} more days"

@@ -66,9 +66,11 @@ class Trust:
         else:
             (folder / LINK).unlink(missing_ok=True)
 
-    def issue(self, identity: Identity, hosts: tuple[str, ...], days: int) -> Signed:
+    def issue(
+        self, identity: Identity, hosts: tuple[str, ...], days: int, *, legacy: bool = False
+    ) -> Signed:
         """Return a new key, and its certificate with the link behind it."""
-        signed = self.authority.issue(identity, hosts, days=days)
+        signed = self.authority.issue(identity, hosts, days=days, legacy=legacy)
         return Signed(signed.certificate + self.link, signed.key)
 
     def successor(self, cluster_id: str, keep: dt.timedelta) -> Trust:

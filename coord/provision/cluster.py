@@ -43,6 +43,8 @@ ADMIN: Final = "admin"
 CREDENTIALS: Final = "admin.credentials"
 CERTIFICATE, PRIVATE_KEY = "node.crt", "node.key"
 _AUTHORITY, _USERS, _RECORD = "authority", "users", "cluster.json"
+_STANDARD: Final = "standard-certificates"  # a marker that directories of release 0.2 lack
+_STANDARD_NOTE: Final = b"Node certificates of this cluster do not need the legacy key usage.\n"
 _SUFFIX: Final = ".credentials"
 _TAKEN: Final = frozenset({_AUTHORITY, _USERS, _RECORD, CREDENTIALS})
 USER_RULE: Final = (
@@ -53,11 +55,13 @@ _USER: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}")
 
 @dataclass(frozen=True, slots=True)
 class ClusterFiles:
-    """The files of a cluster. Use `create` or `open_files`."""
+    """The files of a cluster. Use `create` or `open_files`. With `legacy`, new node certificates
+    have the key usage that nodes of release 0.2 require and that Go programs cannot parse."""
 
     directory: Path
     plan: ClusterPlan
     days: int = CERTIFICATE_DAYS
+    legacy: bool = False
 
     @property
     def credentials(self) -> Path:
@@ -130,6 +134,7 @@ class ClusterFiles:
     def _renew(self, trust: Trust, token: str) -> None:
         for node in self.plan.nodes:
             self._write_certificates(node, trust)
+        self._write_marker()
         self._write_admin(trust, token)
         for path in (self.directory / _USERS).glob(f"*{_SUFFIX}"):
             save_credentials(path, self._credentials(path.name.removesuffix(_SUFFIX), trust))
@@ -140,6 +145,7 @@ class ClusterFiles:
         trust.save(self.directory / _AUTHORITY)
         for node in self.plan.nodes:
             self._write_node(node, trust, token.secret_hash.hex())
+        self._write_marker()
         self._write_admin(trust, token.text)
         self._write_record()
 
@@ -163,7 +169,7 @@ class ClusterFiles:
         folder = self.certificates_of(node.node_id)
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         identity = Identity(self.plan.cluster_id, Holder.NODE, node.node_id)
-        signed = trust.issue(identity, (node.host,), self.days)
+        signed = trust.issue(identity, (node.host,), self.days, legacy=self.legacy)
         replace_file(folder / ROOTS, trust.roots, PUBLIC)
         replace_file(folder / PRIVATE_KEY, signed.key)
         replace_file(folder / CERTIFICATE, signed.certificate, PUBLIC)
@@ -183,6 +189,10 @@ class ClusterFiles:
             key=signed.key,
             endpoints=self.plan.endpoints,
         )
+
+    def _write_marker(self) -> None:
+        if not self.legacy:
+            replace_file(self.directory / _AUTHORITY / _STANDARD, _STANDARD_NOTE, PUBLIC)
 
     def _write_record(self) -> None:
         replace_file(self.directory / _RECORD, self.plan.as_json().encode(), PUBLIC)
@@ -210,11 +220,12 @@ def open_files(directory: Path, days: int = CERTIFICATE_DAYS) -> ClusterFiles | 
     ProvisionError."""
     path = directory / _RECORD
     try:
-        return ClusterFiles(directory, plan_in(read_text(path)), days)
+        files = ClusterFiles(directory, plan_in(read_text(path)), days)
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, KeyError, TypeError):
         raise ProvisionError(f"{path} was not made by this version of `coord init`") from None
+    return replace(files, legacy=not (directory / _AUTHORITY / _STANDARD).exists())
 
 
 def _check_names(nodes: Sequence[NodePlan]) -> None:

@@ -47,6 +47,7 @@ from coord.runtime.shares import Shares
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.security.identity import Holder, identity_in
 from coord.security.jwts import JwtChecker, JwtError, JwtUser
+from coord.security.node_files import is_node
 
 UNKNOWN_TOKEN: Final = (
     "the token is not valid: it is unknown, has expired or was revoked; ask an administrator for "
@@ -224,6 +225,8 @@ class Authenticator:
             identity = identity_in(uri)
             if identity is not None and identity.cluster_id == self._secrets.cluster_id:
                 is_user = identity.holder is Holder.USER
+                if not is_user and not is_node(certificate):
+                    break
                 return Caller(
                     Principal(USER if is_user else NODE, identity.name),
                     None,

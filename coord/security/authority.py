@@ -72,11 +72,17 @@ class Authority:
         return private_pem(self.key)
 
     def issue(
-        self, identity: Identity, hosts: Iterable[str] = (), *, days: int = CERTIFICATE_DAYS
+        self,
+        identity: Identity,
+        hosts: Iterable[str] = (),
+        *,
+        days: int = CERTIFICATE_DAYS,
+        legacy: bool = False,
     ) -> Signed:
         """Return a new key and its certificate. `hosts`: names and addresses of a node."""
         key = ec.generate_private_key(ec.SECP256R1())
-        return Signed(self.sign(identity, key.public_key(), hosts, days=days), private_pem(key))
+        certificate = self.sign(identity, key.public_key(), hosts, days=days, legacy=legacy)
+        return Signed(certificate, private_pem(key))
 
     def sign(
         self,
@@ -85,12 +91,16 @@ class Authority:
         hosts: Iterable[str] = (),
         *,
         days: int = CERTIFICATE_DAYS,
+        legacy: bool = False,
     ) -> bytes:
-        """Return a certificate (PEM) for a public key. It does not outlive the authority."""
+        """Return a certificate (PEM) for a public key. It does not outlive the authority. With
+        `legacy`, the certificate of a node has `PEER_USAGE`."""
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
         names: list[x509.GeneralName] = [x509.UniformResourceIdentifier(identity.uri)]
         if identity.holder is Holder.NODE:
-            uses += [ExtendedKeyUsageOID.SERVER_AUTH, x509.ObjectIdentifier(PEER_USAGE)]
+            uses.append(ExtendedKeyUsageOID.SERVER_AUTH)
+            if legacy:
+                uses.append(x509.ObjectIdentifier(PEER_USAGE))
             own = (NODE_NAME, name_of_node(identity.name))
             names += [_general(host) for host in dict.fromkeys((*own, *hosts))]
         certificate = (

@@ -6,17 +6,25 @@ import datetime as dt
 from collections.abc import Iterable, Sequence
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+
+from coord.security.tls_support import key_problem
 
 
-def leads_to(chain: Sequence[x509.Certificate], roots: Iterable[x509.Certificate]) -> bool:
-    """Return whether one of these authorities has signed the first certificate of a chain, or one
-    above it."""
-    links = list(chain[:1])
-    for above in chain[1:]:
-        if _is_issued_by(links[-1], above):
-            links.append(above)
-    return any(_is_issued_by(link, root) for root in roots for link in links)
+def trust_path(
+    chain: Sequence[x509.Certificate], roots: Sequence[x509.Certificate]
+) -> list[x509.Certificate]:
+    """Return the shortest path from the first certificate of a chain to one of `roots`, with both
+    ends. It is empty if there is none."""
+    path, unused = list(chain[:1]), list(chain[1:])
+    while True:
+        if root := _issuer_of(path[-1], roots):
+            return [*path, root]
+        above = _issuer_of(path[-1], unused)
+        if above is None:
+            return []
+        unused.remove(above)
+        path.append(above)
 
 
 def problem_of(certificate: bytes, roots: bytes, now: dt.datetime) -> str:
@@ -31,12 +39,18 @@ def problem_of(certificate: bytes, roots: bytes, now: dt.datetime) -> str:
         return "it is not valid yet, or the clock of this machine is wrong"
     if now >= chain[0].not_valid_after_utc:
         return "it has expired"
-    return "" if leads_to(chain, trusted) else "it is from another authority"
+    return key_problem(chain[0]) if trust_path(chain, trusted) else "it is from another authority"
+
+
+def _issuer_of(
+    certificate: x509.Certificate, candidates: Iterable[x509.Certificate]
+) -> x509.Certificate | None:
+    return next((one for one in candidates if _is_issued_by(certificate, one)), None)
 
 
 def _is_issued_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
         return False
     return True

@@ -1,8 +1,8 @@
 """The identity in a certificate: a URI such as coord://CLUSTER/node/n1 or coord://CLUSTER/user/ann.
 
-The certificates of nodes have an extended key usage of their own beside it, without which nobody
-speaks the protocol between nodes. They also have two DNS names that do not depend on where a node
-runs. So a client checks that it talks to a node of its cluster, whatever address it has used."""
+Only a server certificate with a node's URI may join the protocol between nodes. Node certificates
+also have two DNS names that do not depend on where a node runs, so a client can check that it talks
+to a node of its cluster, whatever address it has used."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
 PEER_USAGE: Final = "2.25.227539127432961038914839187433204179237"
-"""The object identifier of the extended key usage of nodes."""
+"""The legacy extended key usage, which nodes of release 0.2 require of each other. Go cannot parse
+a certificate that contains it, so it is issued only while such nodes may be members."""
 
 NODE_NAME: Final = "node.coord.internal"
 """The DNS name that every certificate of a node has."""

@@ -12,23 +12,13 @@ import ssl
 from collections.abc import Callable
 from enum import StrEnum
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from cryptography import x509
 
 from coord.security.identity import Holder, Identity
-from coord.security.node_files import (
-    CERTIFICATE_FILE,
-    KEY_FILE,
-    ROOTS_FILE,
-    NodeFiles,
-    identity_of,
-    is_node,
-    load_node_files,
-    uses_of,
-)
+from coord.security.node_files import NodeFiles, files_in, identity_of, is_node, load_node_files
 
-_WATCHED: Final = (ROOTS_FILE, CERTIFICATE_FILE, KEY_FILE)
 _Stamp = tuple[tuple[int, int, int], ...]
 
 
@@ -57,7 +47,8 @@ class NodeCertificates:
     """The certificates of one node, and its judgement of those of others.
 
     `files` are the present ones. `is_revoked` tells whether the cluster has revoked the certificate
-    with a serial number; the owner sets it. Raises CertificateError if the files cannot be used."""
+    with a serial number; the owner sets it. `host`: see `load_node_files`.
+    Raises CertificateError if the files cannot be used."""
 
     def __init__(
         self,
@@ -65,13 +56,16 @@ class NodeCertificates:
         cluster_id: str,
         node_id: str,
         now: Callable[[], dt.datetime] = utc_now,
+        *,
+        host: str = "",
     ) -> None:
         self.is_revoked: Callable[[int], bool] = lambda serial: False
         self._directory = directory
         self._own = Identity(cluster_id, Holder.NODE, node_id)
         self._now = now
+        self._host = host
         self._stamp = self._look()
-        self.files: NodeFiles = load_node_files(directory, self._own, now())
+        self.files: NodeFiles = load_node_files(directory, self._own, now(), host)
 
     @property
     def accepting(self) -> ssl.SSLContext:
@@ -95,7 +89,7 @@ class NodeCertificates:
         stamp, now = self._look(), self._now()
         if stamp == self._stamp and now < self.files.trust_changes_at:
             return False
-        self.files = load_node_files(self._directory, self._own, now)
+        self.files = load_node_files(self._directory, self._own, now, self._host)
         self._stamp = stamp
         return True
 
@@ -107,9 +101,9 @@ class NodeCertificates:
         except ValueError as error:
             return WrongCertificate(Mismatch.NOT_A_NODE, f"its certificate is damaged: {error}")
         identity = identity_of(found)
-        if identity is None or not is_node(identity, uses_of(found)):
+        if identity is None or not is_node(found):
             who = identity.uri if identity else "somebody without a name in this system"
-            why = f"its certificate belongs to {who}, and only nodes may speak to nodes"
+            why = f"its certificate belongs to {who}, and is not a server certificate of a node"
             return WrongCertificate(Mismatch.NOT_A_NODE, why)
         if identity.cluster_id != self._own.cluster_id:
             why = f"its certificate is of cluster {identity.cluster_id!a}"
@@ -123,7 +117,7 @@ class NodeCertificates:
         return None
 
     def _look(self) -> _Stamp:
-        return tuple(_stamp_of(self._directory / name) for name in _WATCHED)
+        return tuple(_stamp_of(path) for path in files_in(self._directory))
 
 
 def _stamp_of(path: Path) -> tuple[int, int, int]:

@@ -2,7 +2,8 @@
 
 `ca.crt` has the authorities that the node trusts (`coord.security.bundle`). `node.crt` begins with
 the certificate of the node; certificates of intermediate authorities may follow. A node that signs
-the certificates of new nodes also has `ca.key`.
+the certificates of new nodes also has `ca.key`. A Kubernetes TLS secret works as it is mounted,
+with `tls.crt` and `tls.key` in place of `node.crt` and `node.key`.
 
 Everything is checked when the files are read, so that a mistake is reported in one line that says
 what to do, and not by a handshake that fails later."""
@@ -10,32 +11,37 @@ what to do, and not by a handshake that fails later."""
 from __future__ import annotations
 
 import datetime as dt
+import ipaddress
+import os
 import ssl
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from coord.security.bundle import Trusted, ends_at, pem_of, read_bundle, trusted_at
-from coord.security.chains import leads_to
+from coord.security.chains import trust_path
 from coord.security.identity import NODE_NAME, PEER_USAGE, Holder, Identity, identity_in
 from coord.security.key_pairs import load_key_pair
 from coord.security.private_files import exposure_advice, is_exposed
+from coord.security.tls_support import handshake_problem, path_problem
 from coord.textfiles import read_pem
 
 ROOTS_FILE: Final = "ca.crt"
 CERTIFICATE_FILE: Final = "node.crt"
 KEY_FILE: Final = "node.key"
 AUTHORITY_KEY_FILE: Final = "ca.key"
+SECRET_CERTIFICATE_FILE: Final = "tls.crt"
+SECRET_KEY_FILE: Final = "tls.key"
 
-_USES: Final = (
-    ExtendedKeyUsageOID.CLIENT_AUTH,
-    ExtendedKeyUsageOID.SERVER_AUTH,
-    x509.ObjectIdentifier(PEER_USAGE),
-)
+_USES: Final = {
+    ExtendedKeyUsageOID.SERVER_AUTH: "serverAuth",
+    ExtendedKeyUsageOID.CLIENT_AUTH: "clientAuth",
+}
 _RENEW: Final = "replace it (docs/operations/certificates.md)"
 
 
@@ -48,13 +54,17 @@ class NodeFiles:
     """The files of a node as they were at one moment. `roots`, `certificate` and `key` are PEM;
     `roots` has only the authorities that were trusted then. `accepting` and `dialling` are the
     contexts of its connections to other nodes. `server_name` is the DNS name that it expects of the
-    port for clients of other nodes; empty: the one in the address."""
+    port for clients of other nodes; empty: the one in the address.
+    `is_legacy`: see `has_legacy_usage`. `is_secret`: see `is_tls_secret`."""
 
     roots: bytes = field(repr=False)
     certificate: bytes = field(repr=False)
     server_name: str
     key: bytes = field(repr=False)
     serial: int
+    is_legacy: bool
+    is_secret: bool
+    begins_at: dt.datetime
     expires_at: dt.datetime
     trusted: frozenset[bytes]  # the fingerprints of `roots`
     trust_changes_at: dt.datetime  # when the trust in one of `roots` ends
@@ -62,42 +72,68 @@ class NodeFiles:
     dialling: ssl.SSLContext = field(repr=False)
 
 
-def load_node_files(directory: Path, identity: Identity, now: dt.datetime) -> NodeFiles:
-    """Read and check the files of this node. Raises CertificateError."""
-    texts = _read_all(directory)
-    roots = _trusted_roots(directory / ROOTS_FILE, texts[ROOTS_FILE], now)
-    path = directory / CERTIFICATE_FILE
-    chain = _chain(path, texts[CERTIFICATE_FILE])
-    _check_key(directory, chain[0], texts[KEY_FILE])
-    _check_time(path, chain[0], now)
-    _check_identity(path, chain[0], identity)
+def is_tls_secret(directory: Path) -> bool:
+    """Return whether a directory is a Kubernetes TLS secret. A node never writes to one."""
+    has_own = os.path.exists(directory / CERTIFICATE_FILE)
+    return not has_own and os.path.exists(directory / SECRET_CERTIFICATE_FILE)
+
+
+def files_in(directory: Path) -> tuple[Path, Path, Path]:
+    """Return the paths of the trusted CAs, the node's certificate and its key."""
+    roots = directory / ROOTS_FILE
+    if is_tls_secret(directory):
+        return roots, directory / SECRET_CERTIFICATE_FILE, directory / SECRET_KEY_FILE
+    return roots, directory / CERTIFICATE_FILE, directory / KEY_FILE
+
+
+def load_node_files(
+    directory: Path, identity: Identity, now: dt.datetime, host: str = ""
+) -> NodeFiles:
+    """Read and check the files of this node. `host` is where other nodes reach its client port, if
+    there are any. Raises CertificateError."""
+    roots_path, path, key_path = paths = files_in(directory)
+    roots_text, certificate, key = texts = _read_all(*paths)
+    roots = _trusted_roots(roots_path, roots_text, now)
+    chain = _chain(path, certificate)
+    leaf, pem = chain[0], pem_of(roots)
+    _check_key(key_path, key, path, leaf)
+    _check_time(path, leaf, now)
+    _check_identity(path, leaf, identity)
+    _check_names(path, leaf, host)
     _check_issuer(path, chain, roots)
-    pem = pem_of(roots)
     files = NodeFiles(
         roots=pem,
-        certificate=texts[CERTIFICATE_FILE],
-        key=texts[KEY_FILE],
-        server_name=NODE_NAME if NODE_NAME in _names_of(chain[0], x509.DNSName) else "",
-        serial=chain[0].serial_number,
-        expires_at=chain[0].not_valid_after_utc,
+        certificate=certificate,
+        key=key,
+        server_name=NODE_NAME if _is_valid_for(leaf, NODE_NAME) else "",
+        serial=leaf.serial_number,
+        is_legacy=has_legacy_usage(leaf),
+        is_secret=path.name == SECRET_CERTIFICATE_FILE,
+        begins_at=leaf.not_valid_before_utc,
+        expires_at=leaf.not_valid_after_utc,
         trusted=frozenset(one.certificate.fingerprint(hashes.SHA256()) for one in roots),
         trust_changes_at=min(ends_at(one) for one in roots),
-        accepting=_context(directory, pem, ssl.PROTOCOL_TLS_SERVER),
-        dialling=_context(directory, pem, ssl.PROTOCOL_TLS_CLIENT),
+        accepting=_context(path, key_path, pem, ssl.PROTOCOL_TLS_SERVER),
+        dialling=_context(path, key_path, pem, ssl.PROTOCOL_TLS_CLIENT),
     )
-    if _read_all(directory) != texts:
+    if _read_all(*paths) != texts:
         raise CertificateError(f"{directory}: the files changed while they were read; try again")
+    if problem := handshake_problem(files.accepting, files.dialling):
+        raise CertificateError(
+            f"{path}: a test handshake with this certificate chain failed ({problem}); {_RENEW}"
+        )
     return files
 
 
-def _read_all(directory: Path) -> dict[str, bytes]:
+def _read_all(roots: Path, certificate: Path, key: Path) -> tuple[bytes, bytes, bytes]:
+    directory = roots.parent
     if not directory.is_dir():
         raise CertificateError(
             f"{directory}: there is no such directory; 'coord init' makes the certificates"
         )
-    for name in (KEY_FILE, AUTHORITY_KEY_FILE):
-        _check_private(directory / name)
-    return {name: _read(directory / name) for name in (ROOTS_FILE, CERTIFICATE_FILE, KEY_FILE)}
+    for path in (key, directory / AUTHORITY_KEY_FILE):
+        _check_private(path)
+    return _read(roots), _read(certificate), _read(key)
 
 
 def _read(path: Path) -> bytes:
@@ -138,13 +174,15 @@ def _trusted_roots(path: Path, text: bytes, now: dt.datetime) -> tuple[Trusted, 
 
 def _chain(path: Path, text: bytes) -> list[x509.Certificate]:
     try:
-        return x509.load_pem_x509_certificates(text)
-    except ValueError:
+        chain = x509.load_pem_x509_certificates(text)
+        for certificate in chain:
+            _ = certificate.extensions  # parsed on first use
+    except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
         raise CertificateError(f"{path}: is not a certificate in PEM; {_RENEW}") from None
+    return chain
 
 
-def _check_key(directory: Path, certificate: x509.Certificate, text: bytes) -> None:
-    path = directory / KEY_FILE
+def _check_key(path: Path, text: bytes, leaf_path: Path, leaf: x509.Certificate) -> None:
     try:
         key = serialization.load_pem_private_key(text, None)
     except TypeError:
@@ -153,11 +191,20 @@ def _check_key(directory: Path, certificate: x509.Certificate, text: bytes) -> N
         ) from None
     except ValueError:
         raise CertificateError(f"{path}: is not a private key in PEM; {_RENEW}") from None
-    if key.public_key() != certificate.public_key():
+    except UnsupportedAlgorithm:
+        raise CertificateError(f"{path}: is not an RSA, P-256 or P-384 key; {_RENEW}") from None
+    if not _has_key(leaf, key.public_key()):
         raise CertificateError(
-            f"{path}: does not belong to {CERTIFICATE_FILE}; put the two files there that were "
-            "made together"
+            f"{path}: does not belong to {leaf_path.name}; use a matching pair, with the node's "
+            "certificate first in its file"
         )
+
+
+def _has_key(certificate: x509.Certificate, key: object) -> bool:
+    try:
+        return certificate.public_key() == key
+    except (UnsupportedAlgorithm, ValueError):
+        return False
 
 
 def _check_time(path: Path, certificate: x509.Certificate, now: dt.datetime) -> None:
@@ -185,21 +232,41 @@ def _check_identity(path: Path, certificate: x509.Certificate, wanted: Identity)
             f"{path}: belongs to {found.uri}, and this node is {wanted.uri}; put the certificate "
             "of this node there, or correct cluster_id or node_id"
         )
-    missing = [use.dotted_string for use in _USES if use not in uses_of(certificate)]
+    missing = [name for use, name in _USES.items() if not _allows(certificate, use)]
     if missing:
         raise CertificateError(
-            f"{path}: lacks the extended key usage {', '.join(missing)}, which nodes need; {_RENEW}"
+            f"{path}: lacks the extended key usage {' and '.join(missing)}; nodes are both servers "
+            "and clients, so request both (in cert-manager: 'server auth' and 'client auth')"
         )
+
+
+def _check_names(path: Path, certificate: x509.Certificate, host: str) -> None:
+    if host and not (_is_valid_for(certificate, NODE_NAME) or _is_valid_for(certificate, host)):
+        raise CertificateError(
+            f"{path}: is valid for neither {NODE_NAME} nor {host}, so other nodes cannot forward "
+            f"calls to this one; add {NODE_NAME} to its DNS names"
+        )
+
+
+def _is_valid_for(certificate: x509.Certificate, host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host.strip("[]")) in _names_of(certificate, x509.IPAddress)
+    except ValueError:
+        host = host.lower().rstrip(".")
+    matching = (host, f"*.{host.partition('.')[2]}")
+    return any(one.lower().rstrip(".") in matching for one in _names_of(certificate, x509.DNSName))
 
 
 def _check_issuer(path: Path, chain: list[x509.Certificate], roots: tuple[Trusted, ...]) -> None:
-    """Refuse a certificate unless a trusted authority has signed it, or one above it in the
-    chain."""
-    if not leads_to(chain, (root.certificate for root in roots)):
+    """Refuse a chain that does not lead to a trusted CA, or that TLS cannot use."""
+    found = trust_path(chain, [root.certificate for root in roots])
+    if not found:
         raise CertificateError(
-            f"{path}: no authority in {ROOTS_FILE} has signed it; put both files of the same "
-            "cluster there"
+            f"{path}: no authority in {ROOTS_FILE} has signed it; use the files of one cluster, "
+            "and append any intermediate certificates to this one"
         )
+    if problem := path_problem(found):
+        raise CertificateError(f"{path}: {problem}; {_RENEW}")
 
 
 def identity_of(certificate: x509.Certificate) -> Identity | None:
@@ -209,48 +276,62 @@ def identity_of(certificate: x509.Certificate) -> Identity | None:
     return found[0] if len(found) == 1 else None
 
 
-def _names_of(
-    certificate: x509.Certificate, kind: type[x509.DNSName | x509.UniformResourceIdentifier]
-) -> list[str]:
+def _names_of(certificate: x509.Certificate, kind: Any) -> list[Any]:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (x509.ExtensionNotFound, ValueError):
         return []
-    return names.get_values_for_type(kind)
+    return list(names.get_values_for_type(kind))
 
 
-def uses_of(certificate: x509.Certificate) -> frozenset[x509.ObjectIdentifier]:
-    """Return the extended key usages of a certificate."""
+def _uses_of(certificate: x509.Certificate) -> frozenset[x509.ObjectIdentifier] | None:
+    """Return the extended key usages of a certificate, or None if it does not restrict them."""
     try:
         uses = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound:
+        return None
+    except ValueError:
         return frozenset()
     return frozenset(uses)
 
 
-def is_node(identity: Identity | None, uses: frozenset[x509.ObjectIdentifier]) -> bool:
-    """Return whether a certificate lets its holder speak to nodes as a node."""
+def _allows(certificate: x509.Certificate, use: x509.ObjectIdentifier) -> bool:
+    uses = _uses_of(certificate)
+    return uses is None or use in uses
+
+
+def has_legacy_usage(certificate: x509.Certificate) -> bool:
+    """Return whether nodes of release 0.2 accept a certificate. If so, Go programs do not."""
+    return x509.ObjectIdentifier(PEER_USAGE) in (_uses_of(certificate) or ())
+
+
+def is_node(certificate: x509.Certificate) -> bool:
+    """Return whether a certificate lets its holder act as a node. Its only identity must be a
+    node's, and it must be valid for servers."""
+    identity = identity_of(certificate)
     return (
         identity is not None
         and identity.holder is Holder.NODE
-        and x509.ObjectIdentifier(PEER_USAGE) in uses
+        and _allows(certificate, ExtendedKeyUsageOID.SERVER_AUTH)
     )
 
 
-def _context(directory: Path, roots: bytes, protocol: int) -> ssl.SSLContext:
+def _context(certificate: Path, key: Path, roots: bytes, protocol: int) -> ssl.SSLContext:
     """Return a context for connections between nodes. Names are not checked here, because the
     identity in the certificate is."""
     context = ssl.SSLContext(protocol)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
+    # As in gRPC and Go, an intermediate in ca.crt is a trust anchor even without its root.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     if protocol == ssl.PROTOCOL_TLS_SERVER:
         context.num_tickets = 0  # each connection proves itself anew
     try:
         context.load_verify_locations(cadata=roots.decode("ascii"))
-        load_key_pair(context, directory / CERTIFICATE_FILE, directory / KEY_FILE)
+        load_key_pair(context, certificate, key)
     except (ssl.SSLError, OSError) as error:
-        raise CertificateError(f"{directory}: OpenSSL refuses the files: {error}") from None
+        raise CertificateError(f"{certificate}: OpenSSL refuses it: {error}; {_RENEW}") from None
     return context
 
 

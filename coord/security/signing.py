@@ -1,15 +1,18 @@
 """The authority as a node has it: the file ca.key beside its own certificates.
 
 With it, the node signs the certificates of nodes that join, and a new one for itself before its own
-expires. Without it, the node asks the leader for one."""
+expires. Without it, the node asks the leader for one.
+
+A node whose own certificate has the legacy key usage keeps issuing it for as long as nodes of
+release 0.2 may be members. After that, it replaces its certificate with one that Go can parse."""
 
 from __future__ import annotations
 
 import datetime as dt
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeGuard
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -22,7 +25,9 @@ from coord.security.node_files import (
     CERTIFICATE_FILE,
     KEY_FILE,
     ROOTS_FILE,
+    has_legacy_usage,
     identity_of,
+    is_tls_secret,
 )
 from coord.security.private_files import PUBLIC, replace_file
 from coord.textfiles import read_pem
@@ -50,8 +55,8 @@ def key_in(request: bytes) -> NewKey:
     ValueError."""
     found = x509.load_pem_x509_csr(request)
     key = found.public_key()
-    if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise ValueError("its key is not one of the curve P-256")  # noqa: TRY004
+    if not _is_p256(key):
+        raise ValueError("its key is not one of the curve P-256")
     if not found.is_signature_valid:
         raise ValueError("it is not signed with its own key")
     der = key.public_bytes(
@@ -77,36 +82,49 @@ def request_for(key: ec.EllipticCurvePrivateKey) -> bytes:
 
 class NodeAuthority:
     """The authority in the directory of a node's certificates. The files are read at each use, so
-    they can be replaced. Every method may block for as long as the disk does."""
+    they can be replaced. Every method may block for as long as the disk does.
+
+    The owner sets `is_upgraded`, which tells whether all members accept standard certificates."""
 
     def __init__(self, directory: Path, cluster_id: str) -> None:
+        self.is_upgraded: Callable[[], bool] = lambda: False
         self._directory = directory
         self._cluster_id = cluster_id
 
     def can_sign(self) -> bool:
         """Return whether the node has the key of the authority."""
-        return (self._directory / AUTHORITY_KEY_FILE).exists()
+        has_key = (self._directory / AUTHORITY_KEY_FILE).exists()
+        return has_key and not is_tls_secret(self._directory)
+
+    def is_renewable(self) -> bool:
+        """Return whether the cluster could have issued this node's certificate. If not, an external
+        CA renews it. Raises OSError and ValueError."""
+        return not is_tls_secret(self._directory) and _is_p256(self._own().public_key())
 
     def admit(
         self, node_id: str, key: ec.EllipticCurvePublicKey, hosts: Iterable[str]
     ) -> Admission:
         """Return what a new node needs. Raises OSError and ValueError if this node cannot sign."""
         identity = Identity(self._cluster_id, Holder.NODE, node_id)
-        certificate = self._load().sign(identity, key, hosts)
+        certificate = self._load().sign(identity, key, hosts, legacy=self._needs_legacy())
         return Admission(certificate + self._links(), self._read(ROOTS_FILE))
 
     def renew_own(self, now: dt.datetime) -> bool:
-        """Replace the certificate of this node if it expires soon. The key stays, so that the
-        change is one file. Return whether there is a new one. Raises OSError and ValueError."""
-        own = x509.load_pem_x509_certificate(self._read(CERTIFICATE_FILE))
-        if now < _renew_at(own) or not self.can_sign():
+        """Replace the certificate of this node if it expires soon or no longer needs its legacy key
+        usage. The key stays, so that the change is one file. Return whether there is a new one.
+        Raises OSError and ValueError, also if ca.key is unusable and nothing is due yet."""
+        if not self.can_sign():
             return False
-        authority, identity, key = self._load(), identity_of(own), own.public_key()
+        authority, own, legacy = self._load(), self._own(), self._needs_legacy()
+        is_outdated = has_legacy_usage(own) and not legacy
+        if now < _renew_at(own) and not is_outdated:
+            return False
+        identity, key = identity_of(own), own.public_key()
         if identity is None or not isinstance(key, ec.EllipticCurvePublicKey):
             return False
-        fresh = authority.sign(identity, key, _hosts_of(own))
+        fresh = authority.sign(identity, key, _hosts_of(own), legacy=legacy)
         ends = x509.load_pem_x509_certificate(fresh).not_valid_after_utc
-        if ends <= own.not_valid_after_utc:
+        if ends <= own.not_valid_after_utc and not is_outdated:
             return False  # the authority expires too: it has to be replaced
         replace_file(self._directory / CERTIFICATE_FILE, fresh + self._links(), PUBLIC)
         return True
@@ -117,14 +135,22 @@ class NodeAuthority:
         return request_for(load_key(self._read(KEY_FILE)))
 
     def adopt(self, admission: Admission, now: dt.datetime) -> bool:
-        """Use what the leader has signed, if the own certificate expires soon or the authorities
-        have changed. Return whether that is so. Raises OSError and ValueError."""
-        own = x509.load_pem_x509_certificate(self._read(CERTIFICATE_FILE))
-        if now < _renew_at(own) and admission.roots == self._read(ROOTS_FILE):
+        """Use what the leader has signed, if the own certificate expires soon, the authorities have
+        changed, or the legacy key usage is gone. Return whether that is so. Raises OSError and
+        ValueError."""
+        own, offered = self._own(), x509.load_pem_x509_certificate(admission.certificate)
+        is_outdated = has_legacy_usage(own) and not has_legacy_usage(offered) and self.is_upgraded()
+        if now < _renew_at(own) and admission.roots == self._read(ROOTS_FILE) and not is_outdated:
             return False
         replace_file(self._directory / ROOTS_FILE, admission.roots, PUBLIC)
         replace_file(self._directory / CERTIFICATE_FILE, admission.certificate, PUBLIC)
         return True
+
+    def _own(self) -> x509.Certificate:
+        return x509.load_pem_x509_certificate(self._read(CERTIFICATE_FILE))
+
+    def _needs_legacy(self) -> bool:
+        return has_legacy_usage(self._own()) and not self.is_upgraded()
 
     def _load(self) -> Authority:
         return Authority.load(self._read(ROOTS_FILE), self._read(AUTHORITY_KEY_FILE))
@@ -137,6 +163,10 @@ class NodeAuthority:
 
     def _read(self, name: str) -> bytes:
         return read_pem(self._directory / name)
+
+
+def _is_p256(key: object) -> TypeGuard[ec.EllipticCurvePublicKey]:
+    return isinstance(key, ec.EllipticCurvePublicKey) and isinstance(key.curve, ec.SECP256R1)
 
 
 def _renew_at(certificate: x509.Certificate) -> dt.datetime:

@@ -9,8 +9,11 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from coord.channels import Pem, Security, aio_channel
+from tests.support.ordinary_ca import mount, new_ca, new_leaf
+from tests.support.rpc import refused
 from tests.support.secure_nodes import CLUSTER, IDS, SecureCluster, secure_cluster
 from tests.support.secured import ADMIN, Person
 
@@ -50,3 +53,19 @@ async def test_a_cluster_with_certificates_of_openssl(tmp_path: Path, dns: str) 
                 assert (await Person(channel, ADMIN).call("/coord.v1.Auth/WhoAmI")).user == "admin"
                 # A follower forwards this.
                 await Person(channel, ADMIN).open_session()
+
+
+async def test_a_client_certificate_with_the_uri_of_a_node_is_not_a_node(tmp_path: Path) -> None:
+    root = new_ca("root")
+
+    def make(cluster: SecureCluster) -> None:
+        for node_id in IDS:
+            mount(cluster.tls_dir(node_id), new_leaf(root, f"coord://{CLUSTER}/node/{node_id}"))
+
+    async with secure_cluster(tmp_path, make, client_certificates=True) as cluster:
+        client_only = [ExtendedKeyUsageOID.CLIENT_AUTH]
+        leaf = new_leaf(root, f"coord://{CLUSTER}/node/n2", (), extended=client_only)
+        security = Security(Pem(root.pem, leaf.chain, leaf.key_pem()))
+        async with aio_channel(cluster.endpoints[0], security=security) as channel:
+            refusal = await refused(Person(channel).call("/coord.v1.Auth/WhoAmI"))
+        assert refusal[1] == "UNAUTHENTICATED"
