@@ -278,6 +278,11 @@ class SimNode(ABC):
         return None
 
     @property
+    def has_unapplied_data(self) -> bool:
+        """Implement `Replicator.has_unapplied_data`."""
+        return False
+
+    @property
     def member_levels(self) -> dict[str, int | None]:
         """Implement `Replicator.member_levels`."""
         return dict.fromkeys(self.members, self.plan.level)

@@ -170,6 +170,11 @@ class HardenedNode(SimNode):
         return self._up().snapshots.why_nothing_grows
 
     @property
+    def has_unapplied_data(self) -> bool:
+        replica = self._up()
+        return replica.journal.has_data_after(replica.engine.applied_index)
+
+    @property
     def member_levels(self) -> dict[str, int | None]:
         return self._levels.of(self.node_id, self.members)
 

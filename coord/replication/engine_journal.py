@@ -12,10 +12,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from itertools import islice
 from typing import overload
 
 from coord.journal import Admission
-from coord.replication.entry_kinds import MEMBERS
+from coord.replication.entry_kinds import MEMBERS, REGULAR
 from coord.replication.errors import InvariantError
 from coord.replication.membership import Membership, MembershipHistory, decode_members
 from coord.replication.storage.writes import (
@@ -155,6 +156,12 @@ class EngineJournal:
         """Return the total size of the commands behind `index`."""
         start = max(0, index + 1 - self._entries[0][1])
         return sum(len(entry[0]) for entry in self._entries[start:])
+
+    def has_data_after(self, index: int) -> bool:
+        """Return whether an entry after `index` is for the state machine, or may have been."""
+        start = index + 1 - self.first_index
+        later = islice(self._entries, max(0, start), None)
+        return start < 1 or any(entry[0].startswith(REGULAR) for entry in later)
 
     def drop_before(self, index: int) -> None:
         """Make the entry at `index` the base. The log must have it."""

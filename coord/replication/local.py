@@ -138,6 +138,11 @@ class LocalReplicator:
         return self._block_reason
 
     @property
+    def has_unapplied_data(self) -> bool:
+        """See `Replicator.has_unapplied_data`. A log in memory does not outlive its state."""
+        return False
+
+    @property
     def member_levels(self) -> dict[str, int | None]:
         """See `Replicator.member_levels`. A cluster in memory has only one build."""
         others = {member.node_id: None for member in self._members}

@@ -318,6 +318,11 @@ class Replicator(Protocol):
         ...
 
     @property
+    def has_unapplied_data(self) -> bool:
+        """True if this node's log has entries for the state machine that are not applied yet."""
+        ...
+
+    @property
     def member_levels(self) -> dict[str, int | None]:
         """The highest feature level that each present member's build supports, this node included.
 

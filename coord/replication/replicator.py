@@ -245,6 +245,12 @@ class PySyncObjReplicator:
         return None if replica is None else replica.snapshots.why_nothing_grows
 
     @property
+    def has_unapplied_data(self) -> bool:
+        """See `Replicator.has_unapplied_data`."""
+        replica = self._driver.replica
+        return replica is None or replica.journal.has_data_after(replica.engine.applied_index)
+
+    @property
     def member_levels(self) -> dict[str, int | None]:
         """See `Replicator.member_levels`."""
         replica, own = self._driver.replica, self._config

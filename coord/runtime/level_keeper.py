@@ -37,6 +37,11 @@ class Builds(Protocol):
         """See `Replicator.member_levels`."""
         ...
 
+    @property
+    def has_unapplied_data(self) -> bool:
+        """See `Replicator.has_unapplied_data`."""
+        ...
+
     def require_level(self, level: int) -> None:
         """See `Replicator.require_level`."""
         ...
@@ -78,8 +83,15 @@ class LevelKeeper(Generic[OutcomeT]):
 
     def lead(self) -> None:
         """Start leading. The node founds the cluster if nothing was ever written."""
+        self.rest()
         state = self._state_machine.state
-        self._founding = not state.revision and not state.level
+        if state.revision or state.level:
+            return
+        if self._replicator.has_unapplied_data:
+            # After a restart without a snapshot, the state is empty until the log is applied.
+            self._timer = self._timers.call_at(self._timers.time() + _LOOK_AGAIN_S, self.lead)
+            return
+        self._founding = True
         self._raise_when_founding()
 
     def rest(self) -> None:

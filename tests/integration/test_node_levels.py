@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping
 
 import grpc
@@ -12,6 +13,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.pb import cluster_pb2 as pb
 from coord.replication.port import Role
 from tests.support.rpc import LocalNode, local_node, refused
+from tests.support.virtual_time import on_virtual_time
 from tests.support.waiting import eventually
 
 
@@ -40,6 +42,25 @@ async def test_a_new_cluster_waits_for_members_that_have_not_said_what_they_supp
         assert await level_of(node) == 0
         members_support(monkeypatch, node, {"n1": HIGHEST_LEVEL})
         await eventually(lambda: node.server.state_machine.state.level == HIGHEST_LEVEL)
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+@on_virtual_time
+async def test_a_restarted_leader_applies_its_log_before_it_takes_the_cluster_for_new(
+    monkeypatch: pytest.MonkeyPatch, has_data: bool
+) -> None:
+    async with local_node(level=0) as node:
+        node.replicator.set_role(Role.FOLLOWER)
+        members_support(monkeypatch, node, {"n1": HIGHEST_LEVEL})
+        monkeypatch.setattr(type(node.replicator), "has_unapplied_data", True)
+        node.replicator.set_role(Role.LEADER)
+        await asyncio.sleep(1)
+        assert await level_of(node) == 0
+        if has_data:
+            await node.stubs.open_session()
+        monkeypatch.setattr(type(node.replicator), "has_unapplied_data", False)
+        await asyncio.sleep(1)
+        assert await level_of(node) == (0 if has_data else HIGHEST_LEVEL)
 
 
 async def test_a_cluster_with_data_stays_at_its_level_until_it_is_raised(
