@@ -12,6 +12,9 @@ from coord.client.transport.errors import CoordError
 HINT_MARK: Final = "\x1f"
 """Separates the key of an entry from the hint that a worker stores with it."""
 
+JOURNAL_FORMAT: Final = 2
+"""The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
+
 
 class JournalState(IntEnum):
     """What an entry of a journal says."""

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from coord import clock
+from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.session import Session, SessionKeeper
 from coord.client.tasks.batching import let_callers_go_on
 from coord.client.tasks.convert import gang_of, handover_from
@@ -162,6 +163,7 @@ class ClaimLine:
                 lease_ttl_ms=self._terms.lease_ttl_ms,
                 wait_ms=wait_ms,
                 worker=self._terms.worker,
+                journal_format=JOURNAL_FORMAT,
             )
             asked_at_s = clock.now_s()
             reply = await self._call_while_wanted(request, deadline)

@@ -22,6 +22,7 @@ from typing import Any, Final, cast
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.journal_types import JOURNAL_FORMAT
 from coord.client.session import Session, Ticket
 from coord.client.tasks.convert import ending_task, lost_task
 from coord.client.tasks.methods import CLAIM
@@ -231,6 +232,7 @@ class WorkLink:
             queues=terms.queues,
             lease_ttl_ms=terms.lease_ttl_ms,
             worker=terms.worker,
+            journal_format=JOURNAL_FORMAT,
             held=held,
         )
 
@@ -353,6 +355,7 @@ class WorkLink:
             max_tasks=slots,
             lease_ttl_ms=terms.lease_ttl_ms,
             worker=terms.worker,
+            journal_format=JOURNAL_FORMAT,
         )
         while True:
             try:

@@ -21,6 +21,7 @@ from coord.pb import task_pb2 as pb
 from coord.replication.port import ReplicationError
 from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, accepted
+from coord.rpc.services.old_workers import OldWorkers
 from coord.rpc.status import refusal
 from coord.runtime.claim_queue import Claimant
 from coord.runtime.errors import CallError
@@ -40,6 +41,7 @@ class Claiming:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._reading = TurnBudget(MAX_READ_A_TURN)
+        self._old_workers = OldWorkers()
 
     async def claim(self, call: Call) -> bytes:
         """Tasks under a lease, or none when the time is over."""
@@ -54,7 +56,8 @@ class Claiming:
 
     async def _claim(self, call: Call, command: ClaimTasks, request_id: RequestId) -> bytes:
         backend, loop = self._backend, asyncio.get_running_loop()
-        until = backend.wait_until(call, call.parse(pb.ClaimRequest).wait_ms)
+        asked = call.parse(pb.ClaimRequest)
+        until = backend.wait_until(call, asked.wait_ms)
         namespace = call.namespace
         queues = tuple(dict.fromkeys([(namespace, name) for name in command.queues]))
         request = ClaimRequest(request_id, command, call.raw, call.principal)
@@ -79,6 +82,7 @@ class Claiming:
             reply = accepted(turn)
             assert isinstance(reply, Claimed)
             if reply.tasks:
+                reply = await self._readable(call, request_id, reply, asked.journal_format)
                 return await self._respond(call, request_id, reply)
             turn, in_front = False, True
 
@@ -107,11 +111,24 @@ class Claiming:
             return True
         return backend.claim_queue.try_enter(claimant)
 
+    async def _readable(
+        self, call: Call, request_id: RequestId, reply: Claimed, journal_format: int
+    ) -> Claimed:
+        """Release the tasks whose journals the worker cannot read, and return the others."""
+        state, session_id = self._backend.state, request_id.session_id
+        withheld = self._old_workers.withheld(state, session_id, journal_format, reply.tasks)
+        if not withheld:
+            return reply
+        await self._give_back(call, request_id, list(withheld.values()))
+        return Claimed(tuple([one for one in reply.tasks if one[0] not in withheld]))
+
     async def _respond(self, call: Call, request_id: RequestId, reply: Claimed) -> bytes:
         """The response; what does not fit in one message is given back at once."""
         kept, size = self._fitting(reply)
         if kept < len(reply.tasks):
-            await self._give_back(call, request_id, reply.tasks[kept:])
+            rest = reply.tasks[kept:]
+            items = [pb.ReleaseItem(task_id=one[0], fencing_token=one[1]) for one in rest]
+            await self._give_back(call, request_id, items)
         await call.room(size, applied=True)
         return await self._show(call, reply.tasks[:kept])
 
@@ -143,12 +160,9 @@ class Claiming:
         return len(reply.tasks), size
 
     async def _give_back(
-        self, call: Call, request_id: RequestId, tasks: Sequence[HandedOut]
+        self, call: Call, request_id: RequestId, items: Sequence[pb.ReleaseItem]
     ) -> None:
-        request = pb.ReleaseRequest(
-            header={"session_id": request_id.session_id},
-            items=[pb.ReleaseItem(task_id=one[0], fencing_token=one[1]) for one in tasks],
-        )
+        request = pb.ReleaseRequest(header={"session_id": request_id.session_id}, items=items)
         kind = TaskKind.RELEASE_TASKS
         released = call.with_request(request)
         command, identity = self._backend.decode(kind, released)

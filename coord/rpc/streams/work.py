@@ -385,6 +385,7 @@ class _WorkerStream(Stream):
             lease_ttl_ms=hello.lease_ttl_ms,
             wait_ms=wait_ms,
             worker=hello.worker,
+            journal_format=hello.journal_format,
         )
 
     async def _is_repeated(self, sequence: int, error: CallError) -> bool:
