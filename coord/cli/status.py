@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import datetime as dt
+from dataclasses import replace
 
 import typer
 
 from coord.cli.output import Column, byte_count
 from coord.cli.remote import LOOK_MS, Remote, remote
-from coord.client.cluster_types import MemberStatus
+from coord.client import Client
+from coord.client.cluster_types import ClusterStatus, MemberStatus
 from coord.client.transport.errors import CoordError
 
 # A node is there, or it cannot be said yet whether one is.
@@ -31,6 +33,7 @@ async def show_status(cli: Remote) -> None:
             if error.reason not in SLOW or cli.timeout_is_given:
                 raise
             status = await client.cluster.status(timeout_ms=PATIENCE_MS)
+        status = await _with_true_versions(client, status)
     if cli.out.is_json:
         cli.out.json(
             {
@@ -107,6 +110,22 @@ async def show_status(cli: Remote) -> None:
             cli.out.line(f"alarm on {member.id}: {', '.join(member.alarms)}")
         if member.note:
             cli.out.line(f"{member.id}: {member.note}")
+
+
+async def _with_true_versions(client: Client, status: ClusterStatus) -> ClusterStatus:
+    """Release 0.2.0 calls itself 0.1.0, which had no feature levels. Newer nodes correct that in
+    their answers. If an older one has answered, its leader may know the members' levels."""
+    if not status.leader or not any(m.version.startswith("0.1.0") for m in status.members):
+        return status
+    try:
+        levels = (await client.cluster.level()).members
+    except CoordError:
+        return status
+    members = [
+        replace(m, version=m.version.replace("0.1.0", "0.2.0")) if levels.get(m.id) else m
+        for m in status.members
+    ]
+    return replace(status, members=tuple(members))
 
 
 def _certificate(member: MemberStatus) -> str:

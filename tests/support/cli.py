@@ -163,7 +163,7 @@ def make_member(node: int, **changes: Any) -> MemberStatus:
         "commit_index": 10,
         "applied_index": 9,
         "reachable": True,
-        "version": "0.1.0",
+        "version": "0.3.0",
         "peer_address": f"h:10{node}",
     }
     return MemberStatus(**(fields | changes))

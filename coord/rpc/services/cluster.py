@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import Iterable
 from importlib.metadata import version
@@ -98,7 +99,13 @@ class ClusterService:
         raw = await self._forwarder.ask(
             member.client_address, f"{_PATH}NodeStatus", b"", _ASK_TIMEOUT_S
         )
-        return None if raw is None else pb.NodeStatusResponse.FromString(raw)
+        if raw is None:
+            return None
+        answer = pb.NodeStatusResponse.FromString(raw)
+        if self._backend.replicator.member_levels.get(member.node_id):
+            # Release 0.2.0 calls itself 0.1.0, which had no feature levels.
+            answer.member.version = re.sub(r"^0\.1\.0", "0.2.0", answer.member.version)
+        return answer
 
     async def node_status(self, call: Call) -> bytes:
         """Return the status of this node."""
