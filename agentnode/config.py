@@ -2,15 +2,35 @@
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import Any, TypeVar
 
 from agentnode.durations import to_ms
 
 DEFAULT_LEASE_TTL_MS = 15_000
 DEFAULT_DRAIN_TIMEOUT_MS = 30_000
 
+_T = TypeVar("_T")
 
+
+def _fifth_argument_may_be_the_lease(config: type[_T]) -> type[_T]:
+    """Accept the positional order of release 0.1.0, which had no `resources`."""
+    init = config.__init__
+
+    @functools.wraps(init)
+    def either_order(self: _T, *args: Any, **options: Any) -> None:
+        if len(args) > 4 and isinstance(args[4], int | float | timedelta):
+            args = (*args[:4], options.pop("resources", {}), *args[4:])
+        init(self, *args, **options)
+
+    config.__init__ = either_order  # type: ignore[method-assign,assignment]
+    return config
+
+
+@_fifth_argument_may_be_the_lease
 @dataclass(frozen=True, slots=True)
 class WorkerConfig:
     """The queues that a worker serves, and how it serves them. Times are in milliseconds, and a

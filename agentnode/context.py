@@ -284,7 +284,7 @@ class TaskContext(BaseContext):
         return value
 
     @overload
-    def once(self, name: str, act: Callable[[], _T], /, *, repeatable: bool = False) -> _T: ...
+    def once(self, name: str, act: Callable[[], _T], *, repeatable: bool = False) -> _T: ...
     @overload
     def once(
         self,
@@ -295,9 +295,9 @@ class TaskContext(BaseContext):
         repeatable: bool = False,
         **kwargs: Any,
     ) -> _T: ...
-    def once(
+    def once(  # type: ignore[misc]  # `name` and `act` may arrive in `kwargs`
         self,
-        act: Any,
+        act: Any = None,
         /,
         *args: Any,
         key: str | None = None,
@@ -445,7 +445,7 @@ class AsyncTaskContext(BaseContext):
 
     @overload
     def once(
-        self, name: str, act: Callable[[], Awaitable[_T]], /, *, repeatable: bool = False
+        self, name: str, act: Callable[[], Awaitable[_T]], *, repeatable: bool = False
     ) -> Coroutine[Any, Any, _T]: ...
     @overload
     def once(
@@ -458,9 +458,9 @@ class AsyncTaskContext(BaseContext):
         **kwargs: Any,
     ) -> Coroutine[Any, Any, _T]: ...
     @returns_coroutine
-    def once(
+    def once(  # type: ignore[misc]  # `name` and `act` may arrive in `kwargs`
         self,
-        act: Any,
+        act: Any = None,
         /,
         *args: Any,
         key: str | None = None,

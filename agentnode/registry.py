@@ -56,16 +56,28 @@ class Handler:
     process: bool = False  # it runs in a process of its own
     aliases: tuple[str, ...] = ()  # further types of tasks that it handles
 
+    @property
+    def parameters(self) -> int:
+        """How many a registry's handler takes: none, the payload, or the payload and a context."""
+        return _count_parameters(self.function)
+
     def call(self, given: Input, context: object) -> Any:
         """Call the function, and return what it returns: a coroutine if the handler is one. Raises
         PayloadMismatchError when the payload does not fit."""
+        by_position, by_name = self._arguments(given, context)
+        return self.function(*by_position, **by_name)
+
+    def decode(self, payload: bytes) -> object:
+        """Return the payload as a registry's handler gets it, or None if it takes none."""
+        return next(iter(self._arguments(payload, None)[0]), None)
+
+    def _arguments(self, given: Input, context: object) -> Arguments:
         try:
-            by_position, by_name = self.form.arguments(given, context)
+            return self.form.arguments(given, context)
         except ValueError as error:
             raise PayloadMismatchError(
                 f"the payload does not fit handler {self.name!r}: {error}"
             ) from None
-        return self.function(*by_position, **by_name)
 
     def encode(self, value: object) -> bytes:
         """Return a result in the form in which it is stored. Raises PermanentError when it is not

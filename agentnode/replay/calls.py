@@ -101,14 +101,20 @@ def has_changed_arguments(call: Call, scope: str) -> bool:
 
 
 def effect_of(
-    act: Callable[..., Any] | str, args: Sequence[Any], kwargs: Mapping[str, Any], key: str | None
+    act: Callable[..., Any] | str | None,
+    args: Sequence[Any],
+    kwargs: Mapping[str, Any],
+    key: str | None,
 ) -> Call:
     """Return the call of an effect from the arguments of `once`: a function with its arguments and
     a key, or a name and a function without arguments."""
-    if isinstance(act, str):
-        if key is not None or kwargs or len(args) != 1:
+    if act is None or isinstance(act, str):
+        rest = dict(kwargs)
+        name = rest.pop("name", None) if act is None else act
+        functions = [*args, rest.pop("act")] if "act" in rest else args
+        if not isinstance(name, str) or key is not None or rest or len(functions) != 1:
             raise TypeError("once takes (name, function) or (function, *arguments, key=...)")
-        return Call(Kind.EFFECT, check_key(act), True, Any, args[0])
+        return Call(Kind.EFFECT, check_key(name), True, Any, functions[0])
     if key is None:
         raise TypeError("once needs a key that tells this effect from others of the task")
     return Call(Kind.EFFECT, check_key(key), True, return_type(act, key), act, args, kwargs)

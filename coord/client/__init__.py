@@ -12,6 +12,8 @@ IndefiniteError it may have.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 # This comes first, because gRPC reads this setting when it is imported.
 import coord.client.transport.fork_support  # noqa: F401
 from coord.client.auth_types import (
@@ -145,6 +147,7 @@ from coord.client.workflow_types import (
     WorkflowNode,
     WorkflowState,
 )
+from coord.moved import former_names
 from coord.security.credentials import Credentials
 
 __all__ = [
@@ -274,3 +277,6 @@ __all__ = [
     "WorkflowState",
     "prefix_end",
 ]
+
+if not TYPE_CHECKING:  # type checkers would accept every name
+    __getattr__ = former_names(__name__)

@@ -7,6 +7,12 @@ One background thread runs the async client's event loop; any number of threads 
 `scripts/gen_sync_client` writes the modules from the async client, all but `loop` and `by_hand`.
 """
 
+from typing import TYPE_CHECKING
+
 from coord.client.sync.client import Client, LockGrant, LostSignal
+from coord.moved import former_names
 
 __all__ = ["Client", "LockGrant", "LostSignal"]
+
+if not TYPE_CHECKING:  # type checkers would accept every name
+    __getattr__ = former_names(__name__)

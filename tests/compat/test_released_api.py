@@ -1,0 +1,196 @@
+"""Programs written for a release keep working: this build offers all that the release offered.
+
+The files in api/ say what that was; see `api_tool.py`."""
+
+from __future__ import annotations
+
+import importlib
+import inspect
+import json
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import coord.client
+from agentnode import AsyncTaskContext, Registry, TaskContext, WorkerConfig
+from agentnode.replay.calls import effect_of
+from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
+from coord.localcluster.cluster import DEFAULT_BASE_PORT
+from coord.node.dev import DEFAULT_NODES
+from coord.testing import LocalCluster
+from tests.compat import api_tool
+from tests.compat.api_tool import Record
+
+# Differences that the comparison sees although old calls work. The tests below show that they do.
+HARMLESS = {
+    "0.1.0": {
+        *(
+            f"agentnode.config:WorkerConfig: {name}_ms is not argument {number}"
+            for number, name in enumerate(
+                (
+                    "lease_ttl",
+                    "drain_timeout",
+                    "cancel_grace",
+                    "checkpoint_delay",
+                    "connect_timeout",
+                ),
+                5,
+            )
+        ),
+        *(
+            f"agentnode.context:{context}.once: {problem}"
+            for context in ("TaskContext", "AsyncTaskContext")
+            for problem in ("name is not argument 1", "act is not argument 2")
+        ),
+        # These defaults apply later now, if the environment or the data directory names no other.
+        "agentnode exec --endpoints: default was '127.0.0.1:7400', is None",
+        "agentnode run --endpoints: default was '127.0.0.1:7400', is None",
+        "coord dev --base-port: default was 7400, is None",
+        "coord dev --nodes: default was 3, is None",
+        "coord.client.client:Client: the default of endpoints was '127.0.0.1:7400', is None",
+        "coord.client.sync:Client: the default of endpoints was '127.0.0.1:7400', is None",
+    },
+    "0.2.0": set(),
+}
+
+
+def released(version: str) -> Record:
+    return json.loads(Path(__file__).with_name("api").joinpath(f"{version}.json").read_bytes())
+
+
+@pytest.fixture(scope="module")
+def offered() -> Record:
+    return api_tool.commands() | api_tool.protocol()
+
+
+@pytest.mark.parametrize("version", HARMLESS)
+def test_everything_released_is_still_offered(version: str, offered: Record) -> None:
+    assert set(api_tool.breaks(released(version), offered)) == HARMLESS[version]
+
+
+def breaks_of(name: str, offered: Record) -> list[str]:
+    return list(api_tool.breaks({name: released("0.1.0")[name]}, offered))
+
+
+@pytest.mark.parametrize(
+    ("planted", "problem"),
+    [
+        (lambda self, key, *, timeout_ms=None: 0, "takes no stale="),
+        (lambda self, name, *, stale=None, timeout_ms=None: 0, "key is not argument 1"),
+        (lambda self, at, key, *, stale=None, timeout_ms=None: 0, "key is not argument 1"),
+        (lambda self, key, /, *, stale=None, timeout_ms=None: 0, "key is not argument 1"),
+        (lambda self, key, *, timeout_ms=5: 0, "the default of timeout_ms was None, is 5"),
+        (lambda self, key, *, timeout_ms: 0, "the default of timeout_ms was None, is gone"),
+        (lambda self, key, *, more: 0, "requires more"),
+        (lambda self, key, **options: 0, "awaited was True, is None"),
+    ],
+)
+def test_a_changed_signature_is_caught(
+    monkeypatch: pytest.MonkeyPatch, planted: Any, problem: str
+) -> None:
+    name = "coord.client.kv:Kv.get"
+    assert breaks_of(name, {}) == []
+    monkeypatch.setattr("coord.client.kv.Kv.get", planted)
+    assert f"{name}: {problem}" in breaks_of(name, {})
+
+
+def test_a_removed_name_is_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(coord.client, "Stale")
+    assert breaks_of("coord.client:Stale", {}) == ["coord.client:Stale: is missing"]
+
+
+@pytest.mark.parametrize(
+    ("name", "planted", "problem"),
+    [
+        ("coord task submit --priority", None, "is missing"),
+        ("coord task submit --wait", {}, "needs a value"),
+        ("coord status", {"required": ["--node"]}, "requires --node"),
+        ("/coord.v1.Tasks/Claim", None, "is missing"),
+        ("/coord.v1.Tasks/Claim", {"route": "stream A -> B"}, "route was"),
+        ("coord.v1.ClaimRequest", {"fields": []}, "fields lack"),
+    ],
+)
+def test_a_changed_command_or_message_is_caught(
+    offered: Record, name: str, planted: Any, problem: str
+) -> None:
+    assert breaks_of(name, offered) == []
+    changed = {} if planted is None else {name: planted}
+    assert breaks_of(name, changed)[0].startswith(f"{name}: {problem}")
+
+
+def test_old_paths_lead_to_the_same_objects() -> None:
+    for old, new in (
+        ("coord.rpc.gen.task_pb2", "coord.pb.task_pb2"),
+        ("coord.rpc.gen", "coord.pb"),
+    ):
+        assert importlib.import_module(old) is importlib.import_module(new)
+        assert importlib.import_module(old).__name__ == new
+    assert coord.client.__getattr__("errors").CoordError is coord.client.CoordError
+    with pytest.raises(ModuleNotFoundError):
+        importlib.import_module("coord.rpc.gen.nothing_pb2")
+    assert not hasattr(coord.client, "nothing")
+
+
+def test_defaults_that_apply_later_are_unchanged() -> None:
+    assert (DEFAULT_ENDPOINTS, DEFAULT_NODES, DEFAULT_BASE_PORT) == ("127.0.0.1:7400", 3, 7400)
+
+
+def test_worker_config_takes_the_positional_order_of_both_releases() -> None:
+    common: Any = (("q",), 2, "w", {"zone": "a"})
+    times = {"lease_ttl_ms": 500, "drain_timeout_ms": 1, "cancel_grace_ms": 2}
+    times |= {"checkpoint_delay_ms": 3, "connect_timeout_ms": 4}
+    assert WorkerConfig(*common, *times.values()) == WorkerConfig(*common, **times)
+    with_gpu = WorkerConfig(*common, resources={"gpu": 1}, **times)
+    assert WorkerConfig(*common, {"gpu": 1}, *times.values()) == with_gpu
+    assert WorkerConfig(*common, *times.values(), resources={"gpu": 1}) == with_gpu
+    assert WorkerConfig(*common, timedelta(seconds=2)).lease_ttl_ms == 2_000
+    assert list(inspect.signature(WorkerConfig).parameters)[4] == "resources"
+
+
+async def test_once_takes_name_and_act_as_keywords() -> None:
+    registry = Registry()
+
+    async def three() -> int:
+        return 3
+
+    @registry.task()
+    def blocking(payload: None, ctx: TaskContext) -> list[object]:
+        return [
+            ctx.once(name="a", act=lambda: 1),
+            ctx.once("b", act=lambda: 2, repeatable=True),
+            ctx.once("a", lambda: "again"),
+            ctx.once(lambda name, act: name + act, name="x", act="y", key="c"),
+        ]
+
+    @registry.task()
+    async def awaiting(payload: None, ctx: AsyncTaskContext) -> int:
+        return await ctx.once(name="a", act=three)
+
+    async with LocalCluster() as cluster:
+        cluster.work(registry)
+        for kind, result in (("blocking", [1, 2, 1, "xy"]), ("awaiting", 3)):
+            submitted = await cluster.client.tasks.submit("default", type=kind)
+            (task,) = await cluster.client.tasks.wait([submitted.task_id])
+            assert json.loads(task.result) == result
+
+
+@pytest.mark.parametrize(
+    ("first", "args", "kwargs"),
+    [(None, (), {"act": int}), (None, (), {"name": "a"}), ("a", (int,), {"act": int})],
+)
+def test_once_rejects_incomplete_or_repeated_arguments(first: Any, args: Any, kwargs: Any) -> None:
+    with pytest.raises(TypeError, match="once takes"):
+        effect_of(first, args, kwargs, None)
+
+
+def test_a_registered_handler_decodes_payloads() -> None:
+    registry = Registry()
+
+    @registry.task()
+    def add(numbers: tuple[int, int]) -> int:
+        return sum(numbers)
+
+    (handler,) = registry
+    assert (handler.parameters, handler.decode(b"[1, 2]")) == (1, (1, 2))
