@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from coord.core.base.build import COMPILED
-from tests.support.old_build import LAST_RELEASE, NEW, Build, extract, why_missing
+from tests.support.old_build import LAST_RELEASE, NEW, SCENARIOS, Build
 
 # Each build runs this with its own test support.
 SCRIPT = """
@@ -31,16 +31,13 @@ for path in sorted(pathlib.Path(sys.argv[1]).glob(sys.argv[2])):
             digests[f"{path.name}:{step.line}: {step.command}"] = runner.machine.digest()
 print(json.dumps(digests))
 """
-SCENARIOS = "tests/scenario/core"
 
 pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Build:
-    if why := why_missing(LAST_RELEASE):
-        pytest.skip(why)
-    return extract(LAST_RELEASE, tmp_path_factory.mktemp("release"), "tests/support", SCENARIOS)
+def release(releases: dict[str, Build]) -> Build:
+    return releases[LAST_RELEASE]
 
 
 def digests(build: Build, root: Path, files: str = "*.txt", change: str = "") -> dict[str, str]:

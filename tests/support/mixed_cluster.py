@@ -6,7 +6,7 @@ import asyncio
 import itertools
 import os
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -15,12 +15,14 @@ from coord.client.transport.errors import CoordError, FailedPreconditionError
 from coord.core.tasks.levels import WORKFLOW_LEVEL
 from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
+from coord.localcluster.ports import free_base_port
 from coord.workflow.files import read_text
 from tests.support.faults import config_of, endpoints
 from tests.support.old_build import Build
 from tests.support.waiting import eventually
 
-PAUSE_S = 0.05  # nodes are to start beside this load
+AUTH_LEVEL = 5
+PAUSE_S = 0.2  # nodes are to start beside this load
 WORKFLOW = read_text(
     "name: churn\nnodes:\n  one: {queue: flows}\n  two: {queue: flows, after: [one]}"
 )
@@ -44,13 +46,28 @@ def _starting(build: Build) -> Iterator[None]:
 class MixedCluster:
     """Wraps a `LocalCluster`. Methods block."""
 
-    def __init__(self, cluster: LocalCluster, build: Build) -> None:
-        self.cluster = cluster
+    def __init__(self, directory: Path, build: Build, settings: Mapping[str, int]) -> None:
+        """Let the build set up and start three nodes, with TLS and users if it has them."""
+        secure = {"secure": True} if build.level >= AUTH_LEVEL else {}
+        options = {"nodes": 3, "base_port": free_base_port(3), "settings": settings, **secure}
+        made = f"LocalCluster({str(directory)!r}, **{options!r})"
+        self.cluster = cluster = LocalCluster(directory)
         self.level = build.level  # the feature level at which the cluster starts
         self.builds: dict[str, Build] = {}
+        try:
+            # Importing the node first saves each of the three from compiling it.
+            node = "coord.node.serve" if build.level else "coord.serve"
+            build.run("-c", f"import {node}; from coord.localcluster import *; {made}.up()")
+            self._note(*cluster.node_ids, build=build)
+        except BaseException:
+            cluster.down(grace_ms=0)
+            raise
+
+    def start_all(self, build: Build) -> None:
+        """Start all nodes with this build, after they have stopped."""
         with _starting(build):
-            cluster.up()
-        self._note(*cluster.node_ids, build=build)
+            self.cluster.up()
+        self._note(*self.cluster.node_ids, build=build)
 
     def start(self, node_id: str, build: Build) -> None:
         """Of this build from now on; with the data that is there."""
@@ -67,9 +84,6 @@ class MixedCluster:
         """Stop it in order and start it with this build."""
         self.cluster.stop(node_id)
         self.start(node_id, build)
-
-    def nodes_of(self, build: Build) -> list[str]:
-        return [node_id for node_id, known in self.builds.items() if known == build]
 
     @contextmanager
     def alone(self, node_id: str, build: Build) -> Iterator[Path]:
@@ -96,7 +110,7 @@ class MixedCluster:
 
 
 class Churn:
-    """Until `stop`: locks that are waited for, leases that run out, dead letters and redrives,
+    """Locks that are waited for, leases that run out, dead letters and redrives,
     transactions, deletes and compactions. If the feature level allows it, also workflows, limits,
     steps and effects. The digests of the nodes are compared afterwards."""
 
@@ -105,6 +119,7 @@ class Churn:
         self._endpoints = endpoints(cluster)
         self._stopping = asyncio.Event()
         self._tasks: list[asyncio.Task[None]] = []
+        self._turns = itertools.count()
         self.rounds = 0
 
     def start(self) -> None:
@@ -115,24 +130,30 @@ class Churn:
         await asyncio.gather(*self._tasks)
 
     async def goes_on(self, rounds: int = 3) -> None:
-        """Return when so many more rounds were made."""
+        """Return when so many more rounds were made: here, unless `start` was called."""
         wanted = self.rounds + rounds
+        if not self._tasks:
+            async with asyncio.timeout(120):
+                while self.rounds < wanted:
+                    await self._try_round(self.rounds % 2)
         await eventually(lambda: self.rounds >= wanted, 60, f"{rounds} more rounds of churn")
 
     async def _forever(self, number: int) -> None:
-        for turn in itertools.count():
-            # A client of its own each time: what it holds at the end goes with its session.
-            async with Client(self._endpoints, name=f"churn-{number}") as client:
-                try:
-                    await self._round(client, number, turn)
-                    if self._has_workflows:
-                        await self._workflow_round(client, number, turn)
-                    self.rounds += 1
-                except CoordError:
-                    await asyncio.sleep(0.05)
-            if self._stopping.is_set():
-                return
+        while not self._stopping.is_set():
+            await self._try_round(number)
             await asyncio.sleep(PAUSE_S)
+
+    async def _try_round(self, number: int) -> None:
+        turn = next(self._turns)
+        # A client of its own each time: what it holds at the end goes with its session.
+        async with Client(self._endpoints, name=f"churn-{number}") as client:
+            try:
+                await self._round(client, number, turn)
+                if self._has_workflows:
+                    await self._workflow_round(client, number, turn)
+                self.rounds += 1
+            except CoordError:
+                await asyncio.sleep(0.05)
 
     async def _round(self, client: Client, number: int, turn: int) -> None:
         await client.tasks.submit(

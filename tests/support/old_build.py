@@ -16,6 +16,7 @@ ROOT = Path(__file__).resolve().parents[2]
 # The releases, and the highest feature level that each of them supports.
 OLD_COMMITS = {"1568e01": 0, "4f3888b9": 7}
 LAST_RELEASE = "4f3888b9"
+SCENARIOS = "tests/scenario/core"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,8 +63,9 @@ def why_missing(commit: str) -> str:
     return ""
 
 
-def extract(commit: str, folder: Path, *paths: str) -> Build:
-    """The build of a commit in `folder`, along with further paths of that commit."""
+def extract(commit: str, folder: Path) -> Build:
+    """Put the build of a commit into `folder`. The last release comes with its scenarios."""
+    paths = ("tests/support", SCENARIOS) if commit == LAST_RELEASE else ()
     ended = subprocess.run(
         ["git", "-C", str(ROOT), "archive", commit, "coord", "agentnode", *paths],
         capture_output=True,
@@ -71,4 +73,8 @@ def extract(commit: str, folder: Path, *paths: str) -> Build:
     )
     with tarfile.open(fileobj=BytesIO(ended.stdout)) as archive:
         archive.extractall(folder, filter="data")
+    # Both releases called themselves 0.1.0. Without this, they would find today's version.
+    metadata = folder / "coord_store-0.1.0.dist-info" / "METADATA"
+    metadata.parent.mkdir()
+    metadata.write_text("Metadata-Version: 2.1\nName: coord-store\nVersion: 0.1.0\n")
     return Build(folder, OLD_COMMITS[commit])

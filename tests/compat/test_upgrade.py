@@ -1,0 +1,281 @@
+"""Upgrades from each release, with real processes, under load and with work in flight."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import random
+import re
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from importlib.metadata import version
+from itertools import product
+from pathlib import Path
+
+import pytest
+
+from coord.client import Client, PermissionDeniedError, TaskState
+from coord.client.transport.errors import FailedPreconditionError
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.localcluster import LocalCluster
+from coord.security.credentials import load_credentials
+from tests.support.acknowledged_load import AcknowledgedLoad, losses
+from tests.support.any_agent import agent_of, lines_of, reaches, submit_order
+from tests.support.faults import acknowledged_more, endpoints, equal_digests, lead
+from tests.support.mixed_cluster import Churn, MixedCluster
+from tests.support.old_build import NEW, OLD_COMMITS, Build
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+
+RELEASES = dict(zip(("0.1.0", "0.2.0"), OLD_COMMITS, strict=True))
+IN_CI = {("0.1.0", "killed", False), ("0.2.0", "rolling", True)}
+HOUR_MS = 3_600_000
+TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
+
+Load = tuple[AcknowledgedLoad, Churn]
+Start = Callable[[Build, bool], MixedCluster]
+
+
+@pytest.fixture
+def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
+    """Start a cluster of a release, with or without snapshots. Clients are its administrator."""
+
+    def started(old: Build, snapshots: bool) -> MixedCluster:
+        settings = {"state_check_interval_ms": 1_000}
+        if snapshots:
+            settings |= {"snapshot_entries": 100, "keep_entries": 50}
+        nodes = MixedCluster(tmp_path / "cluster", old, settings)
+        if nodes.cluster.credentials_file is not None:
+            monkeypatch.setenv("COORD_CREDENTIALS", str(nodes.cluster.credentials_file))
+        return nodes
+
+    yield started
+    LocalCluster(tmp_path / "cluster").down(grace_ms=0, wipe=True)
+
+
+@asynccontextmanager
+async def under_load(nodes: MixedCluster) -> AsyncIterator[Load]:
+    """Clients work meanwhile; afterwards nothing is lost, and all states are the same."""
+    cluster = nodes.cluster
+    load = AcknowledgedLoad(endpoints(cluster), submitters=1, workers=1, pause_s=0.25)
+    churn = Churn(cluster, nodes.level)
+    load.start()
+    try:
+        yield load, churn
+    finally:
+        await asyncio.gather(load.stop(), churn.stop())
+    assert await losses(endpoints(cluster), load.memory) == []
+    await equal_digests(cluster)
+    for node_id in cluster.node_ids:
+        text = cluster.log_path(node_id).read_text()
+        assert "replica_failed" not in text, f"{node_id}: {text[-2_000:]}"
+        assert "replica_states_differ" not in text, f"{node_id}: {text[-2_000:]}"
+
+
+async def works(load: AcknowledgedLoad, churn: Churn) -> None:
+    await asyncio.gather(acknowledged_more(load, 2, within_s=60), churn.goes_on(1))
+
+
+async def raise_refused(cluster: LocalCluster, behind: str, old: Build) -> None:
+    """While a member of the old build is there, and it says which."""
+    async with Client(endpoints(cluster), name="operator") as client:
+        with pytest.raises(
+            FailedPreconditionError, match=rf"{behind} supports {old.level}"
+        ) as raised:
+            await client.cluster.raise_level()
+    assert raised.value.reason == "MEMBERS_BEHIND"
+
+
+async def raised(cluster: LocalCluster, old: Build) -> None:
+    """As soon as all members are connected; not by itself before."""
+    deadline = asyncio.get_running_loop().time() + 30
+    async with Client(endpoints(cluster), name="operator") as client:
+        assert (await client.cluster.level()).level == old.level
+        while (await client.cluster.level()).level < HIGHEST_LEVEL:
+            assert asyncio.get_running_loop().time() < deadline, "a member is not connected"
+            with contextlib.suppress(FailedPreconditionError):
+                await client.cluster.raise_level()
+            await asyncio.sleep(0.05)
+
+
+async def refused_again(nodes: MixedCluster, node_id: str, old: Build) -> None:
+    """A node that is started with the old build after the level was raised says why it cannot take
+    part: its snapshot, its log or its peers tell."""
+    await asyncio.to_thread(nodes.cluster.stop, node_id)
+    known = f"feature levels? (up to )?{old.level}"
+    why = re.compile(f"state format 2|command kind|supports {known}|supports levels up to")
+    with nodes.alone(node_id, old) as log:
+        await eventually(lambda: why.search(log.read_text()), 60, f"an explanation in {log}")
+
+
+@asynccontextmanager
+async def tasks_in_flight(client: Client) -> AsyncIterator[None]:
+    """A lease, a lock, a delay, an idempotency key and a key's revision outlast the block."""
+    await client.tasks.submit("leased", b"in")
+    (leased,) = await client.tasks.claim(["leased"], lease_ttl_ms=HOUR_MS)
+    delayed = await client.tasks.submit("later", b"x", delay_ms=HOUR_MS, idempotency_key="k")
+    grant = await client.locks.acquire("report", ttl_ms=HOUR_MS)
+    revision = await client.kv.put("kept", b"1")
+    yield
+    await client.tasks.complete(leased, b"out")
+    assert (await client.tasks.get(leased.task_id)).result == b"out"
+    again = await client.tasks.submit("later", b"x", delay_ms=HOUR_MS, idempotency_key="k")
+    assert again.task_id == delayed.task_id
+    assert (await client.tasks.get(delayed.task_id)).state is TaskState.SCHEDULED
+    assert grant is not None
+    assert (await client.locks.get("report")).fencing_token == grant.fencing_token
+    assert await client.kv.compare_and_set("kept", revision, b"2")
+
+
+@asynccontextmanager
+async def handler_in_flight(client: Client, old: Build, file: Path) -> AsyncIterator[None]:
+    """An agent of the release runs a handler halfway, and today's agent finishes it. Release 0.1.0
+    had neither steps nor waits, so the handler fails there after its effect."""
+    nodes, has_journal = ",".join(client.endpoints), bool(old.level)
+    task_id = await submit_order(client, file, step=has_journal, wait=True)
+    with agent_of(old) as agent:
+        async with agent.working(nodes, "old"):
+            await reaches(client, task_id, TaskState.SUSPENDED if has_journal else TaskState.DEAD)
+    done = lines_of(file)
+    assert "paid" in done
+    yield
+    if not has_journal:
+        await client.tasks.retry(task_id)
+    await client.tasks.signal(task_id, "approval", "yes")
+    with agent_of(NEW) as agent:
+        async with agent.working(nodes, "new"):
+            (task,) = await client.tasks.wait([task_id], timeout_ms=60_000)
+    assert json.loads(task.result) == [*done, "yes"]
+    assert lines_of(file) == done
+
+
+@asynccontextmanager
+async def workflow_in_flight(client: Client) -> AsyncIterator[None]:
+    async def work(result: bytes) -> None:
+        (task,) = await client.tasks.claim(["two"], wait_ms=60_000)
+        await client.tasks.complete(task, result)
+
+    await client.workflows.start(TWO_NODES, workflow_id="halfway")
+    await work(b"first")
+    yield
+    await work(b"second")
+    ended = await client.workflows.wait("halfway", wait_ms=60_000)
+    assert (ended.state.name, ended.result) == ("COMPLETED", b"second")
+
+
+@asynccontextmanager
+async def user_in_flight(client: Client) -> AsyncIterator[None]:
+    """A user's token keeps its rights, and gains none."""
+    await client.auth.put_user("ann", ["submitter"])
+    token = (await client.auth.create_token("ann")).text
+    credentials = replace(load_credentials(os.environ["COORD_CREDENTIALS"]), token=token)
+    async with Client(client.endpoints, credentials=credentials) as ann:
+        await ann.tasks.submit("anns", b"before")
+        yield
+        await ann.tasks.submit("anns", b"after")
+        with pytest.raises(PermissionDeniedError):
+            await ann.tasks.claim(["anns"])
+
+
+async def versions(address: str) -> list[str]:
+    """Return the versions of all nodes, as this node reports them."""
+    async with Client(address) as client, asyncio.timeout(60):
+        while True:
+            status = await client.cluster.status()
+            if all(member.reachable for member in status.members):
+                return [member.version.removesuffix("+compiled") for member in status.members]
+            await asyncio.sleep(0.05)
+
+
+async def roll(nodes: MixedCluster, old: Build, release: str, load: Load) -> None:
+    """Replace one node after the other. On the way, each build leads the other."""
+    cluster = nodes.cluster
+    await asyncio.to_thread(nodes.change, "n1", NEW)
+    await lead(cluster, "n1")
+    await works(*load)
+    assert await versions(cluster.endpoints[0]) == [version("coord-store"), release, release]
+    await asyncio.to_thread(nodes.change, "n2", NEW)
+    await lead(cluster, "n2")
+    await raise_refused(cluster, "n3", old)
+    await lead(cluster, "n3")
+    await works(*load)
+    await asyncio.to_thread(nodes.change, "n3", NEW)
+
+
+def restart(nodes: MixedCluster, *, killed: bool) -> None:
+    if killed:
+        for node_id in nodes.cluster.node_ids:
+            nodes.cluster.kill(node_id)
+    nodes.cluster.down()
+    nodes.start_all(NEW)
+
+
+@pytest.mark.parametrize(
+    ("release", "how", "snapshots"),
+    [
+        pytest.param(*case, marks=pytest.mark.slow if case in IN_CI else pytest.mark.long)
+        for case in product(RELEASES, ("stopped", "killed", "rolling"), (False, True))
+    ],
+)
+async def test_an_upgrade_loses_nothing(
+    start: Start,
+    releases: dict[str, Build],
+    tmp_path: Path,
+    release: str,
+    how: str,
+    snapshots: bool,
+) -> None:
+    old = releases[RELEASES[release]]
+    nodes = start(old, snapshots)
+    cluster = nodes.cluster
+    async with contextlib.AsyncExitStack() as stack:
+        enter = stack.enter_async_context
+        client = await enter(Client(endpoints(cluster), session_ttl_ms=300_000, timeout_ms=60_000))
+        await enter(tasks_in_flight(client))
+        await enter(handler_in_flight(client, old, tmp_path / "order"))
+        if old.level:
+            await enter(workflow_in_flight(client))
+            await enter(user_in_flight(client))
+        async with under_load(nodes) as load:
+            await works(*load)
+            for address in cluster.endpoints:
+                while snapshots and not (await client.cluster.node_status(address)).snapshot_index:
+                    await client.kv.put("filler", b"")
+            if how == "rolling":
+                await roll(nodes, old, release, load)
+            else:
+                await asyncio.to_thread(restart, nodes, killed=how == "killed")
+            await works(*load)
+            for address in cluster.endpoints:
+                assert bool((await client.cluster.node_status(address)).snapshot_index) == snapshots
+            await raised(cluster, old)
+            await works(*load)
+        assert await versions(cluster.endpoints[0]) == [version("coord-store")] * 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(2))
+async def test_builds_come_and_go(start: Start, old: Build, seed: int) -> None:
+    """Until the level is raised, a node can go back to the release. Leaders are killed, too."""
+    choose, nodes = random.Random(seed), start(old, True)
+    shown = NEW.run("-m", "coord.cli", "--endpoints", endpoints(nodes.cluster), "status")
+    assert shown.count(" 0.2.0 " if old.level else " 0.1.0 ") == 3
+    async with under_load(nodes) as (load, churn):
+        churn.start()
+        for _ in range(10):
+            node_id = choose.choice(nodes.cluster.node_ids)
+            step = choose.choice((nodes.kill, nodes.change, nodes.change))
+            arguments = () if step == nodes.kill else (choose.choice((old, NEW)),)
+            await asyncio.to_thread(step, node_id, *arguments)
+            await lead(nodes.cluster, choose.choice(nodes.cluster.node_ids))
+            await works(load, churn)
+        await asyncio.to_thread(restart, nodes, killed=False)
+        await raised(nodes.cluster, old)
+        await works(load, churn)
+    status = old.run("-m", "coord.cli", "--endpoints", endpoints(nodes.cluster), "status")
+    assert all(node_id in status for node_id in nodes.cluster.node_ids), "an older client is served"
+    await refused_again(nodes, "n1", old)
