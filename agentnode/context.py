@@ -457,8 +457,8 @@ class AsyncTaskContext(BaseContext):
         repeatable: bool = False,
         **kwargs: Any,
     ) -> Coroutine[Any, Any, _T]: ...
-    @returns_coroutine
-    def once(  # type: ignore[misc]  # `name` and `act` may arrive in `kwargs`
+    @returns_coroutine  # type: ignore[misc]  # as in `TaskContext.once`
+    def once(
         self,
         act: Any = None,
         /,

@@ -12,6 +12,7 @@ IndefiniteError it may have.
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING
 
 # This comes first, because gRPC reads this setting when it is imported.
@@ -280,3 +281,4 @@ __all__ = [
 
 if not TYPE_CHECKING:  # type checkers would accept every name
     __getattr__ = former_names(__name__)
+    sys.modules["coord.client.types"].__getattr__ = former_names("coord.client.types")

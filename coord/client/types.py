@@ -11,14 +11,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import MISSING, Field, dataclass, field, fields
 from enum import IntEnum
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypedDict, TypeVar
+from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
 
 from coord.client.durations import Duration, Share
 from coord.client.family_types import NO_RELATIVES, Relatives
 from coord.client.journal_types import Handover
 from coord.client.scheduling_types import Blocker
 from coord.client.transport.errors import CoordError
-from coord.moved import former_names
 from coord.pb.workflow_pb2 import WorkflowPart
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -597,7 +596,3 @@ class SessionInfo:
     create_revision: int
     opened_unix_ms: int
     stuck: tuple[str, ...] = ()  # tasks whose handlers do not end although they were told to
-
-
-if not TYPE_CHECKING:  # type checkers would accept every name
-    __getattr__ = former_names(__name__)

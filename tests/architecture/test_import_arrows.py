@@ -18,7 +18,6 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # The hash chain of the audit log, for nodes and clients.
     "coord.audit_chain": (),
     "coord.core": ("coord.audit_chain",),
-    "coord.moved": (),
     "coord.pb": (),
     "coord.ratelimit": (),
     "coord.textfiles": (),
@@ -299,7 +298,9 @@ def room_of(name: str) -> str | None:
 
 def forbidden(room: str, imported: str) -> bool:
     target = room_of(imported)
-    if target is None or target in {room, "coord.moved", "coord.pb", "coord.textfiles"}:
+    if target is None or target in {room, "coord.pb", "coord.textfiles"}:
+        return False
+    if imported == "coord.moved":  # the import paths of earlier releases
         return False
     family = room.split(".", maxsplit=1)[0]
     if family in {"bench", "chaos"} and target.split(".")[0] == family:

@@ -192,11 +192,14 @@ def commands() -> Record:
         "coord": coord,
         "agentnode": importlib.import_module("agentnode.cli").app,
         "chaos": importlib.import_module("chaos.cli").app,
-        "scripts/cluster": importlib.import_module("coord.localcluster.__main__").app,
     }
+    found: dict[str, Any] = {name: typer.main.get_command(app) for name, app in apps.items()}
+    found["scripts/cluster"] = found["coord"].commands.get("local") or typer.main.get_command(
+        importlib.import_module("coord.localcluster.__main__").app
+    )
     record: Record = {}
-    for name, app in apps.items():
-        record |= _command(name, typer.main.get_command(app))
+    for name, command in found.items():
+        record |= _command(name, command)
     return record
 
 
