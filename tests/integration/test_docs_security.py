@@ -1,35 +1,36 @@
-"""The guide in docs/operations/security.md works when it is pasted into a shell, from its first
-line on.
+"""The snippets of the pages on security and certificates run in order, with nodes in this process.
 
 Each machine is a directory with a loopback address of its own. `ssh` and `scp` are stand-ins that
-go there."""
+go there. tests/security/test_external_authority.py runs the snippets for other CAs."""
 
 from __future__ import annotations
 
 import asyncio
+import io
 import os
 import random
 import re
-import signal
+import shlex
+import shutil
 import sys
-from contextlib import suppress
+import textwrap
+from contextlib import AsyncExitStack, chdir
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "operations" / "security.md"
-SSH = """#!/bin/bash
-host=$1; shift
-mkdir -p "$MACHINES/$host" && cd "$MACHINES/$host"
-for name in ${!COORD_*}; do unset "$name"; done
-exec bash -c "$*" </dev/null
-"""
-SCP = """#!/bin/bash
-[ "$1" = -rp ] || exit 9
-host=${3%%:*}
-mkdir -p "$MACHINES/$host"
-exec cp -rp "$2" "$MACHINES/$host/${3#*:}"
-"""
+from coord.client import Client
+from coord.core.auth.queries import guarded
+from coord.node.config import load_config
+from coord.node.join import Newcomer, join
+from coord.node.node import Node
+from coord.security.credentials import load_credentials
+from tests.support.pages import Page, Shell
+from tests.support.waiting import eventually
+
+SECURITY, CERTIFICATES = Page("operations/security.md"), Page("operations/certificates.md")
 
 pytestmark = [
     pytest.mark.integration,
@@ -37,54 +38,112 @@ pytestmark = [
 ]
 
 
-def snippets(network: str) -> str:
-    """All commands of the guide, with the addresses of these machines."""
-    blocks = re.findall(r"^```bash\n(.*?)^```$", PAGE.read_text("utf-8"), re.M | re.S)
-    commands = "\n".join(blocks).replace("10.0.0.", network)
-    # On one machine, a new node cannot see which of the addresses it should take.
-    joins = "--data-dir coord-n4"
-    assert commands.count(joins) == 1
-    return commands.replace(joins, f"{joins} --listen {network}4:7400")
+class Workstation(Shell):
+    """A shell with `export`, `echo TEXT |`, `${name#prefix}`, and access to the machines."""
+
+    def __init__(self, stack: AsyncExitStack, monkeypatch: pytest.MonkeyPatch) -> None:
+        external = {name: partial(_run, name) for name in ("etcdctl", "grpcurl", "openssl")}
+        super().__init__((), ssh=self.ssh, scp=self.scp, export=self.export, echo=self.echo)
+        self.programs.update(external)
+        self.variables["PWD"] = os.getcwd()
+        self.network = f"127.{random.randrange(1, 255)}.{random.randrange(255)}."
+        self.nodes: list[Node] = []
+        self._stack, self._monkeypatch = stack, monkeypatch
+
+    async def paste(self, block: str) -> str:
+        return await self.run(block.replace("10.0.0.", self.network))
+
+    async def export(self, assignment: str) -> None:
+        self._monkeypatch.setenv(*assignment.split("=", 1))
+
+    async def echo(self, text: str, pipe: str, program: str, *arguments: str) -> None:
+        assert pipe == "|"
+        self._monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(f"{text}\n".encode())))
+        await self.programs[program](*arguments)
+
+    async def scp(self, flags: str, source: str, target: str) -> None:
+        assert flags == "-rp"
+        into = Path(source).name if target.endswith("/") else ""
+        shutil.copytree(source, Path(*target.split(":"), into), dirs_exist_ok=True)
+
+    async def ssh(self, host: str, command: str) -> None:
+        home = Path(self.variables["PWD"], host)
+        os.makedirs(home, exist_ok=True)
+        match shlex.split(command.removesuffix(">coord.log 2>&1 &")):
+            case ["nohup", "coord", "serve", "--config", configuration]:
+                await self._serve(home / configuration)
+            case ["nohup", "coord", "serve", "--join", token, "--data-dir", directory]:
+                # On one machine, a new node cannot see which of the addresses it should take.
+                newcomer = Newcomer(home / directory, listen=f"{host}:7400")
+                await self._serve(await asyncio.to_thread(join, token, newcomer))
+            case _:
+                with chdir(home):
+                    print(await self.run(command))
+
+    async def _serve(self, configuration: Path) -> None:
+        node = Node(load_config({"shutdown_grace_ms": 100, "reflection": True}, configuration))
+        await node.start()
+        self._stack.push_async_callback(node.stop)
+        self.nodes.append(node)
+
+    def _expand(self, word: str) -> str:
+        if found := re.fullmatch(r"\$\{(\w+)#(.*)\}", word):
+            return self.variables[found[1]].removeprefix(found[2])
+        return super()._expand(word)
 
 
-def machine_in(folder: Path) -> dict[str, str]:
-    """Return the environment of a shell that reaches the machines."""
-    tools = folder / "bin"
-    tools.mkdir()
-    for name, text in (("ssh", SSH), ("scp", SCP)):
-        (tools / name).write_text(text, encoding="utf-8")
-        (tools / name).chmod(0o755)
-    environment = {name: value for name, value in os.environ.items() if "COORD_" not in name}
-    path = os.pathsep.join((str(tools), str(Path(sys.executable).parent), os.environ["PATH"]))
-    return environment | {"PATH": path, "MACHINES": str(folder / "machines")}
-
-
-async def said_by(script: str, folder: Path) -> str:
-    """Run a script, and end everything that it has started."""
-    (folder / "home").mkdir()
-    process = await asyncio.create_subprocess_exec(
-        *("bash", "-c", script),
-        cwd=folder / "home",
-        env=machine_in(folder),
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.STDOUT,
-        start_new_session=True,
-    )
-    try:
-        out, _ = await asyncio.wait_for(process.communicate(), 180)
-    finally:
-        with suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
-    assert process.returncode == 0, out.decode()
-    return out.decode()
+async def _run(program: str, *arguments: str) -> None:
+    """Run a program if it is installed."""
+    if shutil.which(program):
+        process = await asyncio.create_subprocess_exec(
+            program, *arguments, stdout=asyncio.subprocess.PIPE
+        )
+        out, _ = await process.communicate()
+        assert process.returncode == 0
+        print(out.decode())
 
 
 @pytest.mark.slow
-async def test_the_guide_works_when_pasted(tmp_path: Path) -> None:
-    network = f"127.{random.randrange(1, 255)}.{random.randrange(255)}."
-    said = await said_by(f"set -e\n{snippets(network)}", tmp_path)
-    assert "error:" not in said
-    assert "user      admin" in said
-    assert "you are ann until" in said
-    assert '"payload": "ready"' in said
-    assert f"n4    {network}4:7400" in said
+async def test_the_snippets_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    async with AsyncExitStack() as stack:
+        shell, printed = Workstation(stack, monkeypatch), ""
+        for block in SECURITY.blocks("bash"):
+            printed += await shell.paste(block)
+            await eventually(
+                lambda: all(guarded(node.server.state_machine.state) for node in shell.nodes), 30
+            )
+            if "--out reports.credentials" in block:
+                token = shell.variables["REPORTS_TOKEN"] = load_credentials(
+                    "reports.credentials"
+                ).token
+                monkeypatch.setenv("REPORTS_TOKEN", token)
+                await _run_python(SECURITY.block("Client(").replace("10.0.0.", shell.network))
+        assert re.search(r"user +admin", printed)
+        assert re.search(r"user +ann", printed)
+        assert ("OK\n" in printed) or not shutil.which("etcdctl")
+        assert ('"user": "reports"' in printed) or not shutil.which("grpcurl")
+        assert load_credentials("red.credentials").namespace == "red"
+        assert load_credentials(f"{shell.network}1/new-admin.credentials").token
+        async with Client(credentials="reports.credentials") as client:
+            assert len(await client.tasks.list("reports")) == 2
+            members = await client.cluster.members()
+        assert [one.id for one in members if not one.learner] == ["n1", "n2", "n3", "n4"]
+        if shutil.which("openssl"):
+            await _revoke_n4(shell)
+
+
+async def _run_python(block: str) -> None:
+    scope: dict[str, Any] = {"Client": Client, "os": os}
+    exec(f"async def main():\n{textwrap.indent(block, '    ')}", scope)
+    await scope["main"]()
+
+
+async def _revoke_n4(shell: Workstation) -> None:
+    first, last = shell.nodes[0].security, shell.nodes[3].security
+    assert first is not None
+    assert last is not None
+    with chdir(f"{shell.network}4"):
+        await shell.paste(CERTIFICATES.block("certificate revoke"))
+    await eventually(lambda: first.certificates.is_revoked(last.certificates.files.serial))

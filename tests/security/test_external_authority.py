@@ -10,9 +10,12 @@ from pathlib import Path
 
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
+from ruamel.yaml import YAML
 
 from coord.channels import Pem, Security, aio_channel
+from coord.security.node_certificates import NodeCertificates
 from tests.support.ordinary_ca import mount, new_ca, new_leaf
+from tests.support.pages import Page
 from tests.support.rpc import refused
 from tests.support.secure_nodes import CLUSTER, IDS, SecureCluster, secure_cluster
 from tests.support.secured import ADMIN, Person
@@ -69,3 +72,22 @@ async def test_a_client_certificate_with_the_uri_of_a_node_is_not_a_node(tmp_pat
         async with aio_channel(cluster.endpoints[0], security=security) as channel:
             refusal = await refused(Person(channel).call("/coord.v1.Auth/WhoAmI"))
         assert refusal[1] == "UNAUTHENTICATED"
+
+
+def test_the_certificate_resource_of_the_page_suits_a_node(tmp_path: Path) -> None:
+    spec = YAML(typ="safe").load(Page("operations/certificates.md").block("cert-manager.io"))[
+        "spec"
+    ]
+    extended = {
+        "server auth": ExtendedKeyUsageOID.SERVER_AUTH,
+        "client auth": ExtendedKeyUsageOID.CLIENT_AUTH,
+    }
+    leaf = new_leaf(
+        new_ca("root"),
+        " ".join(spec["uris"]),
+        spec["dnsNames"],
+        usages=[one.replace(" ", "_") for one in spec["usages"]],
+        extended=[extended[one] for one in spec["usages"] if one in extended],
+    )
+    files = NodeCertificates(mount(tmp_path, leaf), "coord", "n1").files
+    assert files.server_name == "node.coord.internal"
