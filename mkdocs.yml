@@ -1,0 +1,119 @@
+# Builds docs/ as a site: pip install -e '.[docs]', then mkdocs build --strict.
+site_name: coord
+site_description: A replicated coordination store for AI agents
+site_dir: build/site
+
+theme:
+  name: readthedocs
+  hljs_languages: [yaml]
+extra_css: [css/tables.css]
+
+markdown_extensions:
+  - toc:
+      permalink: true
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+nav:
+  - Home: README.md
+  - Guides:
+      - Getting started:
+          - guides/tutorial.md
+          - guides/tour.md
+          - guides/guarantees.md
+      - Tasks:
+          - guides/agents.md
+          - guides/workers.md
+          - guides/values.md
+          - guides/retries.md
+          - guides/steps.md
+          - guides/side-effects.md
+          - guides/waits.md
+          - guides/children.md
+          - guides/streaming.md
+          - guides/web-app.md
+          - guides/testing.md
+          - guides/deploying.md
+          - guides/any-language.md
+      - Workflows:
+          - guides/workflows.md
+          - guides/workflow-files.md
+          - guides/workflow-maps.md
+          - guides/workflow-failures.md
+          - guides/workflow-cleanup.md
+      - Scheduling:
+          - guides/scheduling.md
+          - guides/rate-limits.md
+          - guides/keys.md
+          - guides/fairness.md
+          - guides/waiting-tasks.md
+      - Clients:
+          - guides/cli.md
+          - guides/client.md
+          - guides/locks.md
+      - Examples:
+          - guides/examples/README.md
+          - guides/examples/report.md
+          - guides/examples/support.md
+          - guides/examples/evaluation.md
+          - guides/examples/planner.md
+          - guides/examples/placement.md
+          - guides/examples/saga.md
+          - guides/examples/try_confirm_cancel.md
+  - Operations:
+      - operations/cluster.md
+      - operations/security.md
+      - operations/certificates.md
+      - operations/access-control.md
+      - operations/quotas.md
+      - operations/performance.md
+      - operations/troubleshooting.md
+  - Reference:
+      - Tasks and workers:
+          - reference/task-options.md
+          - reference/task-context.md
+          - reference/worker.md
+          - reference/serialization.md
+          - reference/exec-protocol.md
+          - reference/scheduling.md
+          - reference/keys.md
+          - reference/versions.md
+      - Workflow definitions:
+          - reference/workflow-functions.md
+          - reference/workflow-files.md
+          - reference/workflow-model.md
+          - reference/workflow-recovery.md
+      - Interfaces:
+          - reference/cli.md
+          - reference/cli-conventions.md
+          - reference/input-files.md
+          - reference/client.md
+          - reference/errors.md
+          - reference/etcd.md
+      - Nodes:
+          - reference/configuration.md
+          - reference/log-events.md
+          - reference/limits.md
+          - reference/request-limits.md
+      - Measurements and test tools:
+          - reference/benchmark-results.md
+          - reference/memory.md
+          - reference/request-times.md
+          - reference/cpu-profile.md
+          - reference/benchmarks.md
+          - reference/chaos.md
+          - reference/pysyncobj-defects.md
+  - Internals:
+      - internals/decisions.md
+      - internals/replication.md
+      - internals/membership.md
+      - internals/storage.md
+      - internals/streams.md
+      - internals/authentication.md
+      - internals/simulator.md
+      - internals/chaos.md
+      - internals/benchmarks.md
