@@ -1,5 +1,5 @@
-"""Users, roles, tokens and the audit log. Secrets do not leave the client: it draws tokens and
-hashes passwords itself, and sends the hashes."""
+"""Users, roles, tokens and the audit log. The client generates tokens and hashes passwords locally,
+and sends only the hashes to be stored."""
 
 from __future__ import annotations
 
@@ -56,14 +56,14 @@ _MAX_PAGE: Final = 1_000
 
 
 class Auth:
-    """Who may do what in a secured cluster. Users can make and revoke tokens of their own. The rest
-    needs the role admin in all namespaces."""
+    """Manage users, roles and tokens in a secured cluster. Users can create and revoke their own
+    tokens. Everything else requires the admin role in all namespaces."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
 
     async def whoami(self, *, timeout_ms: int | None = None) -> CallerIdentity:
-        """Return who this client is to the cluster, and what roles it has."""
+        """Return the identity and roles of the caller."""
         reply = await self._core.read(WHO_AM_I, pb.WhoAmIRequest(), timeout_ms)
         return CallerIdentity(
             reply.user,
@@ -77,8 +77,8 @@ class Auth:
     async def login(
         self, user: str, password: str, *, ttl_ms: int = 0, timeout_ms: int | None = None
     ) -> NewToken:
-        """Return a token for a user, in exchange for the password. It is valid for `ttl_ms` (0: 12
-        hours). Raises UnauthenticatedError if the password is wrong."""
+        """Exchange a user's password for a token that is valid for `ttl_ms` (0 means 12 hours).
+        Raises UnauthenticatedError if the password is wrong."""
         drawn = new_token(TokenKind.ACCESS)
         request = pb.LoginRequest(
             user=user, password=password, secret_hash=drawn.secret_hash, ttl_ms=ttl_ms
@@ -98,13 +98,14 @@ class Auth:
         expected_revision: int | None = None,
         timeout_ms: int | None = None,
     ) -> User:
-        """Make a user, or change it: `roles` are all that it has afterwards, as `worker`,
-        `worker@NAMESPACE` or `worker@*`.
+        """Create or update a user. `roles` replaces the user's roles, each written as `worker`,
+        `worker@NAMESPACE` or `worker@*`. Omit `password` to keep the current one, or pass an empty
+        string to remove it.
 
-        Without a `password`, the one it has stays; an empty one is taken away. With `only_new`, a
-        user who exists already raises FailedPreconditionError. So does one that has another
-        `mod_revision` than `expected_revision`, because somebody else has changed it meanwhile; 0
-        expects that there is no such user yet."""
+        Raises FailedPreconditionError if `only_new` is set and the user exists, or if
+        `expected_revision` differs from the user's `mod_revision`, which indicates a concurrent
+        update. An `expected_revision` of 0 requires that the user does not exist.
+        """
         bindings = [_as_binding(role) for role in roles]
         hashed = await _hash_of(password)
 
@@ -122,7 +123,7 @@ class Auth:
         return _user((await self._core.write(PUT_USER, build, timeout_ms)).user)
 
     async def get_user(self, name: str, *, timeout_ms: int | None = None) -> User:
-        """Return a user. Raises NotFoundError if there is none of this name."""
+        """Return a user. Raises NotFoundError if the user does not exist."""
         deadline = self._core.deadline(timeout_ms)
         after = name[:-1]  # which comes before the name
         while after < name:
@@ -139,7 +140,7 @@ class Auth:
     async def list_users(
         self, *, limit: int = 1_000, after: str = "", timeout_ms: int | None = None
     ) -> list[User]:
-        """Return users in order of their names: those behind the name `after`."""
+        """Return up to `limit` users sorted by name, starting after the name `after`."""
         deadline = self._core.deadline(timeout_ms)
         found: list[User] = []
         while True:
@@ -151,7 +152,8 @@ class Auth:
                 return found
 
     async def delete_user(self, name: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a user with all its tokens. Raises NotFoundError."""
+        """Delete a user and all of the user's tokens. Raises NotFoundError if the user does not
+        exist."""
 
         def build(header: common_pb2.RequestHeader) -> pb.DeleteUserRequest:
             return pb.DeleteUserRequest(header=header, name=name)
@@ -168,8 +170,8 @@ class Auth:
         expected_revision: int | None = None,
         timeout_ms: int | None = None,
     ) -> None:
-        """Make a role, or replace its rules, which are texts such as `submit queue:mail-*` (see
-        `Rule.parse`). `expected_revision` is as in `put_user`."""
+        """Create a role or replace its rules. Rules are strings such as `submit queue:mail-*`; see
+        `Rule.parse`. `expected_revision` works as in `put_user`."""
         parsed = [one for rule in rules for one in _as_rules(rule)]
 
         def build(header: common_pb2.RequestHeader) -> pb.PutRoleRequest:
@@ -181,7 +183,7 @@ class Auth:
         await self._core.write(PUT_ROLE, build, timeout_ms)
 
     async def list_roles(self, *, timeout_ms: int | None = None) -> list[Role]:
-        """Return all roles, also the built-in ones."""
+        """Return all roles, including the built-in ones."""
         reply = await self._core.read(LIST_ROLES, pb.ListRolesRequest(), timeout_ms)
         return [
             Role(
@@ -194,7 +196,8 @@ class Auth:
         ]
 
     async def delete_role(self, name: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a role that nobody has any more. Raises NotFoundError."""
+        """Delete a role that is no longer assigned to any user. Raises NotFoundError if the role
+        does not exist."""
 
         def build(header: common_pb2.RequestHeader) -> pb.DeleteRoleRequest:
             return pb.DeleteRoleRequest(header=header, name=name)
@@ -212,8 +215,9 @@ class Auth:
         note: str = "",
         timeout_ms: int | None = None,
     ) -> NewToken:
-        """Make a token for a user (default: the caller). It is valid for `ttl_ms` (0: until it is
-        revoked). With `roles`, it may do only what these allow as well."""
+        """Create a token for a user, by default the caller. The token expires after `ttl_ms`; with
+        0 it is valid until revoked. Pass `roles` to restrict the token to what both the user and
+        those roles allow."""
         narrowed = tuple(roles)
 
         def fill(request: pb.CreateTokenRequest) -> None:
@@ -225,7 +229,7 @@ class Auth:
     async def create_join_token(
         self, node_id: str, *, ttl_ms: int = 3_600_000, timeout_ms: int | None = None
     ) -> NewToken:
-        """Make a token with which `coord serve --join` takes in a node of this id, once."""
+        """Create a single-use token that lets the node `node_id` join with `coord serve --join`."""
 
         def fill(request: pb.CreateTokenRequest) -> None:
             request.node_id, request.ttl_ms = node_id, ttl_ms
@@ -239,8 +243,8 @@ class Auth:
         roles: Iterable[str] = (),
         timeout_ms: int | None = None,
     ) -> NewToken:
-        """Make a token that is valid only as long as this lease of a task is. In a cluster that is
-        not secured, its text is empty, which means no token."""
+        """Create a token that is valid only for the current lease of a task. In an unsecured
+        cluster its text is empty, which clients treat as no token."""
         if self._core.caller.discovery.access.security is None:
             return NewToken("")
         narrowed = tuple(roles)
@@ -259,7 +263,8 @@ class Auth:
         after: str = "",
         timeout_ms: int | None = None,
     ) -> list[TokenInfo]:
-        """Return tokens of a user (empty: of all) in order of their ids: those behind `after`."""
+        """Return up to `limit` tokens sorted by ID, starting after the ID `after`. An empty `user`
+        lists the tokens of all users."""
         deadline = self._core.deadline(timeout_ms)
         found: list[TokenInfo] = []
         while True:
@@ -273,7 +278,7 @@ class Auth:
                 return found
 
     async def revoke_token(self, token_id: str, *, timeout_ms: int | None = None) -> None:
-        """End a token now. Raises NotFoundError."""
+        """Revoke a token immediately. Raises NotFoundError if the token does not exist."""
 
         def build(header: common_pb2.RequestHeader) -> pb.RevokeTokenRequest:
             return pb.RevokeTokenRequest(header=header, id=token_id)
@@ -283,8 +288,8 @@ class Auth:
     async def revoke_certificate(
         self, serial: str, *, until_unix_ms: int = 0, timeout_ms: int | None = None
     ) -> None:
-        """Refuse a certificate from now on. `serial` is hexadecimal, as `openssl x509 -serial`
-        prints it; `until_unix_ms` is when the certificate expires (0: in ten years)."""
+        """Revoke a certificate. `serial` is hexadecimal, as printed by `openssl x509 -serial`.
+        `until_unix_ms` is the certificate's expiry time; 0 means ten years from now."""
 
         def build(header: common_pb2.RequestHeader) -> pb.RevokeCertificateRequest:
             return pb.RevokeCertificateRequest(
@@ -298,7 +303,7 @@ class Auth:
     async def audit(
         self, *, after: int = 0, limit: int = 1_000, timeout_ms: int | None = None
     ) -> AuditPage:
-        """Return a page of the audit log, oldest first: the records behind the number `after`."""
+        """Return a page of the audit log, oldest first, starting after record number `after`."""
         request = pb.ListAuditRequest(after_number=after, limit=min(limit, _MAX_PAGE))
         reply = await self._core.read(LIST_AUDIT, request, timeout_ms)
         records = tuple(

@@ -1,4 +1,4 @@
-"""The cluster itself: its leader, the progress of its nodes, and whether their states agree."""
+"""Cluster administration: status, leadership, membership and quotas."""
 
 from __future__ import annotations
 
@@ -70,14 +70,14 @@ TRY_AGAIN_S = 0.1
 
 
 class Cluster:
-    """Look at the nodes, move the leadership, and change the members."""
+    """Inspect nodes, transfer leadership, and manage membership and quotas."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
 
     async def status(self, *, timeout_ms: int | None = None) -> ClusterStatus:
-        """Ask every member for its status. This works without a leader, as long as one node
-        answers."""
+        """Return the status of every member. Works without a leader, as long as one node
+        responds."""
         reply = await self._core.read(STATUS, pb.StatusRequest(), timeout_ms)
         return ClusterStatus(
             cluster_id=reply.cluster_id,
@@ -92,7 +92,7 @@ class Cluster:
         )
 
     async def node_status(self, address: str, *, timeout_ms: int | None = None) -> NodeStatus:
-        """Return what the node at this address knows of itself. There is only one attempt."""
+        """Return the status reported by the node at `address`. The call is not retried."""
         timeout_s = self._core.deadline(timeout_ms).remaining_s
         connection = self._core.caller.discovery.connection(address)
         reply = await connection.call(NODE_STATUS, pb.NodeStatusRequest(), timeout_s)
@@ -109,8 +109,8 @@ class Cluster:
         )
 
     async def digests(self, *, timeout_ms: int | None = None) -> list[NodeDigest]:
-        """Return the digest of each member, once that member has applied what was committed at the
-        time of the call. A member that cannot be asked has an `error`."""
+        """Return each member's state digest, taken after the member has applied everything
+        committed at the time of the call. The result for an unreachable member has `error` set."""
         deadline = self._core.deadline(timeout_ms)
         status = await self.status(timeout_ms=timeout_ms)
         index = max((member.commit_index for member in status.members), default=0)
@@ -121,8 +121,8 @@ class Cluster:
     async def transfer_leader(
         self, target: str = "", *, timeout_ms: int | None = None
     ) -> LeaderTransfer:
-        """Transfer the leadership to `target`, a node id. An empty one means the follower that is
-        least behind."""
+        """Transfer leadership to the node with the ID `target`, by default the most up-to-date
+        follower."""
         deadline = self._core.deadline(timeout_ms)
         # Without a target, a repeat would move the leadership once more.
         reply = await self._core.caller.call(
@@ -136,15 +136,15 @@ class Cluster:
         return LeaderTransfer(reply.leader, reply.term)
 
     async def members(self, *, timeout_ms: int | None = None) -> list[Member]:
-        """Return the members of the cluster, as the leader knows them (linearizable)."""
+        """Return the members of the cluster. The read is linearizable."""
         return _members(await self._core.read(LIST_MEMBERS, pb.ListMembersRequest(), timeout_ms))
 
     async def add_member(
         self, node_id: str, address: str, peer_address: str, *, timeout_ms: int | None = None
     ) -> list[Member]:
-        """Add a node as a learner, and return the members. The node copies the log once it runs,
-        and votes once it is promoted. Raises FailedPreconditionError if another member has the id
-        or an address, if there are too many members, or if another change is not committed yet."""
+        """Add a node as a learner and return the members. A learner replicates the log but does not
+        vote until it is promoted. Raises FailedPreconditionError if the ID or an address is in use,
+        the cluster has too many members, or another membership change is still in progress."""
         request = pb.AddMemberRequest(id=node_id, address=address, peer_address=peer_address)
         deadline = self._core.deadline(timeout_ms)
         return await self._when_possible(
@@ -152,8 +152,9 @@ class Cluster:
         )
 
     async def promote_member(self, node_id: str, *, timeout_ms: int | None = None) -> list[Member]:
-        """Let a learner vote, and return the members. The call waits, within the time-out, until
-        the learner has caught up. Raises NotFoundError and FailedPreconditionError."""
+        """Promote a learner to a voting member and return the members. Waits up to the timeout for
+        the learner to catch up. Raises NotFoundError for an unknown node, and
+        FailedPreconditionError if it cannot be promoted."""
         request = pb.PromoteMemberRequest(id=node_id)
         deadline = self._core.deadline(timeout_ms)
         return await self._when_possible(
@@ -161,10 +162,13 @@ class Cluster:
         )
 
     async def remove_member(self, node_id: str, *, timeout_ms: int | None = None) -> list[Member]:
-        """Remove a member, and return the members. A leader transfers its leadership first, and a
-        node that runs stops itself. Raises NotFoundError, and FailedPreconditionError if there
-        would be no majority without this member. The call is not repeated once its outcome is
-        unknown: look at `members` then."""
+        """Remove a member and return the remaining ones. A leader transfers leadership first, and
+        the removed node shuts down.
+
+        Raises NotFoundError for an unknown node, and FailedPreconditionError if the cluster would
+        lose its quorum. The call is not retried if its outcome is unknown; check `members` in that
+        case.
+        """
         request = pb.RemoveMemberRequest(id=node_id)
         deadline = self._core.deadline(timeout_ms)
         return await self._when_possible(
@@ -175,25 +179,25 @@ class Cluster:
         )
 
     async def level(self, *, timeout_ms: int | None = None) -> FeatureLevel:
-        """Return the feature level in force (linearizable), and the levels that the members' builds
-        support."""
+        """Return the cluster's feature level and the highest level that each member supports. The
+        read is linearizable."""
         return _level(await self._core.read(GET_LEVEL, pb.GetLevelRequest(), timeout_ms))
 
     async def raise_level(self, level: int = 0, *, timeout_ms: int | None = None) -> FeatureLevel:
-        """Raise the feature level (0: to the highest that the leader's build supports). The level
-        never goes down again. Raises FailedPreconditionError while the build of a member does not
-        support it, or a member is not connected. A repetition changes nothing."""
+        """Raise the feature level, by default to the highest that the leader supports. The level
+        cannot be lowered again. Raises FailedPreconditionError if a member is disconnected or does
+        not support the level. The call is idempotent."""
         request = pb.RaiseLevelRequest(level=level)
         deadline = self._core.deadline(timeout_ms)
         return _level(await self._core.caller.call(RAISE_LEVEL, request, deadline))
 
     async def quota(self, *, timeout_ms: int | None = None) -> Quota:
-        """Return how large the state is, and how large it may become (linearizable)."""
+        """Return the size of the replicated state and its quota. The read is linearizable."""
         return _quota(await self._core.read(GET_QUOTA, pb.GetQuotaRequest(), timeout_ms))
 
     async def set_quota(self, limit_bytes: int, *, timeout_ms: int | None = None) -> Quota:
-        """Set how large the state may become (0: as large as the machines have room for). A
-        repetition changes nothing."""
+        """Set the maximum size of the replicated state. With 0, the limit is derived from the
+        machine's memory. The call is idempotent."""
         request = pb.SetQuotaRequest(limit_bytes=limit_bytes)
         deadline = self._core.deadline(timeout_ms)
         return _quota(await self._core.caller.call(SET_QUOTA, request, deadline))
@@ -201,8 +205,8 @@ class Cluster:
     async def namespace_quota(
         self, namespace: str, *, timeout_ms: int | None = None
     ) -> NamespaceQuota:
-        """Return what the tasks of a namespace take together, and may take (linearizable). An empty
-        name is the default namespace."""
+        """Return a namespace's task usage and quota. An empty name means the default namespace. The
+        read is linearizable."""
         request = pb.GetNamespaceQuotaRequest(namespace=namespace)
         return _of_namespace(await self._core.read(GET_NAMESPACE_QUOTA, request, timeout_ms))
 
@@ -214,8 +218,8 @@ class Cluster:
         limit_bytes: int = 0,
         timeout_ms: int | None = None,
     ) -> NamespaceQuota:
-        """Set how many tasks, and how many bytes of them, a namespace may have (0: no limit). A
-        repetition changes nothing."""
+        """Limit the number and total size of a namespace's tasks; 0 means unlimited. The call is
+        idempotent."""
         request = pb.SetNamespaceQuotaRequest(
             namespace=namespace, limit_tasks=limit_tasks, limit_bytes=limit_bytes
         )

@@ -1,4 +1,4 @@
-"""Results about the cluster, its members and its settings."""
+"""Types for the cluster, its members and its settings."""
 
 from __future__ import annotations
 
@@ -9,11 +9,14 @@ from coord.client.transport.errors import CoordError
 
 @dataclass(frozen=True, slots=True)
 class MemberStatus:
-    """One node. `role` is leader, follower, candidate or learner, and empty when the node is
-    unreachable. `checked_index` is the last applied index at which the node saw a majority, itself
-    included, with equal states. `alarms` are problems that somebody should look at, such as
-    SNAPSHOT_FAILED. `note` says for people what is odd about the node. A `secured` node takes only
-    connections with TLS; its certificate expires at `certificate_expires_unix_ms`."""
+    """The status of one member.
+
+    `role` is leader, follower, candidate or learner, or empty if the node is unreachable.
+    `checked_index` is the last applied index at which the node confirmed that a majority, including
+    itself, had identical state. `alarms` lists problems that need an operator's attention, such as
+    SNAPSHOT_FAILED, and `note` describes anything unusual. A `secured` node accepts only TLS
+    connections; its certificate expires at `certificate_expires_unix_ms`.
+    """
 
     id: str
     address: str
@@ -33,8 +36,8 @@ class MemberStatus:
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """The state of the cluster. `leader` is empty when there is none. `node_id` is the node that
-    answered."""
+    """The status of the cluster. `leader` is empty if there is no leader. `node_id` is the node
+    that responded."""
 
     cluster_id: str
     leader: str
@@ -51,8 +54,8 @@ class ClusterStatus:
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """The state of one node, as it knows it. `write_block_reason` is empty when the node accepts
-    writes."""
+    """The status that a node reports about itself. `write_block_reason` is empty if the node
+    accepts writes."""
 
     cluster_id: str
     member: MemberStatus
@@ -67,8 +70,8 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True)
 class NodeDigest:
-    """The digest of one node's state. Nodes with an equal `applied_index` must have an equal
-    `digest`. `error` says why a node gave none."""
+    """The digest of one node's state. Nodes with the same `applied_index` must have the same
+    `digest`. `error` explains a missing digest."""
 
     node_id: str
     address: str
@@ -80,8 +83,8 @@ class NodeDigest:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A node of the cluster. `address` is for clients, `peer_address` for the other nodes. A
-    learner copies the log and does not vote."""
+    """A member of the cluster. Clients connect to `address`, and other nodes to `peer_address`. A
+    learner replicates the log but does not vote."""
 
     id: str
     address: str
@@ -91,7 +94,7 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class LeaderTransfer:
-    """The node that leads now, and the term since which it leads."""
+    """The new leader and the term in which it was elected."""
 
     leader: str
     term: int
@@ -99,8 +102,8 @@ class LeaderTransfer:
 
 @dataclass(frozen=True, slots=True)
 class Quota:
-    """The size of the state, and its limit. `automatic` means that nobody has set the limit, and
-    that it follows from the memory of the leader's machine. During an `alarm`, the cluster refuses
+    """The size of the replicated state and its limit. `automatic` means that no limit was set, so
+    it is derived from the memory of the leader's machine. While `alarm` is set, the cluster rejects
     new tasks and keys."""
 
     bytes: int
@@ -111,7 +114,7 @@ class Quota:
 
 @dataclass(frozen=True, slots=True)
 class NamespaceQuota:
-    """What the tasks of a namespace take together, and may take; a limit of 0 is none."""
+    """A namespace's task usage and quota. A limit of 0 means unlimited."""
 
     tasks: int
     limit_tasks: int
@@ -121,8 +124,8 @@ class NamespaceQuota:
 
 @dataclass(frozen=True, slots=True)
 class FeatureLevel:
-    """The feature `level` in force, the `highest` that the leader's build supports, and the highest
-    that each member's build supports (by node id; None: not connected to the leader)."""
+    """The cluster's current feature `level`, the `highest` level that the leader supports, and the
+    highest that each member supports, by node ID (None if it is not connected to the leader)."""
 
     level: int
     highest: int

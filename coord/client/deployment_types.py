@@ -1,4 +1,4 @@
-"""Versions of applications, and upgrades of workflows."""
+"""Types for application versions and workflow upgrades."""
 
 from __future__ import annotations
 
@@ -7,8 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class AppVersion:
-    """A version of an application, and the tasks that it handles: those of these `types` in these
-    `queues`."""
+    """An application version, with the `queues` and task `types` that it handles."""
 
     name: str
     queues: tuple[str, ...] = ()
@@ -17,8 +16,8 @@ class AppVersion:
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """A version as the cluster knows it. `share` is its percentage of new runs, or 0 if none was
-    set. `tasks` and `workflows` count the unfinished ones that are pinned to it."""
+    """A deployed version. `share` is its percentage of new runs, or 0 if none was set. `tasks` and
+    `workflows` count the unfinished runs that are pinned to it."""
 
     version: str
     queues: tuple[str, ...]
@@ -35,8 +34,8 @@ class Deployment:
 
 @dataclass(frozen=True, slots=True)
 class UpgradeResult:
-    """The outcome for one workflow. It has the definition `digest` now. If `error` is set, the
-    upgrade was refused and the workflow continues unchanged."""
+    """The result of upgrading one workflow. `digest` identifies its current definition. If `error`
+    is set, the upgrade was rejected and the workflow continues unchanged."""
 
     workflow_id: str
     digest: str

@@ -1,4 +1,4 @@
-"""Deployments: the versions of applications, and which of them get new runs."""
+"""Application versions and the routing of new runs to them."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MOVE_POLL_S: Final = 0.1
 
 
 class Deployments:
-    """The versions that workers and submitters have declared, as with `Agent(version=...)`."""
+    """Manage the versions that workers and submitters declare with `Agent(version=...)`."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -32,7 +32,7 @@ class Deployments:
     async def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[Deployment]:
-        """Return the versions with their workers and their unfinished work, oldest first."""
+        """Return all versions, oldest first, with their workers and unfinished work."""
         request = pb.ListDeploymentsRequest()
         reply = await self._core.read(LIST_DEPLOYMENTS, request, timeout_ms, stale=stale)
         return [
@@ -43,9 +43,10 @@ class Deployments:
         ]
 
     async def set(self, version: str, share: int = 100, *, timeout_ms: int | None = None) -> None:
-        """Send `share` percent of its application's new runs to a version, from any submitter.
-        The rest goes to the version that had them before. Existing runs keep their version. Raises
-        NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the version."""
+        """Route `share` percent of an application's new runs to `version`, regardless of the
+        submitter. The rest go to the version that received them before. Existing runs keep their
+        version. Raises NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the
+        version."""
 
         def build(header: common_pb2.RequestHeader) -> pb.SetDeploymentRequest:
             return pb.SetDeploymentRequest(header=header, version=version, share=share)
@@ -53,8 +54,8 @@ class Deployments:
         await self._core.write(SET_DEPLOYMENT, build, timeout_ms)
 
     async def unset(self, version: str, *, timeout_ms: int | None = None) -> None:
-        """Remove all shares of a version's application. New runs get their submitter's version
-        again."""
+        """Remove all shares of the application that `version` belongs to, so that new runs use
+        their submitter's version again."""
 
         def build(header: common_pb2.RequestHeader) -> pb.SetDeploymentRequest:
             return pb.SetDeploymentRequest(header=header, version=version, unset=True)
@@ -70,11 +71,12 @@ class Deployments:
         task_id: str = "",
         timeout_ms: int | None = None,
     ) -> None:
-        """Pin the runs of version `source` to `target`, or unpin them if that is "". With
-        `workflow_id` or `task_id`, only that run and its descendants move. Running attempts finish
-        where they are, and tasks that the target does not handle stay.
+        """Move the runs pinned to version `source` to `target`, or unpin them if `target` is empty.
+        With `workflow_id` or `task_id`, move only that run and its descendants. Running attempts
+        finish on their current worker, and tasks that the target does not handle are not moved.
 
-        Returns when the move is complete. `timeout_ms` bounds each of the calls that this takes."""
+        Returns when the move is complete. `timeout_ms` applies to each underlying request.
+        """
 
         def build(header: common_pb2.RequestHeader) -> pb.MoveRunsRequest:
             return pb.MoveRunsRequest(

@@ -1,4 +1,4 @@
-"""Parents and children of tasks."""
+"""Types for parent and child tasks."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Parent:
-    """The held task on whose behalf children are submitted. They are kept until it completes or is
-    purged. If they are `called`, it gets the signal `$task:ID` or `$workflow:ID` whenever one ends,
-    and they are cancelled with it. `hedged` children cannot begin effects."""
+    """The claimed task on whose behalf children are submitted. The children are retained until the
+    parent completes or is purged. If they are `called`, the parent receives the signal `$task:ID`
+    or `$workflow:ID` when one finishes, and cancelling the parent cancels them. `hedged` children
+    cannot begin side effects."""
 
     task_id: str
     fencing_token: int
@@ -19,7 +20,7 @@ class Parent:
 
 @dataclass(frozen=True, slots=True)
 class Child:
-    """A task or workflow that a handler has submitted. `state` is in lower case."""
+    """A task or workflow submitted by a handler. `state` is lowercase."""
 
     id: str
     is_workflow: bool
@@ -29,8 +30,8 @@ class Child:
 
 @dataclass(frozen=True, slots=True)
 class Relatives:
-    """The parent and the children of a task. `children` lists up to 20 of them, the unfinished ones
-    first. Only those that the caller may read are named."""
+    """The parent and children of a task. `children` has up to 20 entries, unfinished ones first.
+    Only relatives that the caller may read are listed."""
 
     parent_task_id: str = ""
     child_count: int = 0

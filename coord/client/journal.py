@@ -1,5 +1,5 @@
-"""Journals of tasks: the outcomes of steps, and effects that must not happen twice. Calls that are
-made at the same time travel together."""
+"""Task journals, which record step outcomes and at-most-once side effects. Concurrent calls are
+batched."""
 
 from __future__ import annotations
 
@@ -25,11 +25,12 @@ PAGE_ENTRIES = 1_000
 
 
 class Journal:
-    """The journals of tasks. Whoever holds a task writes its journal, and the next holder reads it.
-    `agentnode` does both (`ctx.step`, `ctx.once`).
+    """Read and write task journals. The worker that holds a task writes its journal, and the next
+    worker replays it. `agentnode` does both for you in `ctx.step` and `ctx.once`.
 
-    Every method takes `timeout_ms` (default: the client's) and raises CoordError. Below feature
-    level 4 there are no journals (LEVEL_TOO_LOW)."""
+    Every method accepts `timeout_ms`, which defaults to the client's, and raises CoordError on
+    failure.
+    """
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -43,9 +44,9 @@ class Journal:
         *,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
-        """Record the outcome of a step. Returns None, or the entry if the journal has one under
-        this key: that stays, and its outcome counts. Raises StaleFencingTokenError when somebody
-        else has the task by now."""
+        """Record the outcome of a step and return None. If the journal already has an entry for
+        `key`, return that entry unchanged; use its outcome instead of yours. Raises
+        StaleFencingTokenError if the caller no longer holds the task."""
         return await self._write(task, JournalWrite(JournalState.STEP, key, outcome), timeout_ms)
 
     async def begin(
@@ -56,10 +57,10 @@ class Journal:
         repeatable: bool = False,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
-        """Announce an effect on the world outside. Returns None if it may happen now, or else the
-        entry that the journal has. Its state says whether the effect has happened (EFFECT_DONE) or
-        nobody knows (EFFECT_BEGUN). With `repeatable`, an effect of which nobody knows may happen
-        again."""
+        """Record the intent to perform a side effect. Returns None if the caller may perform it
+        now. Otherwise returns the existing entry, whose state is EFFECT_DONE if the effect happened
+        or EFFECT_BEGUN if its outcome is unknown. With `repeatable`, an effect with an unknown
+        outcome may be performed again."""
         item = JournalWrite(JournalState.EFFECT_BEGUN, key, repeatable=repeatable)
         return await self._write(task, item, timeout_ms)
 
@@ -71,14 +72,14 @@ class Journal:
         *,
         timeout_ms: int | None = None,
     ) -> None:
-        """Say that an effect has happened. Only the token that has begun it may do so, also after
-        it has lost the task."""
+        """Record that a side effect happened. This requires the fencing token that began the
+        effect, and works even after that lease was lost."""
         await self._write(task, JournalWrite(JournalState.EFFECT_DONE, key, outcome), timeout_ms)
 
     async def withdraw(
         self, task: ClaimedTask | TaskHandle, key: str, *, timeout_ms: int | None = None
     ) -> None:
-        """Say that an effect certainly did not happen. It may be begun again."""
+        """Record that a side effect definitely did not happen, so that it can be begun again."""
         await self._write(task, JournalWrite(JournalState.EFFECT_NOT_DONE, key), timeout_ms)
 
     async def read(
@@ -92,11 +93,13 @@ class Journal:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> list[JournalEntry]:
-        """Return the journal of a task, in order: all entries with numbers above `after`. With a
-        `limit`, these are no more than that, and no more than fit in one answer, but at least one.
+        """Return a task's journal entries in order, starting after entry number `after`. With a
+        `limit`, return at most that many and only as many as fit in one response, but at least one
+        if any exist.
 
-        With a `fencing_token`, the call raises StaleFencingTokenError when somebody else has the
-        task. Raises NotFoundError when the task is not known, or no longer."""
+        Raises NotFoundError if the task does not exist or was purged. With a `fencing_token`,
+        raises StaleFencingTokenError if that token no longer holds the task.
+        """
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -121,7 +124,7 @@ class Journal:
         *,
         timeout_ms: int | None = None,
     ) -> list[JournalResult]:
-        """Write several entries in one request, in order. Returns one result for each, and raises
+        """Write several entries in order, in one request. Returns one result per entry, and raises
         only if the whole request fails."""
         messages = [
             pb.JournalItem(

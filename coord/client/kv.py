@@ -1,8 +1,7 @@
-"""Key-value pairs with revisions, through the KV service of etcd v3.
+"""A revisioned key-value store, accessed through the etcd v3 KV service.
 
-Keys are bytes, or text, which stands for its UTF-8. Writes are deduplicated like every other write
-of this client. So a repeat after a lost reply does not write twice, and does not fail a comparison
-that the first attempt itself made false.
+Keys are bytes or strings, which are encoded as UTF-8. Writes are deduplicated, so a retry after a
+lost response neither writes twice nor fails a comparison because of its own first attempt.
 """
 
 from __future__ import annotations
@@ -52,16 +51,16 @@ def to_bytes(text: Key) -> bytes:
 
 
 def prefix_end(prefix: Key) -> bytes:
-    """Return the end of the interval of all keys with this prefix; b"\\0" (no end) when there is
-    none."""
+    """Return the range end that covers all keys with this prefix, or b"\\0" if the range is
+    unbounded."""
     key = to_bytes(prefix).rstrip(b"\xff")
     return key[:-1] + bytes([key[-1] + 1]) if key else b"\0"
 
 
 @dataclass(frozen=True, slots=True)
 class Compare:
-    """One comparison of a transaction. With `range_end`, it must hold for every key in the
-    interval."""
+    """A condition of a transaction. With `range_end`, it must be true for every key in the
+    range."""
 
     target: Literal["version", "create", "mod", "value", "lease"]
     key: Key
@@ -96,7 +95,7 @@ class Compare:
 
 @dataclass(frozen=True, slots=True)
 class Get:
-    """Read a key, or the keys from `key` up to `range_end`, in a transaction."""
+    """A transaction operation that reads one key, or the range from `key` up to `range_end`."""
 
     key: Key
     range_end: Key = b""
@@ -105,7 +104,7 @@ class Get:
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """Write a key in a transaction."""
+    """A transaction operation that writes a key."""
 
     key: Key
     value: Key
@@ -115,7 +114,7 @@ class Put:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """Delete a key, or the keys from `key` up to `range_end`, in a transaction."""
+    """A transaction operation that deletes one key, or the range from `key` up to `range_end`."""
 
     key: Key
     range_end: Key = b""
@@ -124,7 +123,7 @@ class Delete:
 
 @dataclass(frozen=True, slots=True)
 class Txn:
-    """A transaction inside a transaction."""
+    """A nested transaction."""
 
     compare: tuple[Compare, ...] = ()
     success: tuple[Op, ...] = ()
@@ -135,8 +134,8 @@ Op = Get | Put | Delete | Txn
 
 
 class Kv:
-    """Read and write key-value pairs. Reads are linearizable, unless the caller asks for `stale`
-    (see `Stale`) or, as in etcd, `serializable`."""
+    """Read and write key-value pairs. Reads are linearizable unless you pass `stale` (see `Stale`)
+    or etcd's `serializable` option."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -150,7 +149,8 @@ class Kv:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> KeyValue | None:
-        """Return the pair of this key (as it was at `revision`), or None when there is none."""
+        """Return a key's entry, or None if the key does not exist. Pass `revision` to read it at an
+        earlier revision."""
         found = await self.range(
             key, revision=revision, serializable=serializable, stale=stale, timeout_ms=timeout_ms
         )
@@ -165,7 +165,7 @@ class Kv:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> list[KeyValue]:
-        """Return all pairs whose key begins with this prefix, in order of their keys."""
+        """Return the entries whose keys start with `prefix`, sorted by key."""
         found = await self.range(
             _first_key(prefix),
             prefix_end(prefix),
@@ -191,10 +191,13 @@ class Kv:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> RangeResult:
-        """Return one key, or the keys from `key` up to `range_end` (b"\\0": to the last one).
+        """Return one key, or the range from `key` up to but excluding `range_end`. A `range_end` of
+        b"\\0" means no upper bound.
 
-        Keys in their own order that do not fit in one answer are read in pages, at one revision. In
-        any other order, so many keys are refused: ask for fewer."""
+        If the result is too large for one response, the client reads it in pages at a single
+        revision. Paging requires the default order by key; with any other order, such a read is
+        rejected and you must request fewer keys.
+        """
         sorted_ = sort_by != "key" or descending
         order = pb.RangeRequest.DESCEND if descending else pb.RangeRequest.ASCEND
         request = pb.RangeRequest(
@@ -226,22 +229,23 @@ class Kv:
     async def put(
         self, key: Key, value: Key, *, lease: int = 0, timeout_ms: int | None = None
     ) -> int:
-        """Write a pair, and return the revision of the write."""
+        """Set a key and return the revision of the write."""
         request = pb.PutRequest(key=to_bytes(key), value=to_bytes(value), lease=lease)
         deadline = self._core.deadline(timeout_ms)
         reply = await self._core.writer.write_with_metadata(PUT, request, deadline)
         return reply.header.revision
 
     async def delete(self, key: Key, *, timeout_ms: int | None = None) -> bool:
-        """Delete one key. Returns False when there was none."""
+        """Delete a key. Returns False if it did not exist."""
         result = await self.delete_range(key, timeout_ms=timeout_ms)
         return result.deleted > 0
 
     async def delete_prefix(self, prefix: Key, *, timeout_ms: int | None = None) -> int:
-        """Delete all keys that begin with this prefix, and return how many there were.
+        """Delete all keys that start with `prefix`, and return how many were deleted.
 
-        This is one step if a node accepts it as one; otherwise the keys are deleted page by page.
-        `delete_range` always is one step."""
+        The deletion is atomic if it fits in one request; otherwise the keys are deleted in pages.
+        Use `delete_range` if it must be atomic.
+        """
         end = prefix_end(prefix)
         deadline = self._core.deadline(timeout_ms)
 
@@ -268,9 +272,10 @@ class Kv:
         prev_kv: bool = False,
         timeout_ms: int | None = None,
     ) -> DeleteResult:
-        """Delete one key, or the keys from `key` up to `range_end`, in one step.
+        """Atomically delete one key, or the range from `key` up to but excluding `range_end`.
 
-        A node refuses more keys than it deletes at once (TOO_LARGE)."""
+        A range with too many keys for one request is rejected (TOO_LARGE).
+        """
         request = pb.DeleteRangeRequest(
             key=to_bytes(key), range_end=to_bytes(range_end), prev_kv=prev_kv
         )
@@ -285,7 +290,8 @@ class Kv:
         *,
         timeout_ms: int | None = None,
     ) -> TxnResult:
-        """Carry out `success` if all comparisons hold, else `failure`, in one step."""
+        """Atomically run the `success` operations if all comparisons are true, and the `failure`
+        operations otherwise."""
         request = _txn_message(Txn(tuple(compare), tuple(success), tuple(failure)))
         deadline = self._core.deadline(timeout_ms)
         return _txn(await self._core.writer.write_with_metadata(TXN, request, deadline))
@@ -298,7 +304,8 @@ class Kv:
         *,
         timeout_ms: int | None = None,
     ) -> bool:
-        """Write the pair if its mod_revision is the expected one (0: the key must not exist)."""
+        """Set a key only if its `mod_revision` equals `expected_mod_revision`. Pass 0 to require
+        that the key does not exist."""
         result = await self.txn(
             [Compare.mod_revision(key, "=", expected_mod_revision)],
             [Put(key, value)],
@@ -307,7 +314,7 @@ class Kv:
         return result.succeeded
 
     async def compact(self, revision: int, *, timeout_ms: int | None = None) -> None:
-        """Forget the history before `revision`."""
+        """Discard the history before `revision`."""
         request = pb.CompactionRequest(revision=revision)
         deadline = self._core.deadline(timeout_ms)
         await self._core.writer.write_with_metadata(COMPACT, request, deadline)

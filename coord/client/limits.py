@@ -1,4 +1,4 @@
-"""Named limits, which tasks share: slots, rates, budgets and circuit breakers."""
+"""Named limits shared by tasks: slots, rates, budgets and circuit breakers."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ LONGEST_PAUSE_MS: Final = 366 * 86_400_000
 
 
 class Limits:
-    """The named limits. A task that names a limit (`limits={"openai": 1}`) is handed out only when
-    every part of the limit has room for it. Limits hold across all queues."""
+    """Manage named limits, which apply across all queues. A task that names a limit, as in
+    `limits={"openai": 1}`, starts only when every part of that limit has capacity for it."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -56,13 +56,14 @@ class Limits:
         by: str = "",
         timeout_ms: int | None = None,
     ) -> None:
-        """Define a limit as a whole: a part that is not given, it does not have afterwards. What is
-        in use or was spent stays counted. `slots` is how much may be in use at a time. A budget
-        does not go together with slots or a rate.
+        """Create or replace a limit. Parts that you omit are removed, but current usage and
+        spending stay counted. `slots` caps concurrent use. A budget cannot be combined with slots
+        or a rate.
 
-        `by` is a label of tasks. Each of its values then has such a limit of its own, which is a
-        key: with `slots=1, by="user"`, one task of each user runs at a time. Tasks without the
-        label share a key."""
+        `by` names a task label. The limit then applies separately to each value of that label,
+        called a key: `slots=1, by="user"` runs one task per user at a time. Tasks without the label
+        share one key.
+        """
 
         def build(header: common_pb2.RequestHeader) -> pb.SetLimitRequest:
             return pb.SetLimitRequest(
@@ -78,8 +79,8 @@ class Limits:
         await self._core.write(SET_LIMIT, build, timeout_ms)
 
     async def delete(self, name: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a limit. Tasks that name it are not held by it any more. Raises NotFoundError
-        (LIMIT_NOT_FOUND) when there is none."""
+        """Delete a limit, which unblocks the tasks that name it. Raises NotFoundError
+        (LIMIT_NOT_FOUND) if it does not exist."""
 
         def build(header: common_pb2.RequestHeader) -> pb.DeleteLimitRequest:
             return pb.DeleteLimitRequest(header=header, name=name)
@@ -94,9 +95,9 @@ class Limits:
         key: str | None = None,
         timeout_ms: int | None = None,
     ) -> None:
-        """Let nothing through for so long, or until `resume` (at most 366 days). Tasks that run are
-        left alone. With `key`, only tasks with that key of the limit are stopped. Raises
-        NotFoundError when there is no such limit."""
+        """Pause a limit for `for_ms`, or until `resume` is called, for at most 366 days. Running
+        tasks are not affected. With `key`, pause only that key. Raises NotFoundError if the limit
+        does not exist."""
         if for_ms is not None and for_ms < 1:
             raise ValueError(f"for_ms must be 1 or more, not {for_ms}")
         await self._pause(name, LONGEST_PAUSE_MS if for_ms is None else for_ms, key, timeout_ms)
@@ -104,8 +105,8 @@ class Limits:
     async def resume(
         self, name: str, *, key: str | None = None, timeout_ms: int | None = None
     ) -> None:
-        """End the pause of a limit, or of one key of it: neither ends the other. Raises
-        NotFoundError when there is no such limit."""
+        """Resume a paused limit, or one paused `key`. The limit and its keys are paused and resumed
+        independently. Raises NotFoundError if the limit does not exist."""
         await self._pause(name, 0, key, timeout_ms)
 
     async def take(
@@ -118,12 +119,14 @@ class Limits:
         wait_ms: int = 0,
         timeout_ms: int | None = None,
     ) -> bool:
-        """Take a limit for a part of a task that you hold, and return whether it had room within
-        `wait_ms`. It goes back with `give_back`, and with the lease of the task at the latest.
+        """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
+        Returns whether they were acquired. They are released by `give_back`, or when the task's
+        lease ends.
 
-        `use` is a number of your choice: give each use of one limit that a task has at the same
-        time its own. A second call with the same number takes nothing more. Raises NotFoundError
-        (LIMIT_NOT_FOUND) when there is no such limit."""
+        `use` is a number that you choose to distinguish a task's concurrent uses of the same limit.
+        Repeating a call with the same number acquires nothing more. Raises NotFoundError
+        (LIMIT_NOT_FOUND) if the limit does not exist.
+        """
 
         def build(header: common_pb2.RequestHeader) -> pb.TakeLimitRequest:
             return pb.TakeLimitRequest(
@@ -150,9 +153,9 @@ class Limits:
         charge: int | None = None,
         timeout_ms: int | None = None,
     ) -> None:
-        """Give back a limit that `take` has taken. `succeeded` tells its breaker about the service
-        that it protects: False is a fault, None says nothing. `charge` is what was spent of a
-        budget, if that is not the cost."""
+        """Release what `take` acquired. `succeeded` reports the outcome to the limit's circuit
+        breaker: True is a success, False a failure, and None is not counted. `charge` is the amount
+        spent from a budget, if it differs from the cost."""
 
         def build(header: common_pb2.RequestHeader) -> pb.ReturnLimitRequest:
             return pb.ReturnLimitRequest(
@@ -170,9 +173,9 @@ class Limits:
     async def charge(
         self, task: ClaimedTask, charges: Charges, *, timeout_ms: int | None = None
     ) -> tuple[str, ...]:
-        """Report what a task has spent under a lease, also after the lease has ended; `agentnode`
-        does this for `ctx.charge`. Repeating a report charges nothing more. Returns the names that
-        count nowhere, because no budget or tenant's account applies. Needs feature level 8."""
+        """Report what a task spent under a lease, even if that lease has ended. `agentnode` calls
+        this for `ctx.charge`. Repeating a report does not charge twice. Returns the names that were
+        ignored because no budget or tenant account applies."""
 
         def build(header: common_pb2.RequestHeader) -> pb.ChargeRequest:
             return pb.ChargeRequest(
@@ -187,7 +190,7 @@ class Limits:
     async def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[LimitInfo]:
-        """Return all limits, in order of their names."""
+        """Return all limits, sorted by name."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -204,8 +207,7 @@ class Limits:
     async def get(
         self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> LimitInfo:
-        """Return a limit. Raises NotFoundError (LIMIT_NOT_FOUND) when there is none with this
-        name."""
+        """Return a limit. Raises NotFoundError (LIMIT_NOT_FOUND) if it does not exist."""
         request = pb.ListLimitsRequest(name=name)
         reply = await self._core.read(LIST_LIMITS, request, timeout_ms, stale=stale)
         for info in reply.limits:
@@ -222,8 +224,8 @@ class Limits:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[LimitKey]:
-        """Return the keys of a limit that are in use or remember something: the first `most` behind
-        `after`, in order. All other keys are as new."""
+        """Return up to `most` keys of a limit in order, starting after the key `after`. Only keys
+        that are in use or have recorded state are listed; all others have their full capacity."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -241,7 +243,7 @@ class Limits:
     async def get_key(
         self, name: str, key: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> LimitKey:
-        """Return one key of a limit, whether it was ever used or not."""
+        """Return the state of one key of a limit, even if the key has never been used."""
         request = pb.ListLimitKeysRequest(name=name, key=key)
         reply = await self._core.read(LIST_KEYS, request, timeout_ms, stale=stale)
         return _key(reply.keys[0])

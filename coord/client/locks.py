@@ -1,13 +1,12 @@
-"""Exclusive locks. A lock belongs to a session and a holder. The protected resource must check its
-fencing token, because a client that was paused may believe that it still holds the lock.
+"""Exclusive locks. A lock belongs to a session and a holder. The protected resource must check the
+fencing token, because a paused client may wrongly believe that it still holds the lock.
 
-A call that ends without a clear answer, because it was cancelled or its time was over, may leave
-the lock held or the caller in the queue. The client cleans up in the background. The same holder
-asks once more without waiting, which takes the lock if it got it after all, and leaves the queue
-otherwise. Then it releases the lock.
+A call that is cancelled or times out may leave the lock held or the caller in the wait queue. The
+client cleans up in the background: it requests the lock again for the same holder without waiting,
+which either confirms the grant or leaves the queue, and then releases the lock.
 
-The client also gives up a lock in the background once it has reported the lock as lost, whatever
-becomes of the session. The former holder has stopped, so nobody else should have to wait for it.
+The client also releases a lock in the background after reporting it as lost, even if the session
+survives. The former holder has stopped, so other callers should not have to wait for it.
 """
 
 from __future__ import annotations
@@ -54,12 +53,13 @@ _GONE = (StaleFencingTokenError, NotFoundError, FailedPreconditionError, Session
 
 @dataclass(frozen=True, slots=True, eq=False)
 class LockGrant:
-    """A lock that was acquired. Its `fencing_token` grows with every grant.
+    """An acquired lock. `fencing_token` increases with every grant.
 
-    `lost` is set when the lock is gone, or as soon as it may be: the session is over or was not
-    confirmed for a whole TTL, the lock's own TTL has passed, or a refresh was refused. `is_set`
-    looks at the clock, so it is right even just after the process was suspended. A lost lock is
-    given up."""
+    `lost` is set as soon as the lock may have been lost: the session ended or was not confirmed for
+    a full TTL, the lock's own TTL expired, or a refresh was rejected. `lost.is_set()` checks the
+    clock, so it is accurate even right after the process was suspended. The client releases a lost
+    lock.
+    """
 
     name: str
     holder: str
@@ -120,7 +120,7 @@ class _HeldLost(LostEvent):
 
 
 class Locks:
-    """Acquire, release and look at locks."""
+    """Acquire, release and inspect locks."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -137,13 +137,15 @@ class Locks:
         wait_ms: int = 0,
         timeout_ms: int | None = None,
     ) -> LockGrant | None:
-        """Acquire the lock, waiting in its fair queue for up to `wait_ms`. Returns None when
-        somebody else has it.
+        """Acquire a lock, waiting in its first-come, first-served queue for up to `wait_ms`.
+        Returns None if the lock is still held by another holder. `timeout_ms` is added to
+        `wait_ms`.
 
-        With a `ttl_ms` of 0, the lock lives as long as the session. Otherwise it also ends by
-        itself, unless it is refreshed. `holder` distinguishes the contenders of one session; the
-        same holder acquires the lock again at once. None means a new holder for each call: the
-        client's name and a number. `timeout_ms` counts on top of `wait_ms`."""
+        The lock is released when the session ends. With `ttl_ms`, it also expires unless you
+        refresh it in time. `holder` distinguishes contenders within a session, and the current
+        holder can acquire the lock again immediately. By default, each call uses a new holder made
+        of the client's name and a number.
+        """
         deadline = self._core.deadline(timeout_ms, wait_ms=wait_ms)
         holder = self._new_holder() if holder is None else holder
         wait = Deadline(wait_ms) if wait_ms else None
@@ -167,8 +169,8 @@ class Locks:
                 return None
 
     async def release(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
-        """Release the lock. Raises SessionExpiredError or StaleFencingTokenError when it was gone
-        already."""
+        """Release a lock. Raises SessionExpiredError or StaleFencingTokenError if it was already
+        lost."""
         deadline = self._core.deadline(timeout_ms)
         held = self._held.pop(grant.fencing_token, None)
         if held is not None:
@@ -188,7 +190,7 @@ class Locks:
     async def release_by_token(
         self, name: str, fencing_token: int, *, timeout_ms: int | None = None
     ) -> None:
-        """Release a lock that was acquired elsewhere, by its fencing token."""
+        """Release a lock by its fencing token, for example one that another process acquired."""
 
         def build(header: common_pb2.RequestHeader) -> pb.ReleaseLockRequest:
             return pb.ReleaseLockRequest(header=header, name=name, fencing_token=fencing_token)
@@ -196,8 +198,8 @@ class Locks:
         await self._core.write(RELEASE_LOCK, build, timeout_ms)
 
     async def refresh(self, grant: LockGrant, *, timeout_ms: int | None = None) -> int:
-        """Extend a lock with its own TTL to now + TTL, and return the TTL. When the cluster
-        refuses, `grant.lost` is set."""
+        """Restart the TTL of a lock that has one, and return the TTL. Sets `grant.lost` if the
+        cluster rejects the refresh."""
         deadline = self._core.deadline(timeout_ms)
         session = await self._session_of(grant, deadline)
 
@@ -220,7 +222,7 @@ class Locks:
     async def get(
         self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> LockInfo | None:
-        """Return the lock, with the first hundred waiters, or None when nobody holds it."""
+        """Return a lock with its first 100 waiters, or None if it is not held."""
         try:
             request = pb.GetLockRequest(name=name)
             reply = await self._core.read(GET_LOCK, request, timeout_ms, stale=stale)
@@ -238,7 +240,8 @@ class Locks:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[LockWaiter]:
-        """Return the waiters of the lock in their order: those behind the ticket `after`."""
+        """Return up to `limit` waiters of a lock in queue order, starting after the ticket
+        `after`."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -263,7 +266,8 @@ class Locks:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[LockInfo]:
-        """Return locks in order of their names: those behind the name `after`."""
+        """Return up to `limit` locks whose names start with `prefix`, sorted by name and starting
+        after the name `after`."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -289,12 +293,14 @@ class Locks:
         wait_ms: int = 30_000,
         timeout_ms: int | None = None,
     ) -> AsyncIterator[LockGrant]:
-        """Hold the lock in an `async with` block. With `ttl_ms`, the client refreshes it meanwhile.
-        Raises LockNotAcquiredError when the lock was not free within `wait_ms`.
+        """Hold a lock for the duration of an `async with` block. With `ttl_ms`, the client
+        refreshes the lock automatically. Raises LockNotAcquiredError if it cannot be acquired
+        within `wait_ms`.
 
-        The block is not interrupted when the lock is lost: look at `grant.lost`, and show
-        `grant.fencing_token` to what the lock protects. The lock is released on exit, also after a
-        cancellation."""
+        Losing the lock does not interrupt the block, so check `grant.lost` and pass
+        `grant.fencing_token` to the protected resource. The lock is released on exit, including on
+        cancellation.
+        """
         grant = await self.acquire(
             name, holder=holder, ttl_ms=ttl_ms, wait_ms=wait_ms, timeout_ms=timeout_ms
         )

@@ -1,4 +1,4 @@
-"""The events in the output of a task, as readers see them."""
+"""The events of a task's output stream."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from coord.client.types import TaskState
 
 
 class OutputChunk(NamedTuple):
-    """A chunk, as the handler has emitted it: text, bytes, or any JSON value. `number` counts the
-    chunks of one attempt from 1. `fencing_token` names the attempt."""
+    """A chunk emitted by the handler: text, bytes or any JSON value. `fencing_token` identifies the
+    attempt, and `number` counts that attempt's chunks from 1."""
 
     value: Any
     fencing_token: int
@@ -17,19 +17,19 @@ class OutputChunk(NamedTuple):
 
 
 class OutputReset(NamedTuple):
-    """The beginning of another attempt: the output so far is void."""
+    """Marks the start of a new attempt. Discard the output received so far."""
 
     fencing_token: int
 
 
 class OutputGap(NamedTuple):
-    """A place where so many chunks are missing; None if nobody knows whether there were any."""
+    """Marks missing chunks. The count is None if it is unknown whether any were lost."""
 
     missing: int | None
 
 
 class OutputEnd(NamedTuple):
-    """The end of the task. `error` says why it did not complete."""
+    """Marks the end of the task. `error` explains why it did not complete, if it did not."""
 
     state: TaskState
     error: str

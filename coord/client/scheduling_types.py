@@ -1,4 +1,4 @@
-"""The types of scheduling that users of the client see: limits, workers, and what holds tasks."""
+"""Types for scheduling: limits, workers, and the reasons why tasks are blocked."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ def _set_fields(frozen: object, **values: int) -> None:
 
 @dataclass(frozen=True, slots=True, init=False)
 class Rate:
-    """A rate: `count` in every `period_ms`, evenly spread. `burst` is how much may come at once; 0
-    means what the rate allows in a tenth of a second, and at least 1."""
+    """A rate limit of `count` per `period_ms`, spread evenly. `burst` is the most that may start at
+    the same moment; 0 means 100 ms worth of the rate, and at least 1."""
 
     count: int
     period_ms: int = 1_000
@@ -28,9 +28,9 @@ class Rate:
 
 @dataclass(frozen=True, slots=True)
 class Charges:
-    """The running totals of one lease, by the names of limits. `new` is what no other run of the
-    handler repeats, such as charges inside steps. `replayed` is what the handler charges again
-    whenever it restarts: it counts once for each attempt."""
+    """The running totals spent under one lease, by limit name. `new` holds charges that a replay
+    does not repeat, such as those inside steps. `replayed` holds charges that the handler repeats
+    on every restart, which count once per attempt."""
 
     new: Mapping[str, int]
     replayed: Mapping[str, int]
@@ -38,8 +38,8 @@ class Charges:
 
 @dataclass(frozen=True, slots=True, init=False)
 class Budget:
-    """An amount that may be spent in every period of wall time, in whole units of your choice. 0 as
-    the period means that the amount is for ever."""
+    """The amount that may be spent per period of wall-clock time, in whole units of your choice.
+    With a period of 0, the budget never resets."""
 
     amount: int
     period_ms: int = 0
@@ -50,9 +50,9 @@ class Budget:
 
 @dataclass(frozen=True, slots=True, init=False)
 class Breaker:
-    """A circuit breaker. It opens for `open_ms` when `failures_permille` (thousandths) of at least
-    `min_calls` calls in the last `window_ms` have failed. Then one task tries whether things are
-    better."""
+    """Circuit breaker settings. The breaker opens for `open_ms` when the last `window_ms` had at
+    least `min_calls` calls and `failures_permille` thousandths of them failed. It then lets one
+    task through as a probe."""
 
     failures_permille: int
     min_calls: int
@@ -77,29 +77,29 @@ class Breaker:
 
 @dataclass(frozen=True, slots=True)
 class LimitInfo:
-    """A named limit as the cluster knows it. A part that is None does not limit anything."""
+    """The settings and current state of a named limit. A part that is None is not limited."""
 
     name: str
     slots: int | None
-    in_use: int  # what running tasks have of it
+    in_use: int  # units held by running tasks
     rate: Rate | None
     budget: Budget | None
-    spent: int  # of the budget, in this period
+    spent: int  # budget spent in the current period
     breaker: Breaker | None
     breaker_state: str  # closed, open or half_open; empty without a breaker
-    paused_ms: int  # until the pause is over
-    opens_in_ms: int  # until a task of cost 1 may begin, as far as time decides
-    by: str = ""  # a label of tasks: each of its values has a limit of its own, which is a key
-    keys_in_use: int = 0  # keys that running tasks have
-    changing: bool = False  # tasks are being given other keys, and nothing begins meanwhile
+    paused_ms: int  # time left in the pause
+    opens_in_ms: int  # time-based delay before a task of cost 1 may start
+    by: str = ""  # a task label; the limit applies separately to each of its values (keys)
+    keys_in_use: int = 0  # keys held by running tasks
+    changing: bool = False  # tasks are being rekeyed, and none start until that finishes
 
 
 @dataclass(frozen=True, slots=True)
 class LimitKey:
-    """One key of a limit: a value of the label that the limit goes by. The other fields are as in
-    `LimitInfo`."""
+    """The state of a limit for one value of its `by` label. See `LimitInfo` for the other
+    fields."""
 
-    key: str  # empty: tasks without the label
+    key: str  # empty for tasks without the label
     in_use: int
     spent: int
     breaker_state: str
@@ -109,18 +109,18 @@ class LimitKey:
 
 @dataclass(frozen=True, slots=True)
 class Blocker:
-    """A reason why ready tasks are not handed out. `kind` is placement, limit, rate, budget,
-    breaker, pause, concurrency or order. `since_ms` is in cluster time."""
+    """A reason why ready tasks cannot start. `kind` is placement, limit, rate, budget, breaker,
+    pause, concurrency or order. `since_ms` is in cluster time."""
 
     kind: str
     name: str  # of the label, resource, limit, key or queue
     since_ms: int
-    unblocks_when: str  # in words
+    unblocks_when: str  # human-readable
 
 
 @dataclass(frozen=True, slots=True)
 class ResourceInfo:
-    """A resource of a worker. More than the total is used if the worker offers less than before."""
+    """A worker's resource. Usage can exceed the total if the worker has reduced its offer."""
 
     total: int
     used: int
@@ -128,7 +128,7 @@ class ResourceInfo:
 
 @dataclass(frozen=True, slots=True)
 class WorkerInfo:
-    """A worker and its offer. No `types` means that it handles all types."""
+    """A worker and what it offers. Empty `types` means that it handles all task types."""
 
     session_id: int
     name: str
@@ -138,14 +138,14 @@ class WorkerInfo:
     resources: Mapping[str, ResourceInfo] = field(default_factory=dict)
     slots: int = 0
     busy: int = 0
-    stuck: tuple[str, ...] = ()  # tasks whose handlers do not end although they were told to
+    stuck: tuple[str, ...] = ()  # tasks whose handlers ignore cancellation
     draining: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class QueueForWorker:
-    """The ready tasks of a queue, as one worker sees them. `takeable` is how many of them it could
-    take now."""
+    """A queue's ready tasks from one worker's perspective. `takeable` is how many of them the
+    worker could claim now."""
 
     queue: str
     ready: int
@@ -155,26 +155,26 @@ class QueueForWorker:
 
 @dataclass(frozen=True, slots=True)
 class QueueStats:
-    """The load of a queue and of its workers. The figures of started tasks are those of the last
-    `window_ms`, as far as the node that answers has seen."""
+    """The load on a queue and its workers. Figures for started tasks cover the last `window_ms`, as
+    observed by the responding node."""
 
     queue: str
     ready: int
     running: int
-    backlog_age_ms: int  # of the longest waiting ready task
+    backlog_age_ms: int  # how long the oldest ready task has waited
     started: int
-    start_p50_ms: int  # half of them were handed out within this time after they became ready
+    start_p50_ms: int  # median time from ready to claimed
     start_p99_ms: int
     window_ms: int
     workers: int
-    slots: int  # of all workers together
-    wanted_slots: int  # what would run at once with enough workers
+    slots: int  # total across all workers
+    wanted_slots: int  # tasks that would run concurrently with enough workers
     wanted_workers: int
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerExplanation:
-    """The explanation why a worker is given nothing: one sentence, and each of its queues."""
+    """Why a worker receives no tasks: a one-sentence summary, and details for each queue."""
 
     summary: str
     queues: tuple[QueueForWorker, ...]

@@ -1,4 +1,4 @@
-"""The sessions that the cluster knows."""
+"""Client and worker sessions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LIST_SESSIONS = ClientMethod(
 
 
 class Sessions:
-    """Look at sessions, and end them."""
+    """List, renew and close sessions."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -31,8 +31,8 @@ class Sessions:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[SessionInfo]:
-        """Return sessions of a kind ("client", "worker"; empty = all) in order of their ids: those
-        behind the id `after`."""
+        """Return up to `limit` sessions sorted by ID, starting after the ID `after`. `kind` filters
+        them to "client" or "worker"."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -49,15 +49,14 @@ class Sessions:
                 return found
 
     async def keep_alive(self, session_id: int, *, timeout_ms: int | None = None) -> int:
-        """Extend any session to now + its TTL, and return the TTL. A client does this for its own
-        session by itself. Raises SessionExpiredError when the session is over."""
+        """Restart the TTL of any session, and return the TTL. A client renews its own session
+        automatically. Raises SessionExpiredError if the session has ended."""
         request = pb.KeepAliveRequest(session_id=session_id)
         return (await self._core.read(KEEP_ALIVE, request, timeout_ms)).ttl_ms
 
     async def close(self, session_id: int, *, timeout_ms: int | None = None) -> None:
-        """End any session now, for example that of a stuck worker. Its locks are released, and its
-        tasks go back to their queues. Raises SessionExpiredError when the session is over
-        already."""
+        """Close any session immediately, such as a stuck worker's. Its locks are released and its
+        tasks are requeued. Raises SessionExpiredError if the session has already ended."""
         await self._core.read(
             CLOSE_SESSION, pb.CloseSessionRequest(session_id=session_id), timeout_ms
         )

@@ -1,4 +1,4 @@
-"""Workers: what this one offers to tasks, and what the others do."""
+"""Worker capabilities, draining and diagnostics."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ PAGE_WORKERS: Final = 1_000
 
 
 class Workers:
-    """The workers of the cluster, by the ids of their sessions."""
+    """Inspect and manage workers, which are identified by their session IDs."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -51,13 +51,14 @@ class Workers:
         version: str = "",
         timeout_ms: int | None = None,
     ) -> None:
-        """Declare as a whole what this client offers to the tasks that it claims: the types that it
-        handles (none: all), its labels, and its resources in whole units. It is handed only tasks
-        that this is enough for; those that it has are left alone. When the client has to open
-        another session, it declares the same again before it claims anything. With the `version`
-        of its application, it also gets the tasks that are pinned to that version.
+        """Declare this client's capabilities as a worker, replacing any earlier offer: the task
+        `types` that it handles (default: all), its `labels`, and its `resources` in whole units.
+        With `version`, it also receives tasks pinned to that application version.
 
-        Raises FailedPreconditionError (LEVEL_TOO_LOW) below feature level 3."""
+        The client then receives only tasks that match the offer. Tasks that it already holds are
+        not affected. If it has to open a new session, it repeats the offer before claiming
+        anything.
+        """
         offer = WorkerOffer(tuple(types), dict(labels or {}), dict(resources or {}), slots, version)
         deadline = self._core.deadline(timeout_ms)
         async with self._in_turn:
@@ -74,18 +75,18 @@ class Workers:
             return
 
     async def drain(self, session_id: int, *, timeout_ms: int | None = None) -> None:
-        """Hand a worker nothing more. It keeps the tasks that it has. Raises SessionExpiredError
-        when there is no such worker."""
+        """Stop assigning tasks to a worker. It keeps the tasks that it holds. Raises
+        SessionExpiredError if the worker does not exist."""
         await self._drain(session_id, True, timeout_ms)
 
     async def resume(self, session_id: int, *, timeout_ms: int | None = None) -> None:
-        """Let a drained worker take part again."""
+        """Resume assigning tasks to a drained worker."""
         await self._drain(session_id, False, timeout_ms)
 
     async def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[WorkerInfo]:
-        """Return all workers, in order of their sessions."""
+        """Return all workers, sorted by session ID."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -102,8 +103,8 @@ class Workers:
     async def explain(
         self, session_id: int, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> WorkerExplanation:
-        """Explain why a worker is given nothing: for each of its queues, what holds the ready
-        tasks."""
+        """Explain why a worker receives no tasks, by listing what blocks the ready tasks in each of
+        its queues."""
         request = pb.ExplainWorkerRequest(session_id=session_id)
         reply = await self._core.read(EXPLAIN_WORKER, request, timeout_ms, stale=stale)
         return WorkerExplanation(

@@ -1,4 +1,4 @@
-"""The types of workflows that users of the client see."""
+"""Types for workflows."""
 
 from __future__ import annotations
 
@@ -14,15 +14,15 @@ FactValue = str | int | float | bool  # attributes cannot be floats
 
 
 class Between(NamedTuple):
-    """The values of an attribute from `low` up to `high`, which is not one of them. Both are whole
-    numbers, or texts, and None leaves a side open."""
+    """A range of attribute values from `low` up to but excluding `high`. The bounds are both
+    integers or both strings; None means unbounded."""
 
     low: int | str | None = None
     high: int | str | None = None
 
 
 class WorkflowState(IntEnum):
-    """The state of a workflow. The numbers are those of coord.v1.WorkflowState."""
+    """The state of a workflow. The values match coord.v1.WorkflowState."""
 
     UNKNOWN = 0
     RUNNING = 1
@@ -42,7 +42,7 @@ class WorkflowState(IntEnum):
 
     @property
     def finished(self) -> bool:
-        """True if the workflow has ended."""
+        """True if the workflow has finished."""
         return self >= WorkflowState.COMPLETED
 
     @classmethod
@@ -51,7 +51,7 @@ class WorkflowState(IntEnum):
 
 
 class NodeState(IntEnum):
-    """The state of a node. The numbers are those of coord.v1.NodeState."""
+    """The state of a workflow node. The values match coord.v1.NodeState."""
 
     UNKNOWN = 0
     BLOCKED = 1
@@ -72,7 +72,7 @@ class NodeState(IntEnum):
 
     @property
     def may_run(self) -> bool:
-        """True if the node has not ended."""
+        """True if the node has not finished."""
         return self in {NodeState.BLOCKED, NodeState.OPEN}
 
     @classmethod
@@ -81,7 +81,7 @@ class NodeState(IntEnum):
 
 
 class WorkflowEdge(NamedTuple):
-    """A node that another one comes after. `on` is the end that counts: success, failure, done or
+    """A dependency on an upstream node. `on` is the required outcome: success, failure, done or
     skipped."""
 
     node: str
@@ -90,11 +90,11 @@ class WorkflowEdge(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class WorkflowNode:
-    """A node of a workflow. `total`, `done`, `failed` and `live` count the items of a map."""
+    """A node of a workflow. For a map, `total`, `done`, `failed` and `live` count its items."""
 
     name: str
     state: NodeState
-    task_ids: tuple[str, ...] = ()  # the latest ones, at most 100
+    task_ids: tuple[str, ...] = ()  # the most recent 100 at most
     attempts: int = 0
     facts: Mapping[str, FactValue] = field(default_factory=dict)
     error: str = ""
@@ -102,15 +102,14 @@ class WorkflowNode:
     done: int = 0
     failed: int = 0
     live: int = 0
-    workflow_id: str = ""  # of the workflow that this node waits for
-    iteration: int = 0  # of a loop
+    workflow_id: str = ""  # the child workflow that this node waits for
+    iteration: int = 0  # the current iteration of a loop
     after: tuple[WorkflowEdge, ...] = ()
-    join: int = 0  # how many of these must hold; 0: all
+    join: int = 0  # how many dependencies must be satisfied; 0 means all
     kind: str = "task"  # or map, loop, approve, wait, workflow, handler
-    added_by: str = ""  # the node whose task has added it
-    asks: int = 0  # dead tasks about which somebody has to decide
-    # Of an approval: who has decided, whether they approve, how many must do so, and what they are
-    # asked.
+    added_by: str = ""  # the node whose task added this one
+    asks: int = 0  # dead tasks that await a decision
+    # For an approval: each person's decision, the number of approvals required, and the question.
     decisions: Mapping[str, bool] = field(default_factory=dict)
     quorum: int = 0
     question: str = ""
@@ -118,16 +117,16 @@ class WorkflowNode:
 
 @dataclass(frozen=True, slots=True)
 class Workflow:
-    """A workflow as the cluster knows it. What is listed has no `nodes` and no `result`."""
+    """A workflow and its current state. Listings omit `nodes` and `result`."""
 
     workflow_id: str
-    name: str  # of its definition
+    name: str  # the name of its definition
     digest: str
     state: WorkflowState
     nodes: tuple[WorkflowNode, ...]
     result: bytes
-    has_results: bool  # a list of them, however long, and no single one: see `Workflows.results`
-    output: str  # the node whose result is that of the workflow
+    has_results: bool  # it yields a list of results instead of one; see `Workflows.results`
+    output: str  # the node that provides the workflow's result
     error: str
     started_unix_ms: int
     ended_unix_ms: int
@@ -139,18 +138,18 @@ class Workflow:
     mod_revision: int
     node_count: int
     nodes_ended: int
-    handlers: tuple[WorkflowNode, ...] = ()  # on_failure and on_exit, once it has ended
+    handlers: tuple[WorkflowNode, ...] = ()  # on_failure and on_exit, once it has finished
     concurrency_key: str = ""
     fairness_key: str = ""
-    queued: bool = False  # it waits for its turn at the concurrency key
-    blocks_key: bool = False  # it has failed, and keeps the workflows with its key waiting
-    version: str = ""  # of the application, if it is pinned to one
-    no_result: str = ""  # why it has none although it is completed: its output did not succeed
-    input: bytes = b""  # what it was started with; only `Workflows.get` fills this in
-    forked_from: str = ""  # of a fork: the id of its source
-    forked_at: str = ""  # and the node
-    resumes: int = 0  # how often it was resumed after it had ended
-    stuck: str = ""  # the exhausted budget or the parked task that it waits for, in words
+    queued: bool = False  # waiting for its concurrency key
+    blocks_key: bool = False  # it failed, and blocks other workflows with its key
+    version: str = ""  # the application version that it is pinned to, if any
+    no_result: str = ""  # set if it completed but its output node did not succeed; says why
+    input: bytes = b""  # its input; set only by `Workflows.get`
+    forked_from: str = ""  # for a fork, the ID of the source workflow
+    forked_at: str = ""  # for a fork, the node at which it was forked
+    resumes: int = 0  # how many times it was resumed after ending
+    stuck: str = ""  # describes the exhausted budget or parked task that blocks it
 
     @property
     def finished(self) -> bool:
@@ -158,11 +157,11 @@ class Workflow:
 
     @property
     def cleaned_up(self) -> bool:
-        """True if the workflow has ended and its handlers have finished, successfully or not."""
+        """True if the workflow and its handlers have finished, whether or not they succeeded."""
         return self.finished and not any(one.state.may_run for one in self.handlers)
 
     def node(self, name: str) -> WorkflowNode:
-        """Return a node by its name. Raises KeyError if there is none."""
+        """Return the node with this name. Raises KeyError if it does not exist."""
         for node in self.nodes:
             if node.name == name:
                 return node
@@ -171,30 +170,31 @@ class Workflow:
 
 @dataclass(frozen=True, slots=True)
 class PendingDecision:
-    """A node that waits for a person. `kind` is "approval", which `Workflows.decide` answers, or
-    "dead_task", which takes `retry`, `skip` or `complete`."""
+    """A node that needs a human decision. `kind` is "approval", answered with `Workflows.decide`,
+    or "dead_task", resolved with `retry`, `skip` or `complete`."""
 
     workflow_id: str
-    name: str  # of the definition
+    name: str  # the name of the definition
     node: str
     kind: str
-    question: str  # of a dead task: its error
+    question: str  # for a dead task, its error
     since_unix_ms: int
-    due_unix_ms: int  # when an approval times out; 0: never
+    due_unix_ms: int  # when an approval times out; 0 means never
     roles: tuple[str, ...]
     quorum: int
     approved_by: tuple[str, ...]
 
 
 class StartedWorkflow(NamedTuple):
-    """A workflow that was started. `existed`: the same one was started before under this id."""
+    """A started workflow. `existed` is true if the same workflow was already started with this
+    ID."""
 
     workflow_id: str
     existed: bool
 
 
 class StoredDefinition(NamedTuple):
-    """A definition that was stored. `version` counts the definitions of this name, from 1."""
+    """A stored definition. `version` numbers the definitions with this name, starting at 1."""
 
     digest: str
     version: int
@@ -202,8 +202,8 @@ class StoredDefinition(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class DefinitionInfo:
-    """A stored definition. `running` is the number of workflows that were started with it and are
-    still kept. `definition` is missing in lists."""
+    """A stored definition and its usage. `running` counts the retained workflows that were started
+    with it. Listings omit `definition`."""
 
     name: str
     version: int
@@ -215,8 +215,8 @@ class DefinitionInfo:
 
 @dataclass(frozen=True, slots=True)
 class WorkflowEvent:
-    """An event in the history of a workflow. `actor` is the user or the worker, and `token` the
-    fencing token of the worker's lease."""
+    """An event in a workflow's history. `actor` is the user or worker that caused it, and `token`
+    is the fencing token of the worker's lease."""
 
     number: int
     revision: int
@@ -229,7 +229,7 @@ class WorkflowEvent:
 
 
 class NodeReason(NamedTuple):
-    """Why a node is not done. `waits_for` are the nodes that have to end before."""
+    """Why a node has not finished. `waits_for` lists the nodes that must finish first."""
 
     node: str
     state: NodeState
@@ -239,7 +239,7 @@ class NodeReason(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class WorkflowExplanation:
-    """The explanation of a workflow: one sentence, and each node that waits for something."""
+    """What a workflow is waiting for: a one-sentence summary, and details for each waiting node."""
 
     state: WorkflowState
     summary: str

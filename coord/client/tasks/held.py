@@ -1,5 +1,4 @@
-"""The calls about tasks that are held. Calls of one kind that are made at the same time travel
-together."""
+"""Operations on claimed tasks. Concurrent calls of the same kind are batched."""
 
 from __future__ import annotations
 
@@ -33,8 +32,9 @@ class Write(Protocol):
 
 
 class HeldTasks:
-    """Keep, commit and give back what was claimed. Every method takes `timeout_ms` (default: the
-    client's) and raises CoordError; the error tells whether the operation may have happened."""
+    """Renew, complete, fail and release claimed tasks. Every method accepts `timeout_ms`, which
+    defaults to the client's. Failures raise CoordError, which indicates whether the operation may
+    have taken effect."""
 
     def __init__(self, core: ClientContext, write: Write) -> None:
         self._core = core
@@ -47,8 +47,8 @@ class HeldTasks:
     async def heartbeat(
         self, items: Sequence[HeartbeatItem], *, timeout_ms: int | None = None
     ) -> list[ItemResult]:
-        """Renew leases, store checkpoints, report progress. Returns one result for each item, in
-        order. Raises only when the call itself fails."""
+        """Renew leases, store checkpoints and report progress. Returns one result per item, in
+        order, and raises only if the whole request fails."""
         messages = [
             pb.HeartbeatItem(
                 task_id=item.task_id,
@@ -69,10 +69,13 @@ class HeldTasks:
         commit: Commit | None = None,
         timeout_ms: int | None = None,
     ) -> ItemResult:
-        """Commit the result. Raises StaleFencingTokenError when somebody else has the lease by now,
-        or nobody. `charges` is what the attempt has spent of budgets, by the names of the limits;
-        without it, a budget is charged the cost that the task was submitted with. `commit` is what
-        a task of a workflow leaves to others; if it is refused, the task is still held."""
+        """Complete a task and commit its result. Raises StaleFencingTokenError if the caller no
+        longer holds the lease.
+
+        `charges` maps limit names to what the attempt spent. Without it, each budget is charged the
+        cost declared at submission. `commit` carries what a workflow task passes on to other nodes;
+        if it is rejected, the caller still holds the task.
+        """
         message = pb.CompleteItem(
             task_id=task.task_id,
             fencing_token=task.fencing_token,
@@ -93,17 +96,18 @@ class HeldTasks:
         journal_length: int | None = None,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
-        """Wait on behalf of the handler of a task: for one of these signals, or only for a time.
-        `agentnode` does this (`ctx.wait`, `ctx.sleep`).
+        """Suspend a task until one of `signals` arrives or `wait_ms` elapses. `agentnode` calls
+        this for `ctx.wait` and `ctx.sleep`.
 
-        Returns the entry of the journal that says how the wait under this key has ended. None means
-        that it goes on: the caller does not hold the task any more, and whoever gets it next makes
-        the same call. `wait_ms` None is without end, and 0 only looks. With `keep_concurrency`, no
-        other task gets the concurrency key of this one meanwhile.
+        If the wait identified by `key` has ended, returns the journal entry with its outcome.
+        Otherwise returns None: the task is suspended, the caller no longer holds it, and the next
+        worker to claim it repeats the call. A `wait_ms` of None waits indefinitely, and 0 only
+        polls. With `keep_concurrency`, the task keeps its concurrency key while it is suspended.
 
-        A handler that waits for several things passes an empty key and the `journal_length` that it
-        has seen (feature level 8). Any signal or the timeout then resumes the task, and nothing is
-        recorded. If the journal has grown, the call returns its last entry instead."""
+        To wait for several things, pass an empty key and the `journal_length` that the handler has
+        seen. Any signal or the timeout then resumes the task, and nothing is recorded. If the
+        journal has grown, the call returns its last entry instead.
+        """
 
         def build(header: common_pb2.RequestHeader) -> wait_pb2.SuspendRequest:
             return wait_pb2.SuspendRequest(
@@ -126,8 +130,8 @@ class HeldTasks:
         *,
         timeout_ms: int | None = None,
     ) -> list[ItemResult]:
-        """Commit results. Returns one result for each item, in order. Raises only when the call
-        itself fails."""
+        """Complete several tasks. Returns one result per item, in order, and raises only if the
+        whole request fails."""
         messages = [
             pb.CompleteItem(task_id=task.task_id, fencing_token=task.fencing_token, result=result)
             for task, result in items
@@ -146,11 +150,13 @@ class HeldTasks:
         fault: bool = False,
         timeout_ms: int | None = None,
     ) -> ItemResult:
-        """Report a failed attempt. If it is not `retryable`, the task is dead at once. An
-        `error_class` says so too, and more; `retryable` is not looked at then. `retry_after_ms`
-        overrides the backoff. `charges` are as for `complete`. `fault` says that the service which
-        the limits of the task protect has failed or is overloaded: their circuit breakers count it.
-        The `state` of the result tells what became of the task."""
+        """Report a failed attempt. The `state` of the result shows what happened to the task.
+
+        With `retryable=False`, the task is dead immediately. `error_class` classifies the failure
+        more precisely and overrides `retryable`. `retry_after_ms` overrides the backoff. Set
+        `fault` if the service protected by the task's limits failed or is overloaded, so that their
+        circuit breakers count it. `charges` works as in `complete`.
+        """
         number: Any = int(error_class or 0)
         message = pb.FailItem(
             task_id=task.task_id,
@@ -173,9 +179,12 @@ class HeldTasks:
         rejected_by: str = "",
         timeout_ms: int | None = None,
     ) -> ItemResult:
-        """Give the task back without counting the attempt. The `reason` is for people; `explain`
-        shows it until the task is claimed again. `rejected_by` parks a task whose payload does not
-        fit: it is a fingerprint of the worker's code, and the task waits for other code."""
+        """Return a task to its queue without counting the attempt. `explain` shows `reason` until
+        the task is claimed again.
+
+        To park a task whose payload the worker cannot accept, set `rejected_by` to a fingerprint of
+        the worker's code. The task then waits for a worker with different code.
+        """
         message = pb.ReleaseItem(
             task_id=task.task_id,
             fencing_token=task.fencing_token,

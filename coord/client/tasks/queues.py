@@ -1,4 +1,4 @@
-"""Queues: their tasks by state, their quotas, pause and resume."""
+"""Queue statistics, settings, pausing and deletion."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ PAGE_QUEUES = 1_000
 
 
 class Queues:
-    """The queues in which tasks wait. A queue exists from its first task on."""
+    """Inspect and manage task queues. A queue is created when its first task is submitted."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -40,7 +40,7 @@ class Queues:
     async def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[QueueInfo]:
-        """Return all queues, in order of their names."""
+        """Return all queues, sorted by name."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -57,7 +57,7 @@ class Queues:
     async def get(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> QueueInfo:
-        """Return a queue. Raises NotFoundError when there is none with this name."""
+        """Return a queue. Raises NotFoundError if it does not exist."""
         request = pb.ListQueuesRequest(queue=queue)
         reply = await self._core.read(LIST_QUEUES, request, timeout_ms, stale=stale)
         for info in reply.queues:
@@ -68,18 +68,18 @@ class Queues:
     async def stats(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> QueueStats:
-        """Return how far the workers of a queue keep up with it, and how many it could use. Raises
-        NotFoundError when there is no such queue."""
+        """Return how well a queue's workers are keeping up, and how many slots it could use. Raises
+        NotFoundError if the queue does not exist."""
         request = pb.QueueStatsRequest(queue=queue)
         found = await self._core.read(QUEUE_STATS, request, timeout_ms, stale=stale)
         return QueueStats(**{one.name: getattr(found, one.name) for one in fields(QueueStats)})
 
     async def pause(self, queue: str, *, timeout_ms: int | None = None) -> None:
-        """Pause a queue: it accepts tasks, and hands out none until it is resumed."""
+        """Pause a queue. It still accepts tasks, but none can be claimed until it is resumed."""
         await self._pause(queue, True, timeout_ms)
 
     async def resume(self, queue: str, *, timeout_ms: int | None = None) -> None:
-        """Resume a queue: it hands out tasks again."""
+        """Resume a paused queue."""
         await self._pause(queue, False, timeout_ms)
 
     async def configure(
@@ -99,17 +99,18 @@ class Queues:
         placement_seed: int | None = None,
         timeout_ms: int | None = None,
     ) -> None:
-        """Set what is given, and leave the rest as it is. A quota of 0 means none, and 0 retries a
-        minute mean any number. `weights` are the shares of tenants, by their fairness keys; a
-        tenant without one has 1. A queue that does not exist is made.
+        """Update the given settings of a queue, creating the queue if needed. For the quotas and
+        `retries_per_minute`, 0 means unlimited. `weights` maps fairness keys to tenant shares; the
+        default weight is 1.
 
-        `order`, `ageing_ms` and `speeds` also hold for the tasks that are ready already.
-        `ageing_ms` is how much waiting is worth one level of priority; 0 means that priority comes
-        first. The order `COST` tells the given speeds of workers apart, at most 8; the speed of a
-        worker is its label "speed".
+        `order`, `ageing_ms` and `speeds` also apply to tasks that are already ready. `ageing_ms` is
+        the waiting time that equals one priority level; with 0, priority always wins. `speeds`
+        lists up to 8 worker speeds for the `COST` order to distinguish. A worker's speed is its
+        "speed" label.
 
-        `placement` chooses between workers that wait. `placement_seed` is for the policy `RANDOM`:
-        with the same seed, the same tasks go to the same workers."""
+        `placement` chooses among waiting workers. `placement_seed` seeds the `RANDOM` policy: the
+        same seed assigns the same tasks to the same workers.
+        """
 
         def build(header: common_pb2.RequestHeader) -> pb.SetQueueRequest:
             number: Any = int(policy or 0)
@@ -137,11 +138,13 @@ class Queues:
     async def delete(
         self, queue: str, *, force: bool = False, timeout_ms: int | None = None
     ) -> int:
-        """Delete a queue with all that it keeps, and return how many tasks that were. `timeout_ms`
-        bounds each of the steps that this takes.
+        """Delete a queue and all of its tasks, and return the number of tasks deleted. `timeout_ms`
+        applies to each underlying request. If the deletion is interrupted, call this again to
+        resume it.
 
-        Raises FailedPreconditionError (QUEUE_NOT_EMPTY) if the queue has unfinished tasks, unless
-        `force` cancels them. An interrupted delete goes on when it is repeated."""
+        Raises FailedPreconditionError (QUEUE_NOT_EMPTY) if the queue has unfinished tasks. Pass
+        `force` to cancel them instead.
+        """
 
         def build(header: common_pb2.RequestHeader) -> pb.DeleteQueueRequest:
             return pb.DeleteQueueRequest(header=header, queue=queue, force=force)

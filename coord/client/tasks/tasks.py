@@ -65,8 +65,9 @@ _Submits = Batcher[pb.TaskSpec, SubmittedTask]
 
 
 class Tasks(HeldTasks):
-    """Submit, claim, commit and look at tasks. Every method takes `timeout_ms` (default: the
-    client's) and raises CoordError; the error tells whether the operation may have happened."""
+    """Submit, claim, complete and inspect tasks. Every method accepts `timeout_ms`, which defaults
+    to the client's. Failures raise CoordError, which indicates whether the operation may have taken
+    effect."""
 
     def __init__(self, core: ClientContext) -> None:
         super().__init__(core, core.writer.write)
@@ -90,9 +91,12 @@ class Tasks(HeldTasks):
         timeout_ms: int | None = None,
         **options: Unpack[TaskOptions],
     ) -> SubmittedTask:
-        """Submit one task; see TaskSpec for the fields. With `refuse_infeasible`, the call raises
-        FailedPreconditionError (INFEASIBLE) if no connected worker could ever take the task, or if
-        a limit is too small for it; otherwise it would wait."""
+        """Submit a task. See `TaskSpec` for the options.
+
+        By default, a task waits even if no connected worker could ever run it or a limit is too
+        small for it. With `refuse_infeasible`, the call raises FailedPreconditionError (INFEASIBLE)
+        instead.
+        """
         message = task_message(queue, payload, options)
         deadline = self._core.deadline(timeout_ms)
         submits = self._strict_submits if refuse_infeasible else self._submits
@@ -107,11 +111,14 @@ class Tasks(HeldTasks):
         version: str = "",
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
-        """Submit tasks, in order. Up to 1000 tasks of 4 MiB together are accepted as a whole or not
-        at all. More are sent in several such groups; after an error, the groups before it stay
-        accepted. `refuse_infeasible` is as for `submit`. With a `parent`, which the caller must
-        hold, the tasks become its children. They are pinned to the submitter's `version`, unless
-        their parent or a deployment's shares choose another."""
+        """Submit several tasks in order. A batch of up to 1,000 tasks and 4 MiB is accepted
+        atomically. Larger submissions are split into batches; if one fails, the earlier batches
+        remain submitted.
+
+        `refuse_infeasible` works as in `submit`. With `parent`, a task that the caller holds, the
+        tasks become its children. They are pinned to the submitter's `version`, unless their parent
+        or a deployment's shares select another.
+        """
         deadline = self._core.deadline(timeout_ms)
         specs = [spec_message(task) for task in tasks]
         submits = self._strict_submits if refuse_infeasible else self._submits
@@ -132,10 +139,12 @@ class Tasks(HeldTasks):
         refuse_infeasible: bool = False,
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
-        """Submit 2 to 128 tasks of which all begin at the same moment, on as many free slots, or
-        none does. They go to one queue and may differ in `payload`, `idempotency_key` and `labels`
-        only. With `refuse_infeasible`, the call raises FailedPreconditionError (INFEASIBLE) if the
-        connected workers do not have so many slots; otherwise the tasks would wait."""
+        """Submit a gang of 2 to 128 tasks, which start together once there is a free slot for each.
+        They must share a queue, and may differ only in `payload`, `idempotency_key` and `labels`.
+
+        With `refuse_infeasible`, the call raises FailedPreconditionError (INFEASIBLE) if the
+        connected workers have too few slots. Otherwise the gang waits.
+        """
 
         def build(header: common_pb2.RequestHeader) -> pb.SubmitRequest:
             return pb.SubmitRequest(
@@ -157,11 +166,12 @@ class Tasks(HeldTasks):
         worker: str = "",
         timeout_ms: int | None = None,
     ) -> builtins.list[ClaimedTask]:
-        """Take up to `max_tasks` tasks under a lease, waiting up to `wait_ms` for the first.
-        Returns none when there was none. `timeout_ms` counts on top of `wait_ms`.
+        """Lease up to `max_tasks` tasks, waiting up to `wait_ms` for the first one. The result is
+        empty if none are available. `timeout_ms` is added to `wait_ms`.
 
-        A cancelled call loses no task: those already handed out are given back. Raises
-        SessionExpiredError when the session ended meanwhile; the next call opens another one."""
+        If the call is cancelled, any tasks that it already claimed are released. Raises
+        SessionExpiredError if the session ends during the call; the next call opens a new one.
+        """
         self._core.check_usable()
         if isinstance(queues, str):
             raise TypeError("queues is a sequence of names, not one name")
@@ -189,15 +199,16 @@ class Tasks(HeldTasks):
         on_trouble: Callable[[CoordError], object] | None = None,
         on_connected: Callable[[], object] | None = None,
     ) -> Work:
-        """Return a stream of tasks, never more at a time than there are `slots`:
+        """Return a stream that delivers up to `slots` tasks at a time:
 
             async with client.tasks.work(["emails"], slots=4) as work:
                 async for task in work:
                     await work.complete(task, b"...")
 
-        Completing a task and getting the next one costs one round trip. `on_lost` is called as soon
-        as the lease of a task is over, because the task was cancelled or the lease has expired, and
-        `on_ending` before that if its workflow is cancelled. See `Work`."""
+        Completing a task and receiving the next takes one round trip. `on_lost` is called as soon
+        as a task is cancelled or its lease expires. If the task's workflow is being cancelled,
+        `on_ending` is called first. See `Work`.
+        """
         self._core.check_usable()
         if isinstance(queues, str):
             raise TypeError("queues is a sequence of names, not one name")
@@ -216,7 +227,7 @@ class Tasks(HeldTasks):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Task:
-        """Return a task. Raises NotFoundError when it is not known, or no longer."""
+        """Return a task. Raises NotFoundError if it does not exist or was purged."""
         request = pb.GetTaskRequest(task_id=task_id, omit_payload=omit_payload)
         return task_from((await self._core.read(GET_TASK, request, timeout_ms, stale=stale)).task)
 
@@ -231,8 +242,8 @@ class Tasks(HeldTasks):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[Task]:
-        """Return tasks in order of submission: those behind the task id `after`. Empty filters mean
-        all."""
+        """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
+        empty filter matches all tasks."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -258,12 +269,13 @@ class Tasks(HeldTasks):
         omit_payload: bool = False,
         timeout_ms: int | None = None,
     ) -> builtins.list[Task]:
-        """Wait until every one of them is at an end, and return them in the given order. When the
-        time-out passes first, they are returned as they are: look at `finished`. Raises
-        NotFoundError when a task is not known.
+        """Wait for all of the tasks to finish, and return them in the given order. On timeout, they
+        are returned in their current state, so check `finished`. Raises NotFoundError if a task
+        does not exist.
 
-        There may be any number of tasks. The client asks for some at a time. When the waiting is
-        over, it fetches those it has not asked for yet, which takes additional time."""
+        You can pass any number of tasks, and the client requests them in batches. After a timeout
+        it still fetches the remaining batches, which takes additional time.
+        """
         waiting = Waiting(self._core, omit_payload, self._core.deadline(timeout_ms))
         found = {task.task_id: task for task in await waiting.run(list(dict.fromkeys(task_ids)))}
         return [found[task_id] for task_id in task_ids]
@@ -276,18 +288,17 @@ class Tasks(HeldTasks):
         omit_payload: bool = False,
         timeout_ms: int | None = None,
     ) -> AsyncGenerator[Task]:
-        """Yield each of the tasks once it has ended, in the order in which they end. Raises
-        DeadlineError when they have not all ended within `wait_ms` (default: any time), and
-        NotFoundError when a task is not known. `timeout_ms` is the time in which a node must
-        answer."""
+        """Yield the tasks as they finish. Raises DeadlineError if they have not all finished within
+        `wait_ms` (default: no limit), and NotFoundError if a task does not exist. `timeout_ms`
+        limits how long a node may take to respond."""
         ends = Ends(self._core, omit_payload, wait_ms, timeout_ms)
         async with aclosing(ends.run(list(dict.fromkeys(task_ids)))) as tasks:
             async for task in tasks:
                 yield task
 
     async def result(self, task_id: str, timeout_ms: int | None = None) -> bytes:
-        """Wait for the task's result. Raises TaskFailedError when the task ended dead or cancelled,
-        and DeadlineError when it has not ended in time."""
+        """Wait for a task's result and return it. Raises TaskFailedError if the task is dead or
+        cancelled, and DeadlineError on timeout."""
         (task,) = await self.wait([task_id], timeout_ms=timeout_ms)
         if task.finished:
             return result_of(task)
@@ -301,16 +312,19 @@ class Tasks(HeldTasks):
         after: OutputChunk | tuple[int, int] | None = None,
         timeout_ms: int | None = None,
     ) -> AsyncGenerator[OutputEvent]:
-        """Yield the output of a task as its handler emits it, and the end of the task at last:
+        """Yield a task's output as its handler emits it, followed by an OutputEnd:
 
             async for event in client.tasks.stream(task_id):
                 if isinstance(event, OutputChunk):
                     print(event.value, end="")
 
-        It begins with what the cluster still keeps, or behind the chunk `after`, which can also be
-        given as (fencing_token, number). An OutputGap shows where chunks are missing. After an
-        OutputReset, everything before it is void. Raises NotFoundError when the task is not known,
-        and CoordError after `timeout_ms` without contact to any node."""
+        The stream starts with the output that the cluster still retains. To resume, pass the last
+        chunk or its (fencing_token, number) as `after`. An OutputGap marks missing chunks, and an
+        OutputReset invalidates everything before it.
+
+        Raises NotFoundError if the task does not exist, and CoordError if no node can be reached
+        for `timeout_ms`.
+        """
         self._core.check_usable()
         position = (0, 0)
         if after is not None:
@@ -324,7 +338,8 @@ class Tasks(HeldTasks):
     async def cancel(
         self, task_id: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> TaskState:
-        """End the task, and return its state. A worker that holds it finds its token stale."""
+        """Cancel a task and return its state. If a worker holds the task, its fencing token becomes
+        stale."""
 
         def build(header: common_pb2.RequestHeader) -> pb.CancelTaskRequest:
             return pb.CancelTaskRequest(header=header, task_id=task_id, reason=reason)
@@ -332,7 +347,7 @@ class Tasks(HeldTasks):
         return TaskState((await self._core.write(CANCEL_TASK, build, timeout_ms)).state)
 
     async def retry(self, task_id: str, *, timeout_ms: int | None = None) -> TaskState:
-        """Put one dead or cancelled task back in its queue with fresh attempts."""
+        """Requeue a dead or cancelled task with a fresh set of attempts."""
 
         def build(header: common_pb2.RequestHeader) -> pb.RetryTaskRequest:
             return pb.RetryTaskRequest(header=header, task_id=task_id)
@@ -348,10 +363,10 @@ class Tasks(HeldTasks):
         idempotency_key: str = "",
         timeout_ms: int | None = None,
     ) -> SubmittedTask:
-        """Submit a copy of a task that starts with the first `after` entries of its journal, so
-        the steps and effects recorded there are not repeated. The source can be in any state, and
-        does not change. `payload` replaces its payload. Raises InvalidArgumentError for a task of a
-        workflow, or if the journal is shorter."""
+        """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
+        side effects are not repeated. The source task can be in any state and is not changed.
+        `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
+        to a workflow or its journal has fewer entries."""
 
         def build(header: common_pb2.RequestHeader) -> journal_pb2.ForkTaskRequest:
             return journal_pb2.ForkTaskRequest(
@@ -368,7 +383,7 @@ class Tasks(HeldTasks):
     async def redrive(
         self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None
     ) -> int:
-        """Put all dead tasks of a queue (up to `limit`) back, and return how many there were."""
+        """Requeue up to `limit` dead tasks of a queue, and return how many were requeued."""
 
         def build(header: common_pb2.RequestHeader) -> pb.RedriveRequest:
             return pb.RedriveRequest(header=header, queue=queue, limit=limit)
@@ -384,12 +399,14 @@ class Tasks(HeldTasks):
         signal_id: str = "",
         timeout_ms: int | None = None,
     ) -> bool:
-        """Send a task a signal: bytes as they are, anything else as JSON. Returns whether its
-        handler was waiting for it (`ctx.wait`); otherwise the signal stays until it does.
+        """Send a signal to a task. Bytes are sent unchanged, and other values as JSON. Returns
+        whether the handler was waiting for it in `ctx.wait`; if not, the signal is buffered until
+        it does.
 
-        A signal is delivered once. If you may send it again, after a crash for example, give it a
-        `signal_id` of its own: a second signal with that id is ignored. Raises
-        FailedPreconditionError when the task is at an end."""
+        Each signal is delivered once. To make resending safe, for example after a crash, pass a
+        unique `signal_id`: duplicates are ignored. Raises FailedPreconditionError if the task has
+        finished.
+        """
         data = data_of(value)
         unique_id = signal_id or uuid.uuid4().hex
 
@@ -403,7 +420,7 @@ class Tasks(HeldTasks):
     async def explain(
         self, task_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> TaskExplanation:
-        """Explain why the task is not running."""
+        """Explain why a task is not running."""
         request = pb.ExplainTaskRequest(task_id=task_id)
         reply = await self._core.read(EXPLAIN, request, timeout_ms, stale=stale)
         return TaskExplanation(

@@ -1,9 +1,8 @@
-"""The connection of a worker to the cluster. Tasks come while slots are free, results go back, and
-the worker hears at once when a task is lost. One task costs one round trip.
+"""A worker's stream to the cluster. It delivers tasks while slots are free, sends results back, and
+reports lost tasks immediately. Each task takes one round trip.
 
-A slot is in use from the arrival of a task until its result is sent (`coord.client.tasks.slots`).
-No task is lost or done twice, whatever happens to nodes and connections
-(`coord.client.tasks.work_link`).
+A slot is occupied from a task's arrival until its result is sent (`coord.client.tasks.slots`). No
+task is lost or completed twice when nodes or connections fail (`coord.client.tasks.work_link`).
 """
 
 from __future__ import annotations
@@ -36,11 +35,14 @@ _STOP_TIMEOUT_S: Final = 2.0
 
 
 class Work(HeldTasks):
-    """A stream of tasks, made by `Tasks.work`. Iterate over it to get the tasks. Complete, fail and
-    release them here, which frees their slots. `on_lost` is called with each task that was taken
-    and is lost, and `on_ending` with each one that will be taken away after a while, because its
-    workflow is being stopped. `on_trouble` is called with the reason when the connection is lost;
-    it is restored automatically. `on_connected` is called when a node has accepted this worker."""
+    """A stream of claimed tasks, returned by `Tasks.work`. Iterate over it to receive tasks, and
+    complete, fail or release them through it to free their slots.
+
+    `on_lost` is called for each received task whose lease is lost. `on_ending` is called for each
+    task that will be revoked after a grace period because its workflow is stopping. `on_trouble` is
+    called with the reason when the connection drops; the stream reconnects automatically.
+    `on_connected` is called when a node accepts the worker.
+    """
 
     def __init__(
         self,
@@ -80,12 +82,11 @@ class Work(HeldTasks):
 
     @property
     def in_use(self) -> int:
-        """The number of slots with a task in them."""
+        """The number of occupied slots."""
         return self._slots.in_use
 
     async def connected(self) -> None:
-        """Return once a node has accepted this worker. Raises the error that makes that
-        impossible."""
+        """Wait until a node accepts this worker. Raises an error if that becomes impossible."""
         waiting = asyncio.ensure_future(self._link.connected.wait())
         assert self._runner is not None
         try:
@@ -99,8 +100,8 @@ class Work(HeldTasks):
         return self
 
     async def __anext__(self) -> ClaimedTask:
-        """Return the next task, or end the iteration after `stop`. Raises the error that makes it
-        useless to go on: the cluster refuses the terms, or the client is closed."""
+        """Return the next task, or end the iteration after `stop`. Raises an error if the stream
+        cannot continue, because the cluster rejects its settings or the client is closed."""
         while not self._arrived:
             if self._error is not None:
                 raise self._error
@@ -136,20 +137,21 @@ class Work(HeldTasks):
                 return
 
     async def stop(self) -> None:
-        """Ask for no further tasks. Returns when no task is on its way. The iteration ends after
-        the tasks that have arrived. Results and news of lost tasks travel as before."""
+        """Stop requesting tasks, and return once none are in transit. The iteration ends after the
+        tasks that have already arrived. Results are still sent, and lost tasks still reported."""
         self._link.stop()
         self._changed()
         while not self._link.quiet and self._error is None:
             await self._next_news()
 
     def emit(self, task: ClaimedTask | TaskHandle, chunk: Any, *, number: int = 0) -> None:
-        """Add a chunk to the output of a task that is held: text, bytes, or anything that is JSON,
-        of at most 64 KiB. Those who read the output get it within moments (`Tasks.stream`).
+        """Append a chunk to a claimed task's output, for readers of `Tasks.stream`. A chunk is
+        text, bytes or a JSON value of at most 64 KiB.
 
-        The call returns at once, and any thread may make it. Chunks of a task that is lost go
-        nowhere. `number` is for those who count the chunks of an attempt themselves, from 1. Raises
-        TypeError or ValueError for a chunk that cannot be encoded or is too large."""
+        The call is thread-safe and returns immediately. Chunks for a lost task are dropped. Pass
+        `number`, starting at 1, to number an attempt's chunks yourself. Raises TypeError or
+        ValueError if the chunk cannot be encoded or is too large.
+        """
         self._emitter.emit((task.task_id, task.fencing_token), chunk, number)
 
     async def suspend(
@@ -163,7 +165,7 @@ class Work(HeldTasks):
         journal_length: int | None = None,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
-        """Do the same as `Tasks.suspend`. What was emitted travels first."""
+        """Send any pending output, then suspend the task. See `Tasks.suspend`."""
         deadline = self._core.deadline(timeout_ms)
         await self._emitter.flush({(task.task_id, task.fencing_token)}, deadline.remaining_s / 2)
         return await super().suspend(
@@ -177,12 +179,12 @@ class Work(HeldTasks):
         )
 
     def keep_slot(self, task: ClaimedTask | TaskHandle) -> None:
-        """Keep the slot of this task in use when its result is sent; `free_slot` frees it."""
+        """Keep a task's slot occupied after its result is sent, until `free_slot` is called."""
         self._slots.keep((task.task_id, task.fencing_token))
 
     def lend_slot(self, task: ClaimedTask | TaskHandle, lent: bool = True) -> None:
-        """Let another task use the slot of this one while it waits. With `lent` False, take the
-        slot back: if it is in use, the next slot that becomes free is not filled again."""
+        """Let another task use this task's slot while it waits. Pass `lent=False` to reclaim the
+        slot; if it is occupied, the next slot that becomes free is not refilled."""
         key = (task.task_id, task.fencing_token)
         if lent:
             self._slots.lend(key)
@@ -191,8 +193,8 @@ class Work(HeldTasks):
             self._slots.reclaim(key)
 
     def free_slot(self, task: ClaimedTask | TaskHandle) -> None:
-        """Free the slot of this task. Nothing more will be said of the task here: it is lost, or
-        settled already."""
+        """Free the slot of a task that is lost or already settled. The stream stops tracking the
+        task."""
         key = (task.task_id, task.fencing_token)
         self._forget(key)
         if self._slots.leave(key):
@@ -210,8 +212,7 @@ class Work(HeldTasks):
         error: BaseException | None,
         trace: TracebackType | None,
     ) -> None:
-        """Take no further tasks. Those that have arrived and were not taken go back to their
-        queues."""
+        """Stop claiming tasks, and requeue those that arrived but were not consumed."""
         try:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_STOP_TIMEOUT_S):

@@ -1,8 +1,9 @@
-"""The errors of calls. Every error says whether the operation certainly did not happen
-(`DefiniteError`) or may have happened, or may still happen (`IndefiniteError`).
+"""The client's exceptions. Each indicates whether the operation did not take effect
+(`DefiniteError`), or may have or still may (`IndefiniteError`).
 
-On the wire, an error is a gRPC status with a google.rpc.ErrorInfo detail of the domain "coord". The
-detail is missing if the transport itself failed or a proxy answered. Then the status code decides.
+On the wire, an error is a gRPC status with a google.rpc.ErrorInfo detail in the domain "coord". If
+the transport failed or a proxy responded, the detail is missing and the status code determines the
+exception.
 """
 
 from __future__ import annotations
@@ -26,10 +27,11 @@ _NEVER_SENT = (
 
 
 class CoordError(Exception):
-    """The base of all errors that this client raises.
+    """Base class of all client errors.
 
-    `reason` is a stable word, such as STALE_FENCING_TOKEN or NO_LEADER, and `metadata` holds its
-    particulars. If an error is `retryable`, the same call may succeed later."""
+    `reason` is a stable code such as STALE_FENCING_TOKEN or NO_LEADER, and `metadata` holds the
+    details. If `retryable` is true, the same call may succeed later.
+    """
 
     def __init__(
         self,
@@ -47,18 +49,18 @@ class CoordError(Exception):
 
     @property
     def definite(self) -> bool:
-        """True if the operation certainly did not happen. A read changes nothing, whatever became
-        of it (`read_only`)."""
+        """True if the operation definitely did not take effect. Always true for reads
+        (`read_only`), which change nothing."""
         return isinstance(self, DefiniteError) or self.read_only
 
     @property
     def retry_after_ms(self) -> int:
-        """The time that the cluster asks to wait before the next try; 0 = it does not say."""
+        """The delay that the cluster requests before a retry, or 0 if it gave none."""
         return _integer(self.metadata, "retry_after_ms")
 
     def copy(self) -> CoordError:
-        """Return an equal error that is a separate object. One object that is raised in many tasks
-        would collect their tracebacks."""
+        """Return a copy of the error. Raising one instance in many asyncio tasks would accumulate
+        their tracebacks."""
         own: CoordError = type(self).__new__(type(self))
         own.args = self.args
         own.__dict__.update(self.__dict__)
@@ -67,88 +69,88 @@ class CoordError(Exception):
 
 
 class DefiniteError(CoordError):
-    """An operation that did not happen, and will not happen."""
+    """The operation did not take effect and never will."""
 
 
 class IndefiniteError(CoordError):
-    """An operation that may have happened, or may still happen."""
+    """The operation may have taken effect, or may still do so."""
 
 
 class InvalidArgumentError(DefiniteError):
-    """A call that is malformed, too large, or over a limit that waiting does not change."""
+    """The request is malformed, is too large, or exceeds a fixed limit."""
 
 
 class NotFoundError(DefiniteError):
-    """A task, queue, lock or key that is not known."""
+    """The task, queue, lock or other resource does not exist."""
 
 
 class StaleFencingTokenError(DefiniteError):
-    """A fencing token that is no longer valid: somebody else holds the task or lock by now, or
-    nobody does."""
+    """The fencing token is no longer valid, because the task or lock was released or has a new
+    holder."""
 
     @property
     def current(self) -> int:
-        """The token that is valid now; 0 = nobody holds the task or lock."""
+        """The current fencing token, or 0 if the task or lock is not held."""
         return _integer(self.metadata, "current")
 
 
 class FailedPreconditionError(DefiniteError):
-    """A state of the task or lock that does not allow the call: finished, not finished, or not
-    held."""
+    """The resource is not in a state that allows the call. For example, the task has already
+    finished or the lock is not held."""
 
 
 class RevisionError(DefiniteError):
-    """A revision that is compacted, or lies in the future."""
+    """The revision has been compacted or is in the future."""
 
 
 class SessionExpiredError(DefiniteError):
-    """A session that is over: its locks are released, and its tasks are back in their queues."""
+    """The session has ended. Its locks were released and its tasks requeued."""
 
 
 class ResourceExhaustedError(DefiniteError):
-    """A cluster that has no room for the request: a disk is full, or a limit is reached."""
+    """The cluster has no capacity for the request, because a disk is full or a limit is reached."""
 
 
 class UnauthenticatedError(DefiniteError):
-    """Credentials that are missing, wrong, expired or revoked, or a node that cannot prove that it
+    """The credentials are missing, invalid, expired or revoked, or the node could not prove that it
     belongs to the cluster."""
 
 
 class PermissionDeniedError(DefiniteError):
-    """A call that the roles of the caller do not allow."""
+    """The caller's roles do not allow the call."""
 
 
 class BusyError(DefiniteError):
-    """A client or node that has too much under way. Try again after `retry_after_ms`."""
+    """The client or node has too many requests in flight. Retry after `retry_after_ms`."""
 
 
 class NoLeaderError(DefiniteError):
-    """A search for a leader that found none in time. Nothing was proposed."""
+    """No leader was found in time. Nothing was proposed to the log."""
 
 
 class UnavailableError(DefiniteError):
-    """A call that no node could be reached for, or that a node refused before it did anything."""
+    """No node could be reached, or a node rejected the call before processing it."""
 
 
 class TooStaleError(UnavailableError):
-    """A read whose answer may be older than the call allows, on all nodes that answered."""
+    """None of the responding nodes had data as fresh as the read requires."""
 
 
 class ClientClosedError(DefiniteError):
-    """A client that was closed, or is used in a process that was forked after it was made."""
+    """The client was closed, or is being used in a process that was forked after its creation."""
 
 
 class UnimplementedError(DefiniteError):
-    """A call that the node does not know, because it runs an older version."""
+    """The node runs an older version that does not support the call."""
 
 
 class LockNotAcquiredError(DefiniteError):
-    """A lock that was not free within the time allowed."""
+    """The lock could not be acquired in time."""
 
 
 class TaskFailedError(DefiniteError):
-    """A task that ended without a result, when `result()` was called. `state` is DEAD or CANCELLED,
-    by name."""
+    """The task finished without a result. Raised by `result()`. `state` is "DEAD" or
+    "CANCELLED"."""
 
     def __init__(self, message: str, *, task_id: str, state: str, last_error: str) -> None:
         super().__init__(message, "TASK_FAILED", {"task_id": task_id, "state": state})
@@ -158,8 +160,8 @@ class TaskFailedError(DefiniteError):
 
 
 class WorkflowFailedError(DefiniteError):
-    """A workflow that has ended without a result, when that was asked for. `state` is FAILED,
-    CANCELLED or TIMED_OUT, by name, or COMPLETED if the node that gives the result was skipped."""
+    """The workflow finished without a result. `state` is "FAILED", "CANCELLED" or "TIMED_OUT", or
+    "COMPLETED" if its output node was skipped."""
 
     def __init__(self, message: str, *, workflow_id: str, state: str, last_error: str) -> None:
         super().__init__(message, "WORKFLOW_FAILED", {"workflow_id": workflow_id, "state": state})
@@ -169,15 +171,15 @@ class WorkflowFailedError(DefiniteError):
 
 
 class OutcomeUnknownError(IndefiniteError):
-    """A request that was sent, and whose fate is not known."""
+    """The request was sent, but its outcome is unknown."""
 
 
 class DeadlineError(IndefiniteError):
-    """A time-out that ran out while a request was under way."""
+    """The timeout expired while the request was in flight."""
 
 
 class InternalError(IndefiniteError):
-    """A failure of the node that should not happen. The log of the node says more."""
+    """The node encountered an unexpected error. See its log for details."""
 
 
 _STATUS_CODES: dict[int, grpc.StatusCode] = {code.value[0]: code for code in grpc.StatusCode}

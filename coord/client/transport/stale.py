@@ -1,5 +1,4 @@
-"""Reads that need not be the newest. Any node answers them from what it has, also without a
-leader."""
+"""Stale reads, which any node can serve from its local state, even without a leader."""
 
 from __future__ import annotations
 
@@ -15,14 +14,15 @@ _APPLIED_KEY = "coord-applied-index"
 
 @dataclass(slots=True)
 class Stale:
-    """The staleness that a read allows, given as `stale=`. The first endpoint that can answer does
-    so, from what it has applied. The answer is at most `max_ms` old (None: of any age). Nodes that
-    cannot promise that are passed over. If no node can, the call ends with TooStaleError.
+    """Allow a read to return stale data. Pass an instance as `stale=`.
 
-    The read fills in the other fields. The answer has everything that was acknowledged to anybody
-    more than `age_ms` before the call; None means that the node could not tell. `applied_index` is
-    the log index of the answer. After a read of several pages, both fields are those of the oldest
-    page."""
+    The first endpoint that can guarantee data at most `max_ms` old serves the read from its local
+    state; None accepts any age. If no node can, the call raises TooStaleError.
+
+    The read sets the other fields. The response includes every write acknowledged more than
+    `age_ms` before the call; None means that the age is unknown. `applied_index` is the log index
+    that the response reflects. After a paged read, both describe the oldest page.
+    """
 
     max_ms: int | None = None
     age_ms: int | None = field(default=None, init=False)
@@ -30,15 +30,15 @@ class Stale:
     _answered: bool = field(default=False, init=False, repr=False)
 
     def begin(self) -> None:
-        """Reset the results when a read begins."""
+        """Reset the result fields at the start of a read."""
         self.age_ms, self.applied_index, self._answered = None, 0, False
 
     def metadata(self) -> Metadata:
-        """The metadata that a call has to carry."""
+        """The gRPC metadata to send with the call."""
         return ((_ASK_KEY, "any" if self.max_ms is None else str(self.max_ms)),)
 
     def note(self, trailing: Iterable[tuple[str, str | bytes]]) -> None:
-        """Take the facts that came with an answer."""
+        """Record the age and index from a response's trailing metadata."""
         told = dict(trailing)
         age_ms = _number(told.get(_AGE_KEY))
         applied_index = _number(told.get(_APPLIED_KEY)) or 0

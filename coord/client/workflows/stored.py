@@ -1,4 +1,4 @@
-"""The definitions that the cluster stores."""
+"""Stored workflow definitions."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _PAGE: Final = 1_000
 
 
 class StoredDefinitions:
-    """The methods of `Workflows` about definitions."""
+    """The `Workflows` methods that manage definitions."""
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
@@ -34,9 +34,9 @@ class StoredDefinitions:
     async def put(
         self, definition: NewDefinition, *, timeout_ms: int | None = None
     ) -> StoredDefinition:
-        """Store a definition under its digest, with all that it needs. Doing it again changes
-        nothing. It can have any form that `start` takes. Raises InvalidArgumentError or
-        DefinitionError for a definition with a mistake."""
+        """Store a definition and its dependencies, identified by digest. Accepts the same forms of
+        definition as `start`. The call is idempotent. Raises InvalidArgumentError or
+        DefinitionError if the definition is invalid."""
         bundle = new_definition(definition)
         for one in bundle.needs:
             await self._put(one.definition, timeout_ms)
@@ -54,8 +54,8 @@ class StoredDefinitions:
     async def get_definition(
         self, definition: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> DefinitionInfo:
-        """Return a definition by its digest, or the newest one of a name. Raises NotFoundError when
-        there is none."""
+        """Return a definition by digest, or the latest one with a given name. Raises NotFoundError
+        if it does not exist."""
         request = pb.GetDefinitionRequest(definition=definition)
         reply = await self._core.read(methods.GET_DEFINITION, request, timeout_ms, stale=stale)
         return definition_from(reply.info, reply.definition)
@@ -68,7 +68,8 @@ class StoredDefinitions:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[DefinitionInfo]:
-        """Return the newest definition of each name behind the name `after`, in order."""
+        """Return the latest definition for up to `limit` names, sorted by name and starting after
+        the name `after`."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -84,8 +85,8 @@ class StoredDefinitions:
                 return found
 
     async def delete_definition(self, digest: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a definition. Workflows that were started with it keep it. Raises NotFoundError
-        when there is none."""
+        """Delete a definition. Workflows that were started with it are not affected. Raises
+        NotFoundError if it does not exist."""
 
         def build(header: common_pb2.RequestHeader) -> pb.DeleteDefinitionRequest:
             return pb.DeleteDefinitionRequest(header=header, digest=digest)

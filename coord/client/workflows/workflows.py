@@ -54,10 +54,12 @@ _PAGE: Final = 1_000
 
 
 class Workflows(StoredDefinitions):
-    """Start workflows, follow them, and step in. Every method takes `timeout_ms` (default: the
-    client's) and raises CoordError; the error tells whether the operation may have happened.
+    """Start, monitor and control workflows. Every method accepts `timeout_ms`, which defaults to
+    the client's. Failures raise CoordError, which indicates whether the operation may have taken
+    effect.
 
-    Inputs, signals and answers are bytes as they are, and anything else as JSON."""
+    Inputs, signal values and answers are sent unchanged if they are bytes, and as JSON otherwise.
+    """
 
     async def start(
         self,
@@ -71,20 +73,24 @@ class Workflows(StoredDefinitions):
         version: AppVersion | None = None,
         timeout_ms: int | None = None,
     ) -> StartedWorkflow:
-        """Start a workflow. `definition` is the digest of a stored one, or a name, which means the
-        newest one. A definition itself is stored if it is new: a `pathlib.Path` of a file, what
-        stands in such a file as a dict, or what `coord.workflow.files.read_file` or
-        `WorkflowBuilder.build` return. It can also be a function with `@agent.workflow()`, but only
-        its own `start` checks the input, and defines its rates and budgets.
+        """Start a workflow.
 
-        Without a `workflow_id`, the cluster makes one. The same start again, under the same id,
-        returns the workflow that exists, even if the definition has changed since. With another
-        name, input or attributes it raises FailedPreconditionError (IDEMPOTENCY_CONFLICT), whose
-        metadata `field` says what differs.
-        The workflow and its results are kept for `retention_ms` after its end (0: a day). With a
-        `parent`, which the caller must hold, the workflow becomes its child. It is pinned to
-        `version` (default: that of a function's agent), unless its parent or a deployment's shares
-        choose another."""
+        `definition` is the digest of a stored definition, or a name, which selects the latest one.
+        It can also be a definition to store first: a `pathlib.Path`, a dict with the contents of a
+        workflow file, or the result of `coord.workflow.files.read_file` or `WorkflowBuilder.build`.
+        An `@agent.workflow()` function works too, but only the function's own `start` validates the
+        input and creates its rate limits and budgets.
+
+        The cluster generates an ID unless you pass `workflow_id`. Repeating a start with the same
+        ID returns the existing workflow, even if the definition has changed since. If the name,
+        input or attributes differ, the call raises FailedPreconditionError (IDEMPOTENCY_CONFLICT),
+        and the metadata key `field` names the difference.
+
+        The workflow and its results are retained for `retention_ms` after it finishes (0 means one
+        day). With `parent`, a task that the caller holds, the workflow becomes its child. It is
+        pinned to `version`, by default the version of the function's agent, unless its parent or a
+        deployment's shares select another.
+        """
         data, facts = data_of(input), fact_messages(attributes)
         found = definition_of(definition)
         name = found.digest if isinstance(found, Bundle) else found
@@ -120,8 +126,8 @@ class Workflows(StoredDefinitions):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Workflow:
-        """Return a workflow with its nodes. Raises NotFoundError when it is not known, or no
-        longer."""
+        """Return a workflow with its nodes. Raises NotFoundError if it does not exist or was
+        purged."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -149,10 +155,12 @@ class Workflows(StoredDefinitions):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[Workflow]:
-        """Return workflows, newest first, without their nodes and results. `name` is that of the
-        definition. Of the `attributes`, all must be equal or, with `Between(100, 500)`, in that
-        range. Empty filters mean all. `before` is the
-        `create_revision` of the last one of the page before."""
+        """Return workflows, newest first, without their nodes and results.
+
+        `name` filters by definition name. Every entry in `attributes` must match, either exactly or
+        by range, as in `Between(100, 500)`. An empty filter matches all workflows. For the next
+        page, pass the last workflow's `create_revision` as `before`.
+        """
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -181,19 +189,25 @@ class Workflows(StoredDefinitions):
         timeout_ms: int | None = None,
         for_handlers: bool = False,
     ) -> Workflow:
-        """Wait until a workflow has ended, and return it without its nodes. After `wait_ms`
-        (default: any time) it is returned as it is: look at `finished`. `timeout_ms` is the time in
-        which a node must answer. Raises NotFoundError when the workflow is not known. With
-        `for_handlers`, also wait until its handlers `on_failure` and `on_exit` have finished."""
+        """Wait for a workflow to finish, and return it without its nodes. With `for_handlers`, also
+        wait for its `on_failure` and `on_exit` handlers.
+
+        After `wait_ms` (default: no limit), the workflow is returned in its current state, so check
+        `finished`. `timeout_ms` limits how long a node may take to respond. Raises NotFoundError if
+        the workflow does not exist.
+        """
         return await Waiter(self._core, workflow_id, timeout_ms).end(wait_ms, for_handlers)
 
     async def watch(
         self, workflow_id: str, *, interval_ms: int = 200, timeout_ms: int | None = None
     ) -> AsyncGenerator[Workflow]:
-        """Yield a workflow with its nodes as it is now, and again whenever it has changed, until it
-        has ended. Changes within `interval_ms` come together, and those of a large workflow within
-        a millisecond for each of its nodes. Raises NotFoundError when the workflow is not known. If
-        it is deleted as soon as it has ended, its end comes with the nodes as they were before."""
+        """Yield a workflow with its nodes, first in its current state and then after each change,
+        until it finishes. Raises NotFoundError if the workflow does not exist.
+
+        Changes within `interval_ms` are combined; for a large workflow, the interval grows to one
+        millisecond per node. If the workflow is deleted as soon as it finishes, the final update
+        has the last known state of its nodes.
+        """
         waiter = Waiter(self._core, workflow_id, timeout_ms)
         found = await self.get(workflow_id, timeout_ms=timeout_ms)
         while not found.finished:
@@ -204,10 +218,12 @@ class Workflows(StoredDefinitions):
     async def result(
         self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
     ) -> bytes:
-        """Wait for the result of a workflow. Raises WorkflowFailedError when it has ended otherwise
-        than completed or its output has failed or was skipped,
-        DeadlineError when it has not ended within `wait_ms` (default: any time),
-        and ValueError when it has a list of results: see `results`."""
+        """Wait for a workflow's result and return it.
+
+        Raises WorkflowFailedError if the workflow did not complete, or its output node failed or
+        was skipped. Raises DeadlineError if it has not finished within `wait_ms` (default: no
+        limit), and ValueError if it produces a list of results; use `results` for those.
+        """
         found = await self.wait(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms)
         check_has_result(found)
         if found.has_results:
@@ -225,11 +241,14 @@ class Workflows(StoredDefinitions):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[bytes | None]:
-        """Return the results that a node has now (default: the output of the workflow), from number
-        `first` on. A map has one for each of its tasks, in the order of its items; None stands for
-        one that has failed or has not ended. `timeout_ms` bounds each of the calls that this
-        takes. With a held `task` that works on them, the right to work is enough. Raises
-        NotFoundError when there is no such workflow or node."""
+        """Return a node's current results, starting at index `first`. The default node is the
+        workflow's output. A map has one result per task, in item order, with None for tasks that
+        failed or have not finished.
+
+        `timeout_ms` applies to each underlying request. If you pass a claimed `task` that consumes
+        the results, the work permission is sufficient. Raises NotFoundError if the workflow or node
+        does not exist.
+        """
         found = self.each_result(
             workflow_id,
             node,
@@ -252,7 +271,7 @@ class Workflows(StoredDefinitions):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> AsyncGenerator[bytes | None]:
-        """Yield what `results` returns. Only a page of results is in memory at a time."""
+        """Like `results`, but yield the results and keep only one page in memory at a time."""
         if not node:
             shown = await self.get(
                 workflow_id, without_nodes=True, stale=stale, timeout_ms=timeout_ms
@@ -286,8 +305,8 @@ class Workflows(StoredDefinitions):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[WorkflowEvent]:
-        """Return the events of a workflow behind the number `after`, oldest first. Of a very long
-        history, events from the middle are missing, and the numbers show the gap."""
+        """Return a workflow's events, oldest first, starting after event number `after`. A very
+        long history loses events from the middle, which shows as a gap in the numbers."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -310,7 +329,8 @@ class Workflows(StoredDefinitions):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> WorkflowExplanation:
-        """Explain what nodes wait for that are not done and not running; at most 100 of them."""
+        """Explain what the nodes that are neither finished nor running are waiting for. Covers up
+        to 100 nodes."""
         request = pb.ExplainWorkflowRequest(id=workflow_id)
         reply = await self._core.read(methods.EXPLAIN_WORKFLOW, request, timeout_ms, stale=stale)
         return explanation_from(reply)
@@ -323,8 +343,8 @@ class Workflows(StoredDefinitions):
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[PendingDecision]:
-        """Return what waits for a person, newest workflow first: open approvals, and dead tasks
-        with `on_exhausted: ask`. `name` filters by the name of the definition."""
+        """Return pending human decisions, newest workflow first: open approvals, and dead tasks
+        with `on_exhausted: ask`. `name` filters by definition name."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -349,10 +369,10 @@ class Workflows(StoredDefinitions):
         signal_id: str = "",
         timeout_ms: int | None = None,
     ) -> bool:
-        """Send a workflow a signal, which stays until a node takes it. Returns whether it is new: a
-        second signal with the same `signal_id` is ignored. Give one if you may send it again, after
-        a crash for example. Raises FailedPreconditionError (WORKFLOW_ENDED) when the workflow has
-        ended."""
+        """Send a signal to a workflow, which buffers it until a node consumes it. To make resending
+        safe, for example after a crash, pass a unique `signal_id`. Returns False if the signal was
+        ignored as a duplicate. Raises FailedPreconditionError (WORKFLOW_ENDED) if the workflow has
+        finished."""
         data, unique_id = data_of(value), signal_id or uuid.uuid4().hex
 
         def build(header: common_pb2.RequestHeader) -> pb.SignalWorkflowRequest:
@@ -369,10 +389,12 @@ class Workflows(StoredDefinitions):
         wait_ms: int | None = None,
         timeout_ms: int | None = None,
     ) -> WorkflowNode:
-        """Wait until an approval is open, so that `decide` is accepted, and return it with its
-        question. Raises FailedPreconditionError when it has ended or was skipped, NotFoundError
-        when there is no such node and no task can add it, and DeadlineError after `wait_ms`
-        (default: any time)."""
+        """Wait until an approval is open and can accept `decide`, then return it with its question.
+
+        Raises FailedPreconditionError if the approval has finished or was skipped, NotFoundError if
+        the node does not exist and no task can add it, and DeadlineError after `wait_ms` (default:
+        no limit).
+        """
         return await Waiter(self._core, workflow_id, timeout_ms).approval(self.get, node, wait_ms)
 
     async def decide(
@@ -385,14 +407,14 @@ class Workflows(StoredDefinitions):
         by: str = "",
         timeout_ms: int | None = None,
     ) -> NodeState:
-        """Approve or reject what an approval asks, and return the state of its node: OPEN as long
-        as others have to decide, too. `by` names who decides; on a secured cluster it is the user.
-        A quorum counts each name once, and all who give none as one.
+        """Approve or reject an approval, and return its node's state, which stays OPEN while more
+        decisions are needed. `by` names the approver; a secured cluster uses the authenticated
+        user. Each name counts once toward the quorum, and all unnamed approvers count as one.
 
-        Raises FailedPreconditionError when the approval is not open (see
-        `wait_for_approval`), or the same user has decided
-        otherwise, PermissionDeniedError when the user may not decide, and InvalidArgumentError when
-        the answer does not match its schema."""
+        Raises FailedPreconditionError if the approval is not open (see `wait_for_approval`) or the
+        same user already made the opposite decision. Raises PermissionDeniedError if the user may
+        not decide, and InvalidArgumentError if `answer` does not match its schema.
+        """
         data = data_of(answer)
 
         def build(header: common_pb2.RequestHeader) -> pb.DecideRequest:
@@ -405,13 +427,13 @@ class Workflows(StoredDefinitions):
     async def pause(
         self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> WorkflowState:
-        """Let nothing more begin until `resume`. Tasks that are held go on."""
+        """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
         return await self._control(workflow_id, pb.WORKFLOW_CONTROL_PAUSE, reason, 0, timeout_ms)
 
     async def resume(
         self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> WorkflowState:
-        """End the pause of a workflow."""
+        """Resume a paused workflow."""
         return await self._control(workflow_id, pb.WORKFLOW_CONTROL_RESUME, reason, 0, timeout_ms)
 
     async def cancel(
@@ -422,18 +444,22 @@ class Workflows(StoredDefinitions):
         grace_ms: int = 0,
         timeout_ms: int | None = None,
     ) -> WorkflowState:
-        """Cancel a workflow, and return its state. Tasks that are held may end within `grace_ms`
-        (0: 10 seconds). Then what is done is compensated. `wait` waits for the end of all that."""
+        """Cancel a workflow and return its state. Running tasks get `grace_ms` to finish (0 means
+        10 seconds), and then completed nodes are compensated. Use `wait` to wait until all of that
+        is done."""
         control = pb.WORKFLOW_CONTROL_CANCEL
         return await self._control(workflow_id, control, reason, grace_ms, timeout_ms)
 
     async def retry(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> NodeState:
-        """Run a node again, and return its state. In a running workflow, the node must have a dead
-        task that waits for a decision (`on_exhausted: ask`). A workflow that has failed or timed
-        out is resumed, as by `redrive`. "part/build" names a node of the child workflow of node
-        "part". Raises FailedPreconditionError, which says what to do instead."""
+        """Run a node again and return its state. Use a path such as "part/build" for a node in the
+        child workflow of node "part".
+
+        In a running workflow, the node must have a dead task that is waiting for a decision
+        (`on_exhausted: ask`). A failed or timed-out workflow is resumed, as with `redrive`. In
+        other cases the call raises FailedPreconditionError, whose message suggests an alternative.
+        """
         control = pb.NODE_CONTROL_RETRY
         request = partial(self._control_node, workflow_id, node, control, reason, timeout_ms)
         return await recovery.after_cleanup(self, request, timeout_ms)
@@ -441,13 +467,14 @@ class Workflows(StoredDefinitions):
     async def redrive(
         self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> int:
-        """Resume a workflow that has failed or timed out. What succeeded is kept. Failed and
-        cancelled nodes run again with their task ids and journals. In a running workflow, retry all
-        dead tasks that wait for a decision. Both include child workflows.
+        """Resume a failed or timed-out workflow, keeping what succeeded. Failed and cancelled nodes
+        run again with the same task IDs and journals. In a running workflow, retry all dead tasks
+        that are waiting for a decision. Child workflows are included in both cases.
 
-        Returns how many tasks, waits and approvals run again; 0 if there was nothing to do. Raises
+        Returns the number of tasks, waits and approvals that run again, which may be 0. Raises
         FailedPreconditionError (WORKFLOW_ENDED) if the workflow cannot be resumed, for example
-        because compensation has run: see `fork`."""
+        because compensation has run; use `fork` in that case.
+        """
         return await recovery.redrive(self._core, self, workflow_id, reason, timeout_ms)
 
     async def fork(
@@ -460,14 +487,17 @@ class Workflows(StoredDefinitions):
         definition: AnyDefinition | None = None,
         timeout_ms: int | None = None,
     ) -> StartedWorkflow:
-        """Start a new workflow that inherits the results of this one, except those of `node` and of
-        all nodes that depend on it. Nodes that were compensated or did not succeed run again too.
-        The source can be in any state, and does not change.
+        """Start a new workflow that reuses this one's results, but reruns `node` and everything
+        that depends on it. Nodes that were compensated or did not succeed also run again. The
+        source workflow can be in any state and is not changed.
 
-        `input` replaces the whole input of the node (None: it stays; b"null" for JSON's null).
-        `definition` is a newer one of the same name, in any form that `start` takes. The same fork
-        again under the same `new_id` returns the first one. Raises NotFoundError when the source is
-        no longer kept, and FailedPreconditionError when a result that the fork needs is gone."""
+        `input` replaces the node's entire input; None keeps it, and b"null" means JSON null.
+        `definition` is a newer definition with the same name, in any form that `start` accepts.
+        Repeating a fork with the same `new_id` returns the first one.
+
+        Raises NotFoundError if the source was purged, and FailedPreconditionError if a result that
+        the fork needs is no longer available.
+        """
         data = None if input is None else data_of(input)
         request = pb.ForkWorkflowRequest(id=workflow_id, node=node, new_id=new_id, input=data)
         return await recovery.fork(self._core, self, request, definition, timeout_ms)
@@ -475,7 +505,7 @@ class Workflows(StoredDefinitions):
     async def skip(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> NodeState:
-        """Skip a node that has not ended. What comes after its success is skipped, too."""
+        """Skip an unfinished node. Nodes that depend on its success are skipped too."""
         return await self._control_node(workflow_id, node, pb.NODE_CONTROL_SKIP, reason, timeout_ms)
 
     async def complete(
@@ -489,9 +519,8 @@ class Workflows(StoredDefinitions):
         reason: str = "",
         timeout_ms: int | None = None,
     ) -> NodeState:
-        """Complete a node that has not ended with this result, in the place of its worker. `items`
-        are for the maps over it (from feature level 7 on): bytes as they are, and anything else as
-        JSON."""
+        """Manually complete an unfinished node with `result`. `items` feeds the maps over the node;
+        bytes are sent unchanged, and other values as JSON."""
         if isinstance(items, str | bytes):
             raise TypeError(f"items takes a list, not one {type(items).__name__}: write [item]")
         return await self._control_node(
@@ -508,10 +537,13 @@ class Workflows(StoredDefinitions):
     async def upgrade(
         self, workflow_id: str, definition: AnyDefinition, *, timeout_ms: int | None = None
     ) -> str:
-        """Give a running workflow another definition, in any form that `start` takes, and return
-        its digest. It may differ in nodes that have not opened; otherwise FailedPreconditionError
-        (NODE_NOT_OPEN) names the node. If it is a function of an agent with a version, the nodes
-        that open from now on run on that version."""
+        """Switch a running workflow to another definition, in any form that `start` accepts, and
+        return its digest.
+
+        Only nodes that have not opened yet may differ. Otherwise the call raises
+        FailedPreconditionError (NODE_NOT_OPEN), which names the node. If the definition is a
+        function of a versioned agent, nodes that open from now on run on that version.
+        """
         return await Upgrade(self._core, self, definition, timeout_ms).apply(workflow_id)
 
     async def upgrade_all(
@@ -523,10 +555,13 @@ class Workflows(StoredDefinitions):
         dry_run: bool = False,
         timeout_ms: int | None = None,
     ) -> builtins.list[UpgradeResult]:
-        """Upgrade the running and paused workflows that have the definition's name, newest first.
-        `state` and `attributes` filter them as in `list`. A refusal appears in that workflow's
-        result and does not stop the others. Workflows that end first are left out. `dry_run`
-        only returns the matches. `timeout_ms` bounds each of the calls that this takes."""
+        """Upgrade all running and paused workflows with the definition's name, newest first.
+        `state` and `attributes` filter them as in `list`, and `dry_run` only returns the matches.
+
+        A rejected upgrade is reported in that workflow's result and does not stop the others.
+        Workflows that finish before their turn are omitted. `timeout_ms` applies to each underlying
+        request.
+        """
         upgrade = Upgrade(self._core, self, definition, timeout_ms)
         return await upgrade.apply_to_all(state, attributes, dry_run=dry_run)
 

@@ -1,4 +1,4 @@
-"""The ends of a blocking client: its event loop, and how it closes."""
+"""The handwritten part of the blocking client: its event loop and shutdown."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["BlockingClient"]
 
 
 class BlockingClient:
-    """Base of the blocking client: an async client on an event loop in a thread of its own."""
+    """Base class of the blocking client, which runs an async client in a background thread."""
 
     def __init__(self, inner: _async.Client, loop: BlockingLoop | None = None) -> None:
         self._inner = inner
@@ -26,16 +26,16 @@ class BlockingClient:
         raise NotImplementedError
 
     def on_session_lost(self, callback: Callable[[int], object]) -> Callable[[], None]:
-        """Call `callback` with the id of a session that the cluster says is over: its locks are
-        released, and its tasks go to others. Later calls open a new session. Returns a function
-        that removes the callback. The callback runs on the client's own thread and must not
-        block."""
+        """Register a callback that receives the session ID when the cluster reports that the
+        session has ended. By then its locks are released and its tasks are available to other
+        workers. Later calls open a new session. Returns a function that unregisters the callback.
+        The callback runs on the client's background thread and must not block."""
         return self._inner.on_session_lost(callback)
 
     def close(self) -> None:
-        """End the session and all connections. Calls under way end at once, with ClientClosedError,
-        or with OutcomeUnknownError if they may have been carried out. A second call does
-        nothing."""
+        """End the session and close all connections. Calls in flight fail immediately with
+        ClientClosedError, or with OutcomeUnknownError if they may have taken effect. Closing again
+        has no effect."""
         self._loop.close(self._inner.close())
 
     def __enter__(self) -> Self:

@@ -1,4 +1,4 @@
-"""The blocking forms of what the async locks hand out."""
+"""Blocking versions of the lock grant types."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ __all__ = ["LockGrant", "LostSignal"]
 
 
 class LostSignal:
-    """A signal that tells whether a lock is gone, or may be."""
+    """A flag that is set when a lock may have been lost."""
 
     def __init__(self, loop: BlockingLoop, event: asyncio.Event) -> None:
         self._loop = loop
@@ -22,7 +22,7 @@ class LostSignal:
         return self._event.is_set()
 
     def wait(self, timeout_s: float | None = None) -> bool:
-        """Block until the signal is set, at most for `timeout_s`. Returns True when it is set."""
+        """Block until the flag is set or `timeout_s` elapses. Returns whether it is set."""
 
         async def waiting() -> bool:
             with contextlib.suppress(TimeoutError):
@@ -33,7 +33,7 @@ class LostSignal:
 
 
 class LockGrant:
-    """A lock that was acquired; see `coord.client.LockGrant`."""
+    """An acquired lock. See `coord.client.LockGrant`."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.LockGrant) -> None:
         self.inner = inner
