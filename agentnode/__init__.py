@@ -1,5 +1,5 @@
-"""The worker runtime: it claims tasks, keeps their leases, runs handlers and commits each result
-once."""
+"""The SDK and worker runtime for tasks and workflows. Workers claim tasks, renew their leases, run
+handlers and commit each result once."""
 
 # This comes first: the way in which gRPC waits for the network has to be chosen before the import.
 import agentnode.command  # noqa: F401

@@ -29,7 +29,8 @@ class Callee(Protocol[P, R_co]):
 
 
 class ChildHandle(Generic[R]):
-    """A child that `ctx.start` has started. It belongs to the run of the handler that got it."""
+    """A handle to a child started by `ctx.start`. It is valid only in the run of the handler that
+    obtained it."""
 
     def __init__(self, call: ChildCall[R]) -> None:
         self._call = call
@@ -39,24 +40,28 @@ class ChildHandle(Generic[R]):
 
     @property
     def id(self) -> str:
-        """The id of the task or workflow."""
+        """The ID of the child task or workflow."""
         return self._call.ids[0]
 
     async def result(
         self, *, timeout_ms: Duration | None = None, keep_concurrency: bool = False
     ) -> R:
-        """Wait for the result. The parent suspends meanwhile, as in `ctx.wait`. Raises
-        TaskFailedError or WorkflowFailedError if the child ends without a result, and DeadlineError
-        after `timeout_ms`. Neither that nor cancelling this call cancels the child."""
+        """Wait for the child's result. The parent suspends while it waits, as in `ctx.wait`.
+
+        Raises TaskFailedError or WorkflowFailedError if the child finishes without a result, and
+        DeadlineError after `timeout_ms`. The child keeps running if this call times out or is
+        cancelled.
+        """
         return await self._call.result(to_ms(timeout_ms), keep_concurrency=keep_concurrency)
 
     async def cancel(self, reason: str = "") -> None:
-        """Cancel the child, unless it has ended."""
+        """Cancel the child if it has not finished."""
         await self._call.cancel(reason)
 
 
 class BlockingChildHandle(Generic[R]):
-    """A `ChildHandle` for a handler that runs in a thread. Use it in one thread at a time."""
+    """The blocking version of `ChildHandle`, for synchronous handlers. Use it from one thread at a
+    time."""
 
     def __init__(self, call: ChildCall[R]) -> None:
         self._handle = ChildHandle(call)
@@ -66,17 +71,17 @@ class BlockingChildHandle(Generic[R]):
 
     @property
     def id(self) -> str:
-        """The id of the task or workflow."""
+        """The ID of the child task or workflow."""
         return self._handle.id
 
     def result(self, *, timeout_ms: Duration | None = None, keep_concurrency: bool = False) -> R:
-        """Do the same as `ChildHandle.result`."""
+        """Block until the child's result is available. See `ChildHandle.result`."""
         return _blocking(
             self._handle.result(timeout_ms=timeout_ms, keep_concurrency=keep_concurrency)
         )
 
     def cancel(self, reason: str = "") -> None:
-        """Do the same as `ChildHandle.cancel`."""
+        """Cancel the child if it has not finished."""
         _blocking(self._handle.cancel(reason))
 
 

@@ -1,4 +1,4 @@
-"""The settings of one worker, which are checked when they are made."""
+"""Worker settings, validated on construction."""
 
 from __future__ import annotations
 
@@ -33,26 +33,27 @@ def _fifth_argument_may_be_the_lease(config: type[_T]) -> type[_T]:
 @_fifth_argument_may_be_the_lease
 @dataclass(frozen=True, slots=True)
 class WorkerConfig:
-    """The queues that a worker serves, and how it serves them. Times are in milliseconds, and a
-    `timedelta` is converted. A wrong field raises a ValueError that names it."""
+    """The queues that a worker serves, and its settings. Durations are milliseconds or a
+    `timedelta`. An invalid field raises a ValueError that names it."""
 
     queues: tuple[str, ...]
     slots: int = 1
     name: str = "worker"
     labels: Mapping[str, str] = field(default_factory=dict)
-    # What tasks may take of the worker, in whole units: {"gpu": 1}.
+    # The resources that tasks can reserve on this worker, in whole units: {"gpu": 1}.
     resources: Mapping[str, int] = field(default_factory=dict)
     lease_ttl_ms: int = DEFAULT_LEASE_TTL_MS
-    # The time from the first signal until running handlers are cancelled and their tasks given
-    # back.
+    # How long handlers may run after a stop signal before they are cancelled and their tasks
+    # released.
     drain_timeout_ms: int = DEFAULT_DRAIN_TIMEOUT_MS
-    # The time that a cancelled handler has for cleaning up.
+    # How long a cancelled handler has to clean up.
     cancel_grace_ms: int = 2_000
-    # The longest time that a checkpoint waits for the next heartbeat.
+    # The longest that a checkpoint waits for the next heartbeat.
     checkpoint_delay_ms: int = 1_000
-    # The time until the first answer of the cluster. After that, a worker never gives up.
+    # How long to wait for the cluster at startup. Once connected, a worker retries indefinitely.
     connect_timeout_ms: int = 30_000
-    # A worker whose slots have all been stuck for so long ends, to be started again. 0 = never.
+    # Exit, so that a supervisor can restart the worker, after all slots have been stuck for this
+    # long. 0 means never.
     restart_stuck_after_ms: int = 0
 
     def __post_init__(self) -> None:

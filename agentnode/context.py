@@ -1,8 +1,8 @@
-"""The context of a handler: what it can ask and report while it runs.
+"""The context passed to a handler while it runs.
 
-There are two forms with the same names. `TaskContext` is for functions that run in a thread; its
-calls block the thread, never the event loop. `AsyncTaskContext` is for coroutines; they await what
-needs the cluster.
+The two versions have the same methods. `TaskContext` is for synchronous functions, which run in a
+thread; its calls block that thread, never the event loop. `AsyncTaskContext` is for coroutines,
+which await the calls that need the cluster.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ _T = TypeVar("_T")
 
 
 class BaseContext:
-    """One attempt at one task. Attributes can be read from any thread."""
+    """The context of one attempt of a task. Its attributes can be read from any thread."""
 
     def __init__(self, held: HeldTask, services: ContextServices, run: Run | None = None) -> None:
         claim = held.claim
@@ -90,12 +90,12 @@ class BaseContext:
 
     @cached_property
     def logger(self) -> Any:
-        """A logger of structlog that names the task, its workflow and the attempt."""
+        """A structlog logger bound to the task, its workflow and the attempt."""
         return structlog.get_logger("agentnode.task").bind(**self._held.log_fields)
 
     @property
     def checkpoint(self) -> bytes:
-        """The checkpoint of the last attempt that saved one; b"" if none did."""
+        """The checkpoint from the last attempt that saved one, or b"" if there is none."""
         return self._held.claim.checkpoint
 
     def checkpoint_json(self, default: Any = None) -> Any:
@@ -103,12 +103,16 @@ class BaseContext:
         return json.loads(self.checkpoint) if self.checkpoint else default
 
     def save_checkpoint(self, value: Any) -> None:
-        """Leave a checkpoint for the next attempt: bytes as they are, anything else as JSON.
+        """Save a checkpoint for the next attempt. Bytes are stored unchanged, and other values as
+        JSON.
 
-        The call returns at once. The newest checkpoint goes out with the next heartbeat, after
-        about a second at most, and in any case before a failure is reported or the task is given
-        back. `flush` waits until it is durable. A value above 1 MiB, NaN and Infinity raise
-        ValueError; a value that is not JSON raises TypeError."""
+        The call returns immediately. The latest checkpoint is sent with the next heartbeat, within
+        about a second, and always before the task is failed or released. Call `flush` to wait until
+        it is durable.
+
+        Raises ValueError for NaN, infinity or a value larger than 1 MiB, and TypeError for a value
+        that is not JSON-serializable.
+        """
         if isinstance(value, bytes):
             data = memoryview(value).tobytes()
         else:
@@ -121,51 +125,54 @@ class BaseContext:
         self._tell()
 
     def report_progress(self, fraction: float) -> None:
-        """Report how far the handler is, from 0.0 to 1.0. A report also shows that the handler
-        makes progress at all."""
+        """Report the handler's progress, from 0.0 to 1.0. Each report also resets the progress
+        timeout."""
         if not 0 <= fraction <= 1:
             raise ValueError(f"progress goes from 0 to 1, not {fraction}")
         self._held.report(progress=round(fraction * 1000))
         self._tell()
 
     def emit(self, chunk: Any) -> None:
-        """Show a part of the result to those who follow the task: text and bytes as they are,
-        anything else as JSON.
+        """Stream a chunk of output to the task's readers. Text and bytes are sent unchanged, and
+        other values as JSON.
 
-        The call returns at once, and nothing is stored: the result alone counts. A chunk above 64
-        KiB, NaN and Infinity raise ValueError; a chunk that is not JSON raises TypeError. Raises
-        TaskCancelledError if this attempt was given up."""
+        The call returns immediately. Output is not durable; only the task's result is.
+
+        Raises ValueError for NaN, infinity or a chunk larger than 64 KiB, TypeError for a chunk
+        that is not JSON-serializable, and TaskCancelledError if the attempt was cancelled.
+        """
         self._check_process()
         self.check_cancelled()
         self._services.output.emit(self._held.claim, chunk)
 
     def spawn(self, function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
-        """Add a task, or a workflow, to the workflow of this one: `found = ctx.spawn(search,
-        "raft")`. It begins when this task has committed its result. Return its node, which other
-        nodes can use.
+        """Add a task or workflow to this task's workflow, and return its node for other nodes to
+        use: `found = ctx.spawn(search, "raft")`.
 
-        A function that is no task is called, and can add several nodes, as one with
-        `@agent.workflow()` does. What comes after this task waits for all that it adds."""
+        The new node starts after this task commits its result, and this task's downstream nodes
+        wait for everything that it adds. A plain function is called immediately and can add several
+        nodes, like an `@agent.workflow()` function.
+        """
         self.check_cancelled()
         return self._children.spawn(function, args, kwargs)
 
     def committed(self, result: object) -> tuple[object, Commit | None]:
-        """Return the value of a result, and what goes to other tasks of the workflow."""
+        """Split a handler's result into its value and the data for other tasks in the workflow."""
         return self._children.committed(result)
 
     @property
     def prerequisites(self) -> Prerequisites:
-        """What the cluster has to know before it takes what the handler has added."""
+        """What must be registered with the cluster before it accepts the handler's additions."""
         return self._children.prerequisites
 
     def charge(self, limit: str, amount: int) -> None:
-        """Charge the budget of a limit for something that the handler has spent. The call returns
-        immediately, and the charge counts however the task ends.
+        """Charge `amount` to the budget of a limit. The call returns immediately, and the charge
+        counts regardless of how the task ends.
 
-        A charge inside a step counts each time the step runs. One outside steps counts once for
-        each attempt, although the handler may restart. Charges replace the cost that the task was
-        submitted with, or that of an enclosing `limit` block. If no such budget applies, the worker
-        logs a warning."""
+        A charge inside a step counts each time the step runs. A charge outside steps counts once
+        per attempt, even if the handler restarts. Charges replace the cost declared at submission
+        or by an enclosing `limit` block. If no such budget applies, the worker logs a warning.
+        """
         if isinstance(amount, bool) or not isinstance(amount, int):
             raise TypeError(f"amount must be an integer, not {type(amount).__name__}")
         if amount < 0:
@@ -181,33 +188,34 @@ class BaseContext:
 
     @property
     def draining(self) -> bool:
-        """True once the worker has been asked to leave. A long handler may then save a checkpoint
-        and stop."""
+        """True once the worker has been asked to shut down. A long-running handler can then save a
+        checkpoint and stop."""
         return self._services.draining()
 
     @property
     def cancelling(self) -> bool:
-        """True once the workflow of this task is being stopped. The handler may go on for
-        `grace_left_ms`, and what it returns within that time still counts. Then it is cancelled. A
-        long handler looks here, and returns what it has, or raises TaskCancelledError."""
+        """True once this task's workflow is stopping. A result returned within `grace_left_ms` is
+        still accepted; after that, the handler is cancelled. A long-running handler should check
+        this, and return a partial result or raise TaskCancelledError."""
         return self._held.ends_at is not None
 
     @property
     def grace_left_ms(self) -> int | None:
-        """For how long the handler may still go on if it is `cancelling`; otherwise None."""
+        """The time left in the grace period while `cancelling` is true, and None otherwise."""
         ends_at = self._held.ends_at
         return None if ends_at is None else max(0, round((ends_at - clock.now_s()) * 1000))
 
     @property
     def is_cancelled(self) -> bool:
-        """True once this attempt was given up: nothing that it does will be committed.
+        """True once this attempt is cancelled, after which nothing that it does is committed.
 
-        The property also looks at the clock, so a process that was suspended knows it before its
-        event loop does."""
+        The property also checks the clock, so it is accurate even right after the process was
+        suspended.
+        """
         return self._held.is_cancelled
 
     def check_cancelled(self) -> None:
-        """Raise TaskCancelledError if this attempt was given up."""
+        """Raise TaskCancelledError if this attempt was cancelled."""
         self._held.check_cancelled()
 
     def _check_process(self) -> None:
@@ -235,48 +243,55 @@ class BaseContext:
 
 
 class TaskContext(BaseContext):
-    """The context of a handler that runs in a thread. Use it from that thread, or from threads that
-    it starts."""
+    """The context of a synchronous handler, which runs in a thread. Use it from that thread or from
+    threads that it starts."""
 
     @cached_property
     def client(self) -> BlockingClient:
-        """The worker's client, in its blocking form. Its calls are not recorded, so they run again
-        when the handler restarts, unless they are inside a step."""
+        """The worker's blocking client. Its calls are not recorded, so outside a step they run
+        again when the handler restarts."""
         services = self._services
         return SharedBlockingClient(services.client(), services.loop, services.loop_thread)
 
     @property
     def cancelled(self) -> Any:
-        """A threading.Event that is set when the attempt is given up. A handler can `wait` on it
-        instead of sleeping."""
+        """A `threading.Event` that is set when the attempt is cancelled. Use its `wait` method as
+        an interruptible sleep."""
         return self._held.cancelled
 
     def flush(self) -> None:
-        """Block until what was saved and reported so far is durable.
+        """Block until the checkpoints and progress reported so far are durable.
 
-        Raises TaskCancelledError if the attempt has been given up."""
+        Raises TaskCancelledError if the attempt was cancelled.
+        """
         self._on_loop(self._confirm())
 
     def credential(self, roles: Iterable[str] = ()) -> str:
-        """Return a new token for what the handler starts or calls: `COORD_TOKEN` of a program, or
-        `Client(token=...)`. It is valid only while this attempt has the task.
+        """Create a token that is valid only while this attempt holds the task. Pass it to a
+        subprocess as `COORD_TOKEN`, or to `Client(token=...)`.
 
-        It stands for the user of the worker. With `roles`, it may do only what these allow as well.
-        In a cluster that is not secured, it is empty, which means no token."""
+        The token acts as the worker's user, and `roles` restricts it further. In an unsecured
+        cluster it is an empty string, which clients treat as no token.
+        """
         self.check_cancelled()
         return self._on_loop(self._credential(roles))
 
     def step(
         self, function: Callable[..., _T], *args: Any, key: str | None = None, **kwargs: Any
     ) -> _T:
-        """Call `function(*args, **kwargs)`, and record its outcome in the journal of the task. When
-        the handler restarts, on any worker, the step returns that outcome without calling it.
+        """Run `function(*args, **kwargs)` as a durable step, and record its outcome in the task's
+        journal. When the handler restarts on any worker, the step returns the recorded outcome
+        instead of running again.
 
-        The outcome is bytes or JSON, and has the type of the function's return annotation. An
-        exception that the handler catches is replayed too. A step is identified by the function's
-        name, its arguments and a count. Pass a `key` if the arguments are not plain data, or to get
-        one outcome however often the step is called. Raises StepRunningError if another thread is
-        running the same step, and ReplayError if the handler has taken another path than before."""
+        The outcome is stored as bytes or JSON, and decoded to the function's return annotation. An
+        exception that the handler catches is replayed too.
+
+        A step is identified by the function's name, its arguments and its occurrence number. Pass
+        `key` if the arguments are not plain data, or to share one outcome among repeated calls.
+
+        Raises StepRunningError if another thread is running the same step, and ReplayError if the
+        handler diverges from its recorded history.
+        """
         self._check_process()
         origin = self._run.origin()
         call = step_of(function, args, kwargs, key, origin.inside)
@@ -304,14 +319,17 @@ class TaskContext(BaseContext):
         repeatable: bool = False,
         **kwargs: Any,
     ) -> Any:
-        """Call a function at most once for this task, over all its attempts, and return its
-        outcome: `ctx.once(refund, order, key=order.id)`. The key distinguishes the effects of one
-        task. `ctx.once(key, act)` does the same with a function that has no arguments.
+        """Run a side effect at most once across all attempts of this task, and return its outcome:
+        `ctx.once(refund, order, key=order.id)`. `key` distinguishes the task's side effects. The
+        form `ctx.once(key, act)` calls a function without arguments.
 
-        The outcome is recorded as that of a step, and a repeat returns it without acting. If an
-        earlier attempt began and never finished, the call raises UnfinishedSideEffectError, or acts
-        again if `repeatable`. An exception from the function leaves the effect unfinished, except
-        SideEffectNotDoneError, which takes the announcement back."""
+        The outcome is recorded like a step's, and later calls return it without running the
+        function. If an earlier attempt began the effect but never finished it, the call raises
+        UnfinishedSideEffectError, or runs it again if `repeatable` is true.
+
+        If the function raises, the effect is left unfinished. Raise SideEffectNotDoneError to
+        record that it did not happen and can be retried.
+        """
         self._check_process()
         call = effect_of(act, args, kwargs, key)
         return BlockingCall(self._run, call, self._run.origin(), self._on_loop).once(repeatable)
@@ -321,27 +339,32 @@ class TaskContext(BaseContext):
     @overload
     def wait(self, signal: str, **options: Unpack[WaitOptions]) -> Any: ...
     def wait(self, signal: str, *, returns: Any = Any, **options: Unpack[WaitOptions]) -> Any:
-        """Wait for a signal (`client.tasks.signal`, `coord task signal`), and return its value.
+        """Wait for a signal and return its value. Send signals with `client.tasks.signal` or `coord
+        task signal`.
 
-        A signal that arrived earlier is returned immediately. Otherwise the task suspends once no
-        step is running, and occupies no worker. When the signal arrives, the handler restarts from
-        its top, on any worker, and this call returns. So code around steps runs again.
+        A signal that has already arrived is returned immediately. Otherwise the task suspends as
+        soon as no step is running, and frees its worker. When the signal arrives, the handler
+        restarts from the beginning on any worker, and this call returns. Code outside steps
+        therefore runs again.
 
-        `returns` is the type of the value: plain JSON by default, or bytes, a dataclass, a pydantic
-        model. Raises WaitTimeoutError after `timeout_ms`; 0 only checks for a signal. A wait is
-        identified by the names of its signals and a count, or by its `key`. With
-        `keep_concurrency`, no other task gets the concurrency key of this one meanwhile. Raises
-        RuntimeError inside a step or an effect."""
+        `returns` is the type to decode the value to, such as bytes, a dataclass or a pydantic
+        model; the default is plain JSON data. A wait is identified by its signal names and
+        occurrence number, or by `key`. With `keep_concurrency`, the task keeps its concurrency key
+        while it is suspended.
+
+        Raises WaitTimeoutError after `timeout_ms`, where 0 only polls for a signal. Raises
+        RuntimeError if called inside a step or side effect.
+        """
         return self.wait_any(signal, returns=returns, **options).value
 
     def wait_any(self, *signals: str, returns: Any = Any, **options: Unpack[WaitOptions]) -> Event:
-        """Wait for the first of several signals, and return it as (name, value); see `wait`."""
+        """Wait for the first of several signals, and return its (name, value). See `wait`."""
         return self._wait(signals, returns, options)
 
     def sleep(self, duration_ms: Duration, **options: Unpack[SleepOptions]) -> None:
-        """Wait for a time, as `wait` does for a signal. The first call fixes the deadline, and a
-        duration of zero or less returns immediately. For less than a few seconds, `time.sleep` is
-        cheaper."""
+        """Sleep durably, suspending the task as `wait` does. The first call fixes the deadline, so
+        a restart does not extend it. A duration of zero or less returns immediately. For delays of
+        a few seconds or less, `time.sleep` is cheaper."""
         all_options: WaitOptions = {**options, "timeout_ms": duration_ms}
         self._on_loop(waiting.sleep(self._run, self._run.origin(), all_options))
 
@@ -350,29 +373,32 @@ class TaskContext(BaseContext):
         return self._on_loop(waiting.next_event(self._run, origin, signals, returns, options))
 
     def call(self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
-        """Run a task or a workflow as a child, and return its result: `ctx.call(pay, order)`.
+        """Run a child task or workflow and return its result: `ctx.call(pay, order)`.
 
-        The child is created once, however often the handler restarts. This task suspends while it
-        waits, as in `wait`, and the child is cancelled if this task is. Raises TaskFailedError or
-        WorkflowFailedError if the child ends without a result."""
+        The child is created once, even if the handler restarts. This task suspends while it waits,
+        as in `wait`, and cancelling it cancels the child. Raises TaskFailedError or
+        WorkflowFailedError if the child finishes without a result.
+        """
         return self.start(function, *args, **kwargs).result()
 
     def start(
         self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
     ) -> BlockingChildHandle[_T]:
-        """Start a child as `call` does, and return its handle without waiting for it."""
+        """Start a child like `call`, but return its handle without waiting for the result."""
         self._check_process()
         kind = child_handles.kind_of(function, args, kwargs)
         return child_handles.start_blocking(self._run, kind, self._on_loop)
 
     @contextmanager
     def limit(self, name: str, cost: int = 1) -> Iterator[None]:
-        """Hold a named limit while the block runs: `with ctx.limit("model-api"): ...`. Blocks until
-        it has room, and takes `cost` of it. A `charge` inside the block replaces that cost.
+        """Hold `cost` units of a named limit for the duration of a block, waiting until they are
+        available: `with ctx.limit("model-api"): ...`. A `charge` inside the block replaces the
+        cost.
 
-        A ServiceFault that leaves the block counts for the limit's breaker. Limits that the task
-        was submitted with are its own already, and take nothing more here. Raises
-        TaskCancelledError if the attempt is given up meanwhile."""
+        A ServiceFault raised out of the block counts toward the limit's circuit breaker. A limit
+        that the task was submitted with is already held, and is not acquired again. Raises
+        TaskCancelledError if the attempt is cancelled while waiting.
+        """
         self.check_cancelled()
         use = limit_use.Use(self._services.limits, self._held, name, cost)
         try:
@@ -401,23 +427,25 @@ class TaskContext(BaseContext):
 
 
 class AsyncTaskContext(BaseContext):
-    """The context of a coroutine handler. An attempt that was given up is cancelled like any
-    asyncio task."""
+    """The context of an async handler. When its attempt is cancelled, the handler is cancelled like
+    any asyncio task."""
 
     @cached_property
     def client(self) -> Client:
-        """The worker's client. Its calls are not recorded, so they run again when the handler
-        restarts, unless they are inside a step."""
+        """The worker's client. Its calls are not recorded, so outside a step they run again when
+        the handler restarts."""
         return SharedClient(self._services.client())
 
     async def flush(self) -> None:
-        """Wait until what was saved and reported so far is durable.
+        """Wait until the checkpoints and progress reported so far are durable.
 
-        Raises TaskCancelledError if the attempt has been given up."""
+        Raises TaskCancelledError if the attempt was cancelled.
+        """
         await self._confirm()
 
     async def credential(self, roles: Iterable[str] = ()) -> str:
-        """Do the same as `TaskContext.credential`."""
+        """Create a token that is valid only while this attempt holds the task. See
+        `TaskContext.credential`."""
         self.check_cancelled()
         return await self._credential(roles)
 
@@ -439,8 +467,9 @@ class AsyncTaskContext(BaseContext):
     def step(
         self, function: Callable[..., Any], *args: Any, key: str | None = None, **kwargs: Any
     ) -> Coroutine[Any, Any, Any]:
-        """Do the same as `TaskContext.step`, with a coroutine function, or with a plain one that
-        does not block. Concurrent steps finish in the same order in every run."""
+        """Run a function as a durable step, whose recorded outcome is returned when the handler
+        restarts. Accepts a coroutine function, or a plain function that does not block. Concurrent
+        steps finish in the same order on every replay. See `TaskContext.step`."""
         return self._step(self._run.origin(), function, args, kwargs, key)
 
     @overload
@@ -467,7 +496,8 @@ class AsyncTaskContext(BaseContext):
         repeatable: bool = False,
         **kwargs: Any,
     ) -> Coroutine[Any, Any, Any]:
-        """Do the same as `TaskContext.once`, with a coroutine function."""
+        """Run a coroutine function as a side effect, at most once across all attempts of this task.
+        See `TaskContext.once`."""
         return self._once(self._run.origin(), act, args, kwargs, key, repeatable)
 
     @overload
@@ -480,30 +510,32 @@ class AsyncTaskContext(BaseContext):
     def wait(
         self, signal: str, *, returns: Any = Any, **options: Unpack[WaitOptions]
     ) -> Coroutine[Any, Any, Any]:
-        """Do the same as `TaskContext.wait`. The handler is cancelled when the task suspends."""
+        """Wait for a signal and return its value. If the task suspends, the handler is cancelled,
+        and it restarts when the wait ends. See `TaskContext.wait`."""
         return waiting.next_value(self._run, self._run.origin(), signal, returns, options)
 
     @returns_coroutine
     def wait_any(
         self, *signals: str, returns: Any = Any, **options: Unpack[WaitOptions]
     ) -> Coroutine[Any, Any, Event]:
-        """Do the same as `TaskContext.wait_any`."""
+        """Wait for the first of several signals, and return its (name, value). See
+        `TaskContext.wait`."""
         return waiting.next_event(self._run, self._run.origin(), signals, returns, options)
 
     @returns_coroutine
     def sleep(
         self, duration_ms: Duration, **options: Unpack[SleepOptions]
     ) -> Coroutine[Any, Any, None]:
-        """Do the same as `TaskContext.sleep`. For less than a few seconds, `asyncio.sleep` is
-        cheaper."""
+        """Sleep durably, suspending the task as `wait` does. For delays of a few seconds or less,
+        `asyncio.sleep` is cheaper. See `TaskContext.sleep`."""
         return waiting.sleep(self._run, self._run.origin(), {**options, "timeout_ms": duration_ms})
 
     @returns_coroutine
     def call(
         self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
     ) -> Coroutine[Any, Any, _T]:
-        """Do the same as `TaskContext.call`. If the handler cancels the call, as that of the loser
-        of a race, the child is cancelled too."""
+        """Run a child task or workflow and return its result. Cancelling the call, for example when
+        it loses a race, also cancels the child. See `TaskContext.call`."""
         kind = child_handles.kind_of(function, args, kwargs)
         return child_handles.call(self._run, self._run.origin(), kind)
 
@@ -511,13 +543,13 @@ class AsyncTaskContext(BaseContext):
     def start(
         self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
     ) -> Coroutine[Any, Any, ChildHandle[_T]]:
-        """Do the same as `TaskContext.start`."""
+        """Start a child like `call`, but return its handle without waiting for the result."""
         kind = child_handles.kind_of(function, args, kwargs)
         return child_handles.start(self._run, self._run.origin(), kind)
 
     @asynccontextmanager
     async def limit(self, name: str, cost: int = 1) -> AsyncIterator[None]:
-        """Do the same as `TaskContext.limit`, for `async with`."""
+        """Hold a named limit for the duration of an `async with` block. See `TaskContext.limit`."""
         self.check_cancelled()
         use = limit_use.Use(self._services.limits, self._held, name, cost)
         try:

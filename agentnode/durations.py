@@ -1,4 +1,4 @@
-"""Durations and shares, as options take them."""
+"""Helpers for writing durations and proportions in options."""
 
 from __future__ import annotations
 
@@ -20,25 +20,25 @@ _SECOND_MS = 1_000
 
 
 def permille(count: int) -> int:
-    """Return a share of so many in 1,000, as `tolerate` takes it."""
+    """Express `count` per 1,000 as a value for `tolerate`."""
     return count
 
 
 def seconds(count: float) -> int:
-    """Return so many seconds in milliseconds."""
+    """Convert seconds to milliseconds."""
     return round(count * _SECOND_MS)
 
 
 def minutes(count: float) -> int:
-    """Return so many minutes in milliseconds."""
+    """Convert minutes to milliseconds."""
     return seconds(60 * count)
 
 
 def hours(count: float) -> int:
-    """Return so many hours in milliseconds."""
+    """Convert hours to milliseconds."""
     return minutes(60 * count)
 
 
 def days(count: float) -> int:
-    """Return so many days of 24 hours in milliseconds."""
+    """Convert 24-hour days to milliseconds."""
     return hours(24 * count)

@@ -1,5 +1,4 @@
-"""Exceptions of the worker runtime: those that a handler raises, those that it sees, and those of a
-start."""
+"""Exceptions that handlers raise or catch, and errors at worker startup."""
 
 from __future__ import annotations
 
@@ -20,7 +19,7 @@ def check_retry_ms(name: str, value: object) -> int:
 
 
 class PermanentError(Exception):
-    """Raise it in a handler when another attempt cannot help: the task is dead at once."""
+    """Raise this in a handler when retrying cannot help. The task is dead immediately."""
 
 
 class PayloadMismatchError(PermanentError):
@@ -28,7 +27,7 @@ class PayloadMismatchError(PermanentError):
 
 
 class RetryLater(Exception):  # noqa: N818 - reads as the instruction it is
-    """Raise it in a handler to end this attempt and ask for the next one after `after_ms`."""
+    """Raise this in a handler to end the attempt and retry after `after_ms`."""
 
     def __init__(self, after_ms: Duration, message: str = "") -> None:
         self.after_ms = check_retry_ms("after_ms", to_ms(after_ms))
@@ -36,10 +35,11 @@ class RetryLater(Exception):  # noqa: N818 - reads as the instruction it is
 
 
 class ServiceFault(Exception):  # noqa: N818 - a fault of the service, not an error of the handler
-    """Raise it in a handler when the service that the limits of its task protect has failed.
-    The circuit breakers of these limits count it.
+    """Raise this in a handler when the service protected by the task's limits has failed. The
+    circuit breakers of those limits count the failure.
 
-    The next attempt comes after `retry_after_ms`, or else after the task's backoff."""
+    The task is retried after `retry_after_ms` if given, and otherwise after its backoff.
+    """
 
     def __init__(self, message: str = "", *, retry_after_ms: Duration | None = None) -> None:
         self.retry_after_ms = to_ms(retry_after_ms)
@@ -49,27 +49,30 @@ class ServiceFault(Exception):  # noqa: N818 - a fault of the service, not an er
 
 
 class Overloaded(ServiceFault):
-    """Raise it in a handler when a service asks to be called again later, as with HTTP 429.
+    """Raise this in a handler when a service asks you to retry later, as with HTTP 429.
 
-    The task is retried after `retry_after_ms`, or else after its backoff. The first 100 overloads
-    of a task do not use up an attempt. Circuit breakers count each one as a ServiceFault."""
+    The task is retried after `retry_after_ms` if given, and otherwise after its backoff. A task's
+    first 100 overloads do not use up an attempt. Circuit breakers count each one as a ServiceFault.
+    """
 
     def __init__(self, message: str = "", *, retry_after_ms: Duration | None = None) -> None:
         super().__init__(message or "the service is overloaded", retry_after_ms=retry_after_ms)
 
 
 class TaskCancelledError(Exception):
-    """The end of an attempt that was given up: its lease is lost, its time is over, or the worker
-    is leaving.
+    """The attempt was cancelled, because it lost its lease, timed out, or its worker is shutting
+    down.
 
-    A handler may clean up and save a checkpoint. It must not start further side effects."""
+    The handler may clean up and save a checkpoint, but must not start further side effects.
+    """
 
 
 class UnfinishedSideEffectError(Exception):
-    """A side effect that an earlier attempt announced, without recording how it ended.
+    """An earlier attempt began a side effect but did not record its outcome.
 
-    The effect may have happened or not; only the outside world knows. Find out, or call `once` with
-    `repeatable=True` where a repetition does no harm."""
+    The effect may or may not have happened. Check with the external system, or call `once` with
+    `repeatable=True` if repeating it is harmless.
+    """
 
     def __init__(
         self, name: str, attempt: int, worker: str = "", begun_unix_ms: int = 0, raised: str = ""
@@ -86,21 +89,22 @@ class UnfinishedSideEffectError(Exception):
 
 
 class ReplayError(PermanentError):
-    """A restarted handler cannot be given what it observed before. The message names the call and
-    the remedy. The task is dead even if the handler catches this; fix the code and retry it."""
+    """A restarted handler cannot be replayed from its recorded history. The message names the call
+    and how to fix it. The task is dead even if the handler catches this error; fix the code and
+    retry the task."""
 
 
 class StepFailedError(Exception):
-    """The replayed failure of a step or effect whose exception could not be rebuilt in full. Where
-    possible, it also derives from the original class."""
+    """The replayed failure of a step or side effect whose original exception could not be fully
+    reconstructed. Where possible, it also derives from the original class."""
 
-    type_name: str = ""  # of the original exception
-    has_its_type: bool = False  # it is an instance of that class
+    type_name: str = ""  # the class name of the original exception
+    has_its_type: bool = False  # whether this is also an instance of that class
 
 
 class StepRunningError(Exception):
-    """A call that started while another with the same key was running, or in another thread the
-    same step. Give each its own key: `ctx.step(fetch, url, key="second")`."""
+    """A call started while another with the same key, or the same step in another thread, was still
+    running. Give each call its own key: `ctx.step(fetch, url, key="second")`."""
 
     def __init__(self, key: str) -> None:
         super().__init__(f"step {key!r} is running already: give each of them a key of its own")
@@ -108,22 +112,22 @@ class StepRunningError(Exception):
 
 
 class TaskSuspended(BaseException):
-    """The end of a handler that waits (`ctx.wait`, `ctx.sleep`). It starts again from its top when
-    the wait is over. `except Exception` does not catch this. In a coroutine, it is also an
-    `asyncio.CancelledError`."""
+    """Unwinds a handler when its task suspends, as in `ctx.wait` or `ctx.sleep`. The handler
+    restarts from the beginning when the wait ends. `except Exception` does not catch this. In a
+    coroutine, it is also an `asyncio.CancelledError`."""
 
 
 class WaitTimeoutError(TimeoutError):
-    """A wait that has ended without a signal."""
+    """A wait timed out before a signal arrived."""
 
 
 class SideEffectNotDoneError(Exception):
-    """Raise it inside `once` when the effect certainly did not happen. It may then be tried
-    again."""
+    """Raise this inside `once` when the side effect definitely did not happen, so that it can be
+    retried."""
 
 
 class NotConnectedError(Exception):
-    """A task was to be submitted, but no cluster is known to its agent."""
+    """A task was submitted while its agent had no cluster to connect to."""
 
 
 class LoadError(Exception):

@@ -59,13 +59,13 @@ class Runner(Protocol):
 
 
 class RegistryRunner:
-    """A runner for the handlers of a registry."""
+    """Runs tasks with the handlers of a registry."""
 
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
 
     def handler_of(self, held: HeldTask) -> Handler | None:
-        """Return the handler of this task, if there is one."""
+        """Return the handler for a task, if there is one."""
         return self._registry.find(held.claim.type, held.claim.queue)
 
     def types(self, queues: Sequence[str]) -> Sequence[str]:
@@ -75,7 +75,7 @@ class RegistryRunner:
 
     @property
     def version(self) -> str:
-        """The version of the application; "" if it has none."""
+        """The application version, or "" if there is none."""
         return self._registry.version
 
     def timeout_ms(self, held: HeldTask) -> int:

@@ -1,7 +1,7 @@
-"""The registry of handlers by name: the decorator, and the call of a handler for a payload.
+"""A registry of task handlers by name.
 
-A handler takes the payload, or the payload and a context. `agentnode.values` says how payloads are
-read and results are written.
+A handler accepts the payload, and optionally a context. See `agentnode.values` for how payloads are
+decoded and results encoded.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ class RegistryForm:
 
 
 class Registry:
-    """The handlers that one worker serves, by task type. `version` is as for `Agent`."""
+    """A worker's handlers, by task type. See `Agent` for `version`."""
 
     def __init__(self, *, version: str | None = "") -> None:
         if not isinstance(version, str | None):
@@ -156,14 +156,15 @@ class Registry:
         permanent: tuple[type[BaseException], ...] = (),
         aliases: Iterable[str] = (),
     ) -> Callable[[_F], _F]:
-        """Register a function under `name`, which is its own name by default. Use it as a
-        decorator.
+        """Return a decorator that registers a handler under `name`, by default the function's name.
 
-        A plain function runs in its own thread, a coroutine function on the event loop.
-        `timeout_ms` bounds one attempt (0: no bound). Exceptions of the `permanent` types make the
-        task dead at once; after all others it is tried again. It also handles the task types in
-        `aliases`. Raises ValueError for a name that is used twice, and TypeError for a function
-        that cannot be a handler."""
+        A plain function runs in its own thread, and a coroutine function on the event loop.
+        `timeout_ms` limits each attempt (0 means no limit). Exceptions of the `permanent` types
+        make the task dead immediately; all others are retried. `aliases` lists additional task
+        types to handle.
+
+        Raises ValueError for a duplicate name, and TypeError if the function cannot be a handler.
+        """
         timeout_ms = to_ms(timeout_ms)
         if timeout_ms < 0:
             raise ValueError(f"timeout_ms must be 0 or more, not {timeout_ms}")
@@ -186,7 +187,7 @@ class Registry:
         return register
 
     def add(self, handler: Handler) -> None:
-        """Register a handler. Raises ValueError if another one has its name or an alias."""
+        """Register a handler. Raises ValueError if its name or an alias is already registered."""
         names = (handler.name, *handler.aliases)
         for name in names:
             other = self._by_type.get(name)
@@ -201,8 +202,8 @@ class Registry:
         self._by_type |= dict.fromkeys(names, handler)
 
     def find(self, task_type: str, queue: str) -> Handler | None:
-        """Return the handler of a task. It is found by the type of the task. Without a type, it is
-        the one with the name of the queue, or the only one."""
+        """Return the handler for a task type. A task without a type uses the handler named after
+        its queue, or the only registered handler."""
         if task_type:
             return self._by_type.get(task_type)
         if queue in self._by_type:
@@ -211,23 +212,23 @@ class Registry:
 
     @property
     def types(self) -> list[str]:
-        """The names and the aliases of the handlers."""
+        """The names and aliases of all handlers."""
         return list(self._by_type)
 
     @property
     def app_version(self) -> AppVersion | None:
-        """The version with the tasks that it handles; None without a version."""
+        """The application version and the tasks that it handles, or None if there is no version."""
         if not self.version:
             return None
         return AppVersion(self.version, tuple(self.queues), tuple(self.types))
 
     @property
     def queues(self) -> list[str]:
-        """The queues that handlers name as those of their tasks."""
+        """The queues that the handlers declare."""
         return list(dict.fromkeys(handler.queue for handler in self if handler.queue))
 
     def check(self) -> None:
-        """Raise LoadError if there is no handler, or one that cannot work."""
+        """Raise LoadError if the registry is empty or has an invalid handler."""
         if not self._handlers:
             raise LoadError("it has no handlers: write `@agent.task()` above a function")
         for handler in self:

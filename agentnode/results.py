@@ -1,4 +1,4 @@
-"""What tasks of workflows return, and what they get from others."""
+"""The values that workflow tasks return and receive."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _MISSING: Final[Any] = object()  # in place of the result of an item that has fa
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """An item of a map, with what its task needs: its tenant, and what it takes of named limits."""
+    """A map item with scheduling options for its task: a tenant, and costs for named limits."""
 
     value: Any
     fairness_key: str = ""
@@ -46,15 +46,16 @@ class Item:
 
 @dataclass(frozen=True, slots=True)
 class Result(Generic[T]):
-    """A result with what the workflow goes on with: `items` for maps, and `facts` for conditions.
+    """A task result with extra data for its workflow: `items` for maps, and `facts` for conditions.
 
         return Result(plan, items=plan.urls, facts={"pages": len(plan.urls)})
 
-    Each item is the first argument of a task. Without `items`, maps work on the value, if that
-    is a list. Facts are texts, numbers, true or false.
+    Each item becomes the first argument of a mapped task. Without `items`, maps iterate over the
+    value if it is a list. Facts are strings, numbers or booleans.
 
-    `signals` are values by name for the workflow of the task, and `releases` locks that the handler
-    has acquired. All of it takes effect together with the result, or nothing does."""
+    `signals` maps signal names to values to send to the task's workflow, and `releases` lists locks
+    to release. Everything is committed atomically with the result.
+    """
 
     value: T
     items: Iterable[Any] | None = None
@@ -64,16 +65,17 @@ class Result(Generic[T]):
 
 
 class Results(Generic[T]):
-    """The results of a map, in the order of its items.
+    """The results of a map, in item order.
 
         async for page in pages: ...
 
-    If they are too many to come with the task, they are fetched meanwhile. Items that have failed
-    and were tolerated are left out; see `indexed` and `missing`. A plain `for` works as well, but
-    not in a coroutine that has to wait for results (`is_here`).
+    Results that are too large to arrive with the task are fetched as you iterate. Tolerated
+    failures are omitted; see `indexed` and `missing`. A plain `for` loop also works, except in a
+    coroutine when results still have to be fetched (see `is_here`).
 
-    A task that returns None has a result like any other. Only in the `values` of the constructor,
-    which is for tests, None stands for a missing result."""
+    None is a valid task result. It marks a missing result only in the constructor's `values`, which
+    is meant for tests.
+    """
 
     def __init__(self, values: Iterable[T | None]) -> None:
         self._here: Sequence[T] | None = [_MISSING if one is None else one for one in values]
@@ -91,7 +93,8 @@ class Results(Generic[T]):
 
     @classmethod
     def given(cls, many: Given, kind: ValueType) -> Results[T]:
-        """Return results that are read when they are asked for, if they are not here."""
+        """Create a `Results` that fetches the values on demand if they did not arrive with the
+        task."""
 
         def value(data: bytes | None) -> Any:
             return _MISSING if data is None else kind.receive(data)
@@ -111,12 +114,12 @@ class Results(Generic[T]):
         return f"<{self._count} results>"
 
     def __len__(self) -> int:
-        """The number of results, with those that are missing."""
+        """The number of results, including missing ones."""
         return self._count
 
     @property
     def is_here(self) -> bool:
-        """True if all of them came with the task."""
+        """True if all results arrived with the task, so none need to be fetched."""
         return self._here is not None
 
     async def __aiter__(self) -> AsyncIterator[T]:
@@ -128,7 +131,7 @@ class Results(Generic[T]):
         return [value async for value in self]
 
     async def indexed(self) -> AsyncIterator[tuple[int, T]]:
-        """Yield the results with their places, which are those of the items."""
+        """Yield each result with the index of its item."""
         index = 0
         async for value in self._all():
             if value is not _MISSING:
@@ -136,7 +139,7 @@ class Results(Generic[T]):
             index += 1
 
     async def missing(self) -> list[int]:
-        """Return the places of the results that are missing."""
+        """Return the indexes of the missing results."""
         values = [value async for value in self._all()]
         return [index for index, value in enumerate(values) if value is _MISSING]
 
@@ -161,7 +164,7 @@ class Results(Generic[T]):
 
     @classmethod
     def __get_pydantic_core_schema__(cls, source: Any, handler: GetCoreSchemaHandler) -> CoreSchema:
-        """Read a list as results, so that they can be sent and given by hand."""
+        """Let pydantic accept a plain list, so that callers can supply the results directly."""
         (kind,) = typing.get_args(source) or (Any,)
         values = core_schema.list_schema(core_schema.nullable_schema(handler(kind)))
         # JSON has null for both None and a missing result, so the annotation decides.

@@ -68,10 +68,13 @@ _LAST_OUTPUT_S = 1.0
 
 
 class ExecRunner:
-    """A runner that starts one command for each task of the given types (none: all).
-    `kill_after_ms` is the time between SIGTERM and SIGKILL. With `dialogue`, the command gets
-    answers on its standard input, which stays open. With `roles`, it gets a token in COORD_TOKEN
-    that allows what they and the worker's own both allow, for as long as the attempt lasts."""
+    """Runs a command for each task of the given types (default: all).
+
+    `kill_after_ms` is the delay between SIGTERM and SIGKILL. With `dialogue`, the command's
+    standard input stays open to receive replies. With `roles`, the command receives a token in
+    COORD_TOKEN that is valid for the attempt and allows only what both those roles and the worker's
+    own allow.
+    """
 
     def __init__(
         self,
@@ -91,12 +94,12 @@ class ExecRunner:
         self._kill_after_s = to_ms(kill_after_ms) / 1000
 
     def timeout_ms(self, held: HeldTask) -> int:
-        """Return 0: the runner has no limit of its own, but the task may have one."""
+        """Return 0, because the runner imposes no timeout. The task may have its own."""
         return 0
 
     @property
     def version(self) -> str:
-        """The version of the command; "" if it has none."""
+        """The version of the command, or "" if there is none."""
         return self._version
 
     def types(self, queues: Sequence[str]) -> Sequence[str]:

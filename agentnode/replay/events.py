@@ -1,4 +1,4 @@
-"""What a handler passes to a wait, and what it gets back."""
+"""The options and results of waits."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from agentnode.replay.outcomes import signal_value
 
 
 class Event(NamedTuple):
-    """A signal that has ended a wait: its name, and the value that was sent."""
+    """The name and value of the signal that ended a wait."""
 
     name: str
     value: Any

@@ -24,7 +24,7 @@ Context = AsyncTaskContext
 
 
 class Agent:
-    """The tasks of an application, as functions that are decorated with `@agent.task(...)`:
+    """An application's tasks and workflows. Declare tasks with the `@agent.task(...)` decorator:
 
         agent = Agent()
 
@@ -35,9 +35,10 @@ class Agent:
             handle = await send.submit("ada@example.org", text="Hello")
             print(await handle.result())
 
-    `agentnode run MODULE` is a worker for them. `queue` is for tasks that name none. With a
-    `version`, each run stays on workers of the version that started it: see
-    docs/guides/deploying.md."""
+    Start a worker for them with `agentnode run MODULE`. `queue` is the default queue for the
+    agent's tasks. With a `version`, each run stays on workers of the version that started it; see
+    docs/guides/deploying.md.
+    """
 
     def __init__(self, *, queue: str = "default", version: str | None = "") -> None:
         self.registry = Registry(version=version)
@@ -52,11 +53,13 @@ class Agent:
         token: str = "",
         namespace: str = "",
     ) -> AbstractAsyncContextManager[Client]:
-        """Use a cluster while a block runs: `async with agent.connect("host:port,host:port"):`.
+        """Connect to a cluster for the duration of a block: `async with
+        agent.connect("host:port,host:port"):`.
 
-        Without endpoints, they are those of COORD_ENDPOINTS, or else 127.0.0.1:7400. A client that
-        is given stays open. `credentials`, `token` and `namespace` are those of `Client`. Outside
-        of such a block, the cluster is that of COORD_ENDPOINTS."""
+        `cluster` is a list of endpoints or an existing `Client`, which is left open afterwards. It
+        defaults to COORD_ENDPOINTS, then to 127.0.0.1:7400. See `Client` for `credentials`, `token`
+        and `namespace`. Outside such a block, the agent uses COORD_ENDPOINTS.
+        """
         if isinstance(cluster, Client):
             return self._connections.opened(cluster)
         return self._connections.made(
@@ -74,14 +77,16 @@ class Agent:
         process: bool = False,
         **options: Unpack[FunctionOptions],
     ) -> Declaration:
-        """Make a task of a function, whose first parameter may be a context: `@agent.task(...)`.
+        """Declare a function as a task: `@agent.task(...)`. Its first parameter may be a context.
 
-        `name` is the type of its tasks (default: the function's name). It also handles tasks of the
-        types in `aliases`, such as its name before a rename. Exceptions of the
-        `permanent` types make a task dead at once. With `process`, `agentnode run` runs the
-        function in a process of its own, which is for functions that compute. All other options are
-        those of the tasks that `submit` and `map` make; `attempt_timeout_ms` also holds for tasks
-        from elsewhere. Raises TypeError for a wrong option."""
+        `name` is the task type, by default the function's name. `aliases` lists additional types to
+        handle, such as a former name. Exceptions of the `permanent` types make the task dead
+        immediately. With `process`, `agentnode run` executes the function in a separate process,
+        which suits CPU-bound work.
+
+        All other options apply to the tasks created by `submit` and `map`. `attempt_timeout_ms`
+        also applies to tasks submitted by other means. Raises TypeError for an invalid option.
+        """
         if _function is not None:
             raise TypeError("write the decorator with parentheses: @agent.task()")
         if "idempotency_key" in options:
@@ -94,7 +99,7 @@ class Agent:
     def workflow(
         self, _function: None = None, /, *, name: str = "", **options: Unpack[WorkflowOptions]
     ) -> WorkflowDeclaration:
-        """Make a workflow of a function that describes one: `@agent.workflow(deadline=hours(2))`.
+        """Declare a function as a workflow definition: `@agent.workflow(deadline=hours(2))`.
 
             @agent.workflow()
             def research(topic: str):
@@ -103,9 +108,10 @@ class Agent:
 
             handle = await research.start("raft", id="research-42")
 
-        The function runs once, before any workflow is started: what its tasks will return has no
-        value in it. `name` is that of the workflow (default: the function's name). Raises TypeError
-        for a wrong option."""
+        The function runs once, to build the graph before any run starts, so it sees placeholders
+        instead of task results. `name` is the workflow's name, by default the function's. Raises
+        TypeError for an invalid option.
+        """
         if _function is not None:
             raise TypeError("write the decorator with parentheses: @agent.workflow()")
         rules = workflow_options(options)

@@ -1,4 +1,4 @@
-"""The budgets of workflows: `@agent.workflow(budget=Budget(usd="2"))`."""
+"""Workflow budgets: `@agent.workflow(budget=Budget(usd="2"))`."""
 
 from __future__ import annotations
 
@@ -9,12 +9,14 @@ _MICRO: Final = 1_000_000
 
 
 class Budget:
-    """What each workflow may spend: `Budget(usd="2")`, or whole units of your choice, such as
-    tokens, as `Budget(100_000)`. Amounts of money count in millionths (`micro("0.02")`).
+    """The amount that each run of a workflow may spend, either as money, `Budget(usd="2")`, or in
+    whole units of your choice such as tokens, `Budget(100_000)`. Money is counted in millionths;
+    see `micro`.
 
-    Tasks say what they have spent: `ctx.charge("research/budget", micro("0.02"))`, where "research"
-    is the name of the workflow. Once the budget is used up, no further task of the workflow begins,
-    until somebody raises it (`coord limit set`)."""
+    Tasks report their spending with `ctx.charge("research/budget", micro("0.02"))`, where
+    "research" is the workflow's name. Once the budget is exhausted, none of the run's tasks start
+    until you raise it with `coord limit set`.
+    """
 
     def __init__(self, amount: int = 0, *, usd: str = "") -> None:
         if bool(amount) == bool(usd):
@@ -30,7 +32,7 @@ class Budget:
 
 
 def micro(money: str) -> int:
-    """Return an amount of money in millionths: `micro("0.02")` is 20,000."""
+    """Convert an amount of money to millionths: `micro("0.02")` is 20,000."""
     if not isinstance(money, str):
         raise TypeError(f'an amount of money is a text, as "0.02", not {money!r}')
     try:

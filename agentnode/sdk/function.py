@@ -1,4 +1,4 @@
-"""Task functions: what `Agent.task` makes of a function."""
+"""Task functions, which `Agent.task` returns."""
 
 from __future__ import annotations
 
@@ -39,9 +39,11 @@ class TakesItem(Protocol[Item_contra, Others, R]):
 
 
 class TaskFunction(Generic[P, R]):
-    """A function that can be submitted as a task. Calling it runs it here, without a cluster.
+    """A function that can be submitted as a task. Calling it directly runs it locally, without a
+    cluster.
 
-    `name` is the type of its tasks, and `function` is the function itself."""
+    `name` is the task type, and `function` is the undecorated function.
+    """
 
     def __init__(
         self,
@@ -65,8 +67,8 @@ class TaskFunction(Generic[P, R]):
         return f"<task {self.name!r}>"
 
     async def submit(self, *args: P.args, **kwargs: P.kwargs) -> Handle[R]:
-        """Submit a task with these arguments. Raises TypeError if the function does not take them,
-        and CoordError if the cluster does not take the task."""
+        """Submit a task with these arguments and return its handle. Raises TypeError if they do not
+        match the function's signature, and CoordError if the submission fails."""
         return (await self._submit_all([self.spec(*args, **kwargs)]))[0]
 
     @overload
@@ -74,9 +76,9 @@ class TaskFunction(Generic[P, R]):
     @overload
     def node(self, *args: Any, **kwargs: Any) -> Node[R]: ...
     def node(self, *args: Any, **kwargs: Any) -> Node[Any]:
-        """Add a task with these arguments to the workflow whose function calls this. Arguments may
-        be other nodes, which stand for their results. Raises TypeError if the function does not
-        take them."""
+        """Add this task as a node of the workflow being defined. Pass other nodes as arguments to
+        use their results. Raises TypeError if the arguments do not match the function's
+        signature."""
         return task_node(self.name, self._signature, self._options, args, kwargs)
 
     @overload
@@ -100,17 +102,18 @@ class TaskFunction(Generic[P, R]):
         **kwargs: Others.kwargs,
     ) -> Coroutine[Any, Any, list[Handle[R]]]: ...
     def map(self: Any, items: Any, /, *args: Any, **kwargs: Any) -> Any:
-        """Submit a task for each item, which is its first argument. All tasks share the other
+        """Submit one task per item. The item is the first argument, and all tasks share the other
         arguments.
 
-        Up to 1000 tasks of 4 MiB together are accepted as a whole or not at all; after an error,
-        the tasks before them stay accepted.
+        A batch of up to 1,000 tasks and 4 MiB is accepted atomically. If a batch fails, the earlier
+        batches remain submitted.
 
-        In the function of a workflow, `f.map(plan.items)` adds such tasks to the workflow. The
-        items can also be a list, a parameter, or the result of a node; see `each`. Up to
-        `window` run at a time, the share `tolerate` may fail (0.05, or 50 in 1,000), and each gets
-        `batch` items. With `finish_all=True`, too many failures do not cancel the other items: the
-        node fails after the last one."""
+        Inside a workflow function, `f.map(plan.items)` adds a map node instead. The items can also
+        be a list, a workflow parameter or a node's result; see `each`. Up to `window` tasks run
+        concurrently, and each receives `batch` items. `tolerate` is the proportion that may fail,
+        such as 0.05 or `permille(50)`. With `finish_all=True`, exceeding it does not cancel the
+        remaining items, and the node fails after the last one finishes.
+        """
         if isinstance(items, Placeholder) or is_drawing():
             return map_node(self.name, self._signature, self._options, (items, *args), kwargs)
         return self._submit_for_each(items, args, kwargs)
@@ -129,9 +132,11 @@ class TaskFunction(Generic[P, R]):
         return await function._submit_all(specs)
 
     def options(self, **options: Unpack[FunctionOptions]) -> Self:
-        """Return the same function with other options: `await f.options(priority=5).submit(...)`.
+        """Return a copy of the task function with some options overridden: `await
+        f.options(priority=5).submit(...)`.
 
-        What is not named stays as it was. Raises TypeError for a wrong option."""
+        Raises TypeError for an invalid option.
+        """
         changed = copy.copy(self)
         changed._options = {
             **self._options,
@@ -140,8 +145,8 @@ class TaskFunction(Generic[P, R]):
         return changed
 
     def spec(self, *args: P.args, **kwargs: P.kwargs) -> TaskSpec:
-        """Return the task with these arguments as `client.tasks.submit_many` takes it. Raises
-        TypeError if the function does not take them."""
+        """Return a `TaskSpec` with these arguments, for `client.tasks.submit_many`. Raises
+        TypeError if they do not match the function's signature."""
         try:
             given = self._signature.given(args, kwargs)
             return spec_of(self._options, self._signature.payload(given), given)
@@ -149,7 +154,7 @@ class TaskFunction(Generic[P, R]):
             raise TypeError(f"{self.name}: {error}") from None
 
     def as_child(self, *args: P.args, **kwargs: P.kwargs) -> ChildKind[R]:
-        """Return the task with these arguments as `ctx.call` and `ctx.start` run it."""
+        """Describe a child task with these arguments. Used by `ctx.call` and `ctx.start`."""
         run_here = cast("Callable[..., Any]", self)
         return ChildTask(
             self.options(hedge_after_ms=0).spec(*args, **kwargs),
@@ -163,13 +168,13 @@ class TaskFunction(Generic[P, R]):
         )
 
     def node_options(self) -> Mapping[str, Any]:
-        """Return the options of the tasks, as a node of a workflow has them."""
+        """Return the task options in the form that a workflow node uses."""
         undone = {name: Item() for name in self._signature.names[:1]}
         return node_options(self.name, self._signature, self._options, undone)
 
     def as_handler(self, option: str) -> tuple[Mapping[str, Any], Mapping[str, Rate]]:
-        """Return the options of the tasks as the `on_failure` or `on_exit` handler of a workflow,
-        and the rate limits that they need. Raises TypeError if the function cannot be one."""
+        """Return the task options and rate limits for using this function as a workflow's
+        `on_failure` or `on_exit` handler. Raises TypeError if it cannot be one."""
         try:
             self._signature.given([None] * bool(self._signature.names), {})
         except TypeError:
@@ -186,7 +191,7 @@ class TaskFunction(Generic[P, R]):
         return options, rates_of(self._options)
 
     def handle(self, task_id: str) -> Handle[R]:
-        """Return the handle of a task that was submitted before, perhaps by another process."""
+        """Return a handle to an existing task, such as one submitted by another process."""
         return Handle(task_id, self._connections, self._signature.result_type)
 
     async def _submit_all(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:

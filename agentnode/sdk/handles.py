@@ -1,4 +1,4 @@
-"""Handles: submitted tasks, and their results."""
+"""Handles to submitted tasks."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ H = TypeVar("H", bound="Handle[Any] | ChildHandle[Any]")
 
 
 class Handle(Generic[R]):
-    """A submitted task. `existed` is true if its idempotency key named a task that was already
-    known."""
+    """A handle to a submitted task. `existed` is true if its idempotency key matched an existing
+    task."""
 
     def __init__(
         self,
@@ -41,9 +41,9 @@ class Handle(Generic[R]):
         return f"Handle({self.task_id!r})"
 
     async def result(self, *, timeout_ms: Duration | None = None) -> R:
-        """Wait for the result, and return it as the function's annotation says. Raises
-        TaskFailedError when the task ends without a result, and DeadlineError when it has not ended
-        within `timeout_ms` (default: any time)."""
+        """Wait for the result and return it, decoded to the function's return annotation. Raises
+        TaskFailedError if the task finishes without a result, and DeadlineError if it has not
+        finished within `timeout_ms` (default: no limit)."""
         if self._end is None:
             async for _ in as_completed([self], timeout_ms=timeout_ms):
                 pass
@@ -59,14 +59,14 @@ class Handle(Generic[R]):
         return (await self.info()).state
 
     async def info(self) -> Task:
-        """Return what the cluster knows of the task: its progress, its worker, its last error."""
+        """Return the task's details, including its progress, worker and last error."""
         client = await self._connections.client()
         return await client.tasks.get(self.task_id, omit_payload=True)
 
     async def stream(self, *, after: OutputChunk | None = None) -> AsyncGenerator[OutputEvent]:
-        """Yield what the function emits (`ctx.emit`) while it runs, and the end of the task at
-        last. The events are those of `client.tasks.stream`. It begins with what the cluster still
-        keeps, or behind the chunk `after`."""
+        """Yield the output that the task emits with `ctx.emit`, followed by an end event. The
+        stream starts with the output that the cluster still retains, or after the chunk `after`.
+        See `client.tasks.stream` for the events."""
         client = await self._connections.client()
         async with aclosing(client.tasks.stream(self.task_id, after=after)) as events:
             with slot_lent():
@@ -74,20 +74,20 @@ class Handle(Generic[R]):
                     yield event
 
     async def signal(self, name: str, value: Any = None, *, signal_id: str = "") -> bool:
-        """Send the task a signal, which its function waits for with `ctx.wait`. Return whether that
-        has ended a wait. Sent again under the same `signal_id`, it does not count."""
+        """Send a signal, which the task receives with `ctx.wait`. Returns whether the task was
+        waiting for it. A repeated signal with the same `signal_id` is ignored."""
         client = await self._connections.client()
         return await client.tasks.signal(self.task_id, name, value, signal_id=signal_id)
 
     async def fork(self, *, after: int, idempotency_key: str = "") -> Handle[R]:
-        """Submit a copy of the task that keeps the first `after` entries of its journal, and return
-        its handle. The steps and effects recorded there are not repeated."""
+        """Submit a copy of the task that keeps the first `after` journal entries, and return its
+        handle. The steps and side effects in those entries are not repeated."""
         client = await self._connections.client()
         task = await client.tasks.fork(self.task_id, after=after, idempotency_key=idempotency_key)
         return Handle(task.task_id, self._connections, self._result_type, existed=task.existed)
 
     async def cancel(self, reason: str = "") -> TaskState:
-        """End the task, and return its state. A handler that runs is told to stop."""
+        """Cancel the task and return its state. If its handler is running, it is cancelled too."""
         client = await self._connections.client()
         return await client.tasks.cancel(self.task_id, reason)
 
@@ -111,11 +111,12 @@ async def gather(
     *handles: Handle[R] | ChildHandle[R], return_exceptions: Literal[True], progress: str = ""
 ) -> list[R | Exception]: ...
 async def gather(*handles: Any, return_exceptions: bool = False, progress: str = "") -> list[Any]:
-    """Wait for several tasks, and return their results in the order of the handles.
+    """Wait for several tasks and return their results in the order of the handles.
 
-    The first task that fails ends the wait with its TaskFailedError; the others go on. With
-    `return_exceptions`, the errors are among the results instead. `progress` is the text of a
-    progress bar, which is shown on a terminal."""
+    The first failure raises TaskFailedError, and the other tasks keep running. With
+    `return_exceptions`, errors are returned in place of results. Set `progress` to a caption to
+    show a progress bar in a terminal.
+    """
     results: dict[object, Any] = {}
     async with aclosing(as_completed(handles, progress=progress)) as ended:
         async for handle in ended:
@@ -131,9 +132,9 @@ async def gather(*handles: Any, return_exceptions: bool = False, progress: str =
 async def as_completed(
     handles: Iterable[H], *, timeout_ms: Duration | None = None, progress: str = ""
 ) -> AsyncGenerator[H]:
-    """Yield each handle once its task has ended, so that `result` returns at once. Raises
-    DeadlineError when they have not all ended within `timeout_ms` (default: any time). `progress`
-    is the text of a progress bar, which is shown on a terminal."""
+    """Yield each handle as its task finishes. Raises DeadlineError if the tasks have not all
+    finished within `timeout_ms` (default: no limit). Set `progress` to a caption to show a progress
+    bar in a terminal."""
     distinct: list[Any] = [*dict.fromkeys(handles)]
     if not distinct:
         return

@@ -1,4 +1,4 @@
-"""Keys that follow from the arguments of a task: for fairness, and for what runs one at a time."""
+"""Keys derived from a task's arguments, for fairness and concurrency limits."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ Key = ArgumentKey | Callable[..., str | int | UUID | None]
 
 
 def key(path: str) -> Any:
-    """Return the key that is an argument of the task, as `key("user")`, or a part of one, as
-    `key("request.user_id")`. None stands for no key. It can also be the value of a label, or
-    `delay_ms`."""
+    """Derive a key from a task argument, as in `key("user")`, or from a field of one, as in
+    `key("request.user_id")`. A value of None means no key. You can also use it for the value of a
+    label or of `delay_ms`."""
     if not all(part.isidentifier() for part in path.split(".")):
         raise ValueError(
             f'a key is an argument or a part of one, as "request.user_id", not {path!r}'

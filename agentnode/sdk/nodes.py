@@ -1,11 +1,11 @@
-"""Nodes of workflows: what task functions are in a function with `@agent.workflow()`.
+"""Workflow nodes, which represent tasks inside an `@agent.workflow()` function.
 
     plan = make_plan.node(topic)
     pages = read_page.map(plan.items, window=50, tolerate=permille(50))
     ok = approve("editor", roles=["editor"], timeout=days(1))
     return publish.node(pages).when(ok.approved)
 
-They have no values, since the function runs before the workflow does.
+Nodes are placeholders without values, because the function runs before the workflow does.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _IGNORED: Final = {
 
 
 class Node(NodeBuilder, Generic[R]):
-    """A node of a workflow that results in an R."""
+    """A workflow node whose result has type R."""
 
     def __init__(
         self, name: str, does: Mapping[str, Any], result_type: ValueType | None = None
@@ -52,7 +52,8 @@ class Node(NodeBuilder, Generic[R]):
         self._by_name: Callable[[], Mapping[str, Any]] | None = None  # its arguments, for a loop
 
     def named(self, name: str) -> Self:
-        """Give the node another name than that of its function, before others use the node."""
+        """Rename the node, which is named after its function by default. Call this before other
+        nodes refer to it."""
         current().rename(self, name)
         return self
 
@@ -65,20 +66,21 @@ class Node(NodeBuilder, Generic[R]):
         batch: int = 1,
         finish_all: bool = False,
     ) -> Self:
-        """Do it once for each item of another node. `tolerate` can also be a fraction below 1."""
+        """Run the node once per item of another node. `tolerate` also accepts a fraction below 1.
+        See `NodeBuilder.map`."""
         return super().map(
             items, window=window, tolerate=to_permille(tolerate), batch=batch, finish_all=finish_all
         )
 
     def compensate(self, task: HasOptions | None = None, /, **options: Any) -> Self:
-        """Undo it with a task, if the workflow fails or is cancelled later. The task gets its
-        result. It is a function with `@agent.task()`, or has these options."""
+        """Register a task that undoes this node if the workflow later fails or is cancelled. The
+        task receives the node's result. Pass an `@agent.task()` function, or task options."""
         converted = {name: option_value(name, value) for name, value in options.items()}
         return super().compensate(task, **converted)
 
     def loop(self, *, until: Condition, max_iterations: int) -> Self:
-        """Repeat it until a condition on its facts holds. From the second time on, its result takes
-        the place of the first argument, and the others stay."""
+        """Repeat the node until a condition on its facts is true. From the second iteration on, the
+        previous result replaces the first argument, and the other arguments stay the same."""
         if self._by_name is not None:
             self.input_is_default()
             self.input(**self._by_name())
@@ -110,13 +112,17 @@ def approve(
     answer: Any = None,
     starter_may_decide: bool = False,
 ) -> Approval:
-    """Add a question to people: `ok = approve("editor", roles=["editor"], timeout=days(1))`.
+    """Add a human approval to the workflow: `ok = approve("editor", roles=["editor"],
+    timeout=days(1))`. It does not occupy a worker while it waits.
 
-    `name` is that of the node. Whoever has one of the `roles` may decide (none: whoever may work on
-    the workflow), but not who has started the workflow, unless `starter_may_decide`. `quorum`
-    people have to agree, and one who does not is enough. `on_timeout` is the decision after
-    `timeout` ms. `answer` is the type of what they answer beside that. Nobody holds a worker
-    meanwhile."""
+    `name` is the node's name. Users with one of the `roles` may decide; without roles, anyone who
+    may work on the workflow can. The user who started the workflow is excluded unless
+    `starter_may_decide` is true.
+
+    The node needs `quorum` approvals, and a single rejection rejects it. `on_timeout` is the
+    outcome after `timeout` milliseconds. `answer` is the type of any data that approvers submit
+    with their decision.
+    """
     options: dict[str, Any] = {
         "question": question,
         "roles": [roles] if isinstance(roles, str) else [*roles],
@@ -139,8 +145,9 @@ def wait_for(
     timeout: Duration | None = None,
     on_timeout: Literal["fail", "go_on"] = "fail",
 ) -> Node[Any]:
-    """Add a wait for signals to the workflow (`handle.signal`): the first of them or, with `all`,
-    each. The result is the value of the signal, and the facts are `signal` and `timed_out`."""
+    """Add a node that waits for the first of `signals`, or for all of them with `all=True`. Send
+    signals with `handle.signal`. The node's result is the signal's value, and its facts are
+    `signal` and `timed_out`."""
     options: dict[str, Any] = {"signals": [*signals], "all": all}
     if timeout is not None:
         options |= {"timeout_ms": to_ms(timeout), "on_timeout": on_timeout}
@@ -151,8 +158,8 @@ def wait_for(
 
 
 def delay(duration_ms: Duration) -> Node[None]:
-    """Add a time to wait: `remind.node().after(delay(days(3)))`. It can come from the data:
-    `delay(order.wait)`."""
+    """Add a timer node: `remind.node().after(delay(days(3)))`. The duration can come from the run's
+    data, as in `delay(order.wait)`."""
     return _added(Node(current().free_name("delay"), {"sleep_ms": to_ms(duration_ms)}))
 
 

@@ -1,5 +1,5 @@
-"""The options of a task function: those of every task (`coord.client.TaskOptions`), and some that
-are easier to write or follow from the arguments. They are resolved when a task is submitted."""
+"""Options for task functions: those in `coord.client.TaskOptions`, plus shorthands and options
+derived from arguments. They are resolved at submission."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class Retry:
-    """The attempts of a task, and the waits between them. 0 means the cluster's default
-    (docs/guides/retries.md)."""
+    """A retry policy: the number of attempts and the backoff between them. 0 selects the cluster's
+    default. See docs/guides/retries.md."""
 
     max_attempts: int = 0
     _: KW_ONLY
@@ -58,9 +58,9 @@ class Retry:
 
 @dataclass(frozen=True, slots=True)
 class Concurrency:
-    """The number of tasks, or workflows, with the same key that may run at a time. `strategy` says
-    what happens while that many are unfinished. It is a `ConcurrencyStrategy` or its name: with
-    "ordered", they run in submission order."""
+    """A limit on how many tasks or workflows with the same key run concurrently. `strategy` decides
+    what happens when that many are already unfinished. It is a `ConcurrencyStrategy` or its name;
+    "ordered", for example, runs them in submission order."""
 
     key: Key
     _: KW_ONLY
@@ -73,15 +73,15 @@ class Concurrency:
 
 
 class FunctionOptions(TaskOptions, total=False):
-    """The options of a task function as keywords."""
+    """The keyword options of a task function."""
 
     queue: str
     retry: Retry
-    concurrency: Concurrency | int  # a number: so many tasks of the function, whatever their key
-    rate: Rate  # at which tasks of the function begin
+    concurrency: Concurrency | int  # a number limits all tasks of the function
+    rate: Rate  # how fast tasks of the function may start
     fairness: Key
     affinity: Key
-    hedge_after_ms: Duration  # for `ctx.call` and `ctx.start`: when a second copy starts; 0: never
+    hedge_after_ms: Duration  # when `ctx.call` and `ctx.start` launch a second copy; 0 means never
 
 
 def resolved(options: FunctionOptions, task_name: str, arguments: Sequence[str]) -> dict[str, Any]:

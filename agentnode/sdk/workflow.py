@@ -1,4 +1,4 @@
-"""Workflows as functions: what `Agent.workflow` makes of one."""
+"""Workflow functions, which `Agent.workflow` returns."""
 
 from __future__ import annotations
 
@@ -89,8 +89,8 @@ def _cleanup_options(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 class WorkflowFunction(Generic[P, R]):
-    """A workflow that can be started. Its function has run once, when this was first asked for what
-    it describes."""
+    """A workflow declared with `@agent.workflow()`. Its function runs once, when the definition is
+    first needed."""
 
     def __init__(
         self,
@@ -116,14 +116,14 @@ class WorkflowFunction(Generic[P, R]):
 
     @functools.cached_property
     def definition(self) -> Bundle:
-        """The definition, with those of the workflows in it. Raises DefinitionError with all that
-        is wrong with it, and TypeError if the function uses its parameters as values."""
+        """The workflow's definition, with those of its child workflows. Raises DefinitionError
+        listing every problem, and TypeError if the function uses its parameters as values."""
         draft, output = self._drawn
         return draft.build(output)
 
     @property
     def app_version(self) -> AppVersion | None:
-        """The version of its agent, if that has one."""
+        """The agent's version, if it has one."""
         return None if self._registry is None else self._registry.app_version
 
     async def start(
@@ -134,12 +134,13 @@ class WorkflowFunction(Generic[P, R]):
         retention_ms: Duration = 0,
         **kwargs: Any,
     ) -> WorkflowHandle[R]:
-        """Start a workflow with these arguments: `await research.start("raft", id="research-42")`.
+        """Start a run with these arguments: `await research.start("raft", id="research-42")`.
 
-        The same start again, under the same `id`, returns the first run, whatever has been
-        deployed since. `attributes` are for `client.workflows.list`. The workflow and its results
-        are kept for `retention_ms` after its end (0: a day). Raises TypeError if the function does
-        not take the arguments."""
+        Repeating a start with the same `id` returns the first run, even after a new deployment.
+        `attributes` can be used as filters in `client.workflows.list`. The run and its results are
+        retained for `retention_ms` after it finishes (0 means one day). Raises TypeError if the
+        arguments do not match the function's signature.
+        """
         payload, bundle = self._payload(args, kwargs), self.definition
         client = await self._connections.client()
         async with limits_defined(client, self._drawn[0].prerequisites):
@@ -176,7 +177,7 @@ class WorkflowFunction(Generic[P, R]):
         return is_alike and self._signature.has_same_arguments(first.input, payload)
 
     def as_child(self, *args: Any, **kwargs: Any) -> ChildKind[R]:
-        """Return the workflow with these arguments as `ctx.call` and `ctx.start` run it."""
+        """Describe a child workflow with these arguments. Used by `ctx.call` and `ctx.start`."""
         return ChildWorkflow(
             self.name,
             self.definition,
@@ -189,8 +190,9 @@ class WorkflowFunction(Generic[P, R]):
         )
 
     async def upgrade(self, workflow_id: str) -> str:
-        """Give a running workflow this definition, and return its digest. Nodes that have opened
-        must be unchanged. If the agent has a version, the other nodes run on that version."""
+        """Switch a running workflow to this definition, and return its digest. Nodes that have
+        already opened must be unchanged. If the agent has a version, the remaining nodes run on
+        that version."""
         client = await self._connections.client()
         await self.define_limits(client)
         return await client.workflows.upgrade(workflow_id, self)
@@ -201,21 +203,21 @@ class WorkflowFunction(Generic[P, R]):
         *,
         attributes: Mapping[str, str | int | bool | Between] | None = None,
     ) -> list[UpgradeResult]:
-        """Upgrade the running and paused workflows of this name that match the filters. A workflow
-        that cannot be upgraded continues unchanged, and its result has an `error`."""
+        """Upgrade the running and paused workflows with this name that match the filters. A
+        workflow that cannot be upgraded continues unchanged, and its result has an `error`."""
         client = await self._connections.client()
         await self.define_limits(client)
         return await client.workflows.upgrade_all(self, state, attributes=attributes)
 
     async def define_limits(self, client: Client) -> None:
-        """Create the limits for the rates and the budgets in the definition. `start` and `upgrade`
-        do this themselves."""
+        """Create the rate limits and budgets that the definition uses. `start` and `upgrade` do
+        this automatically."""
         async with limits_defined(client, self._drawn[0].prerequisites):
             pass
 
     def checked_input(self, data: bytes) -> bytes:
-        """Return a JSON input as `start` would send it, with the defaults of its parameters and
-        fields. Raises ValueError or TypeError if the function does not take it."""
+        """Validate a JSON input and return it as `start` would send it, with defaults filled in.
+        Raises ValueError or TypeError if it does not match the function's signature."""
         return self._signature.rewritten(data, self._signature.payload_form)
 
     def _payload(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
@@ -225,12 +227,12 @@ class WorkflowFunction(Generic[P, R]):
             raise TypeError(f"{self.name}: {error}") from None
 
     def handle(self, workflow_id: str) -> WorkflowHandle[R]:
-        """Return the handle of a workflow that was started before, perhaps by another process."""
+        """Return a handle to an existing run, such as one started by another process."""
         return WorkflowHandle(workflow_id, self._connections, self.result_type)
 
     def node(self, *args: Any, abandon: bool = False, **kwargs: Any) -> Node[R]:
-        """Add this workflow to another one as a node. With `abandon`, it goes on if that one is
-        cancelled."""
+        """Add this workflow as a child node of the workflow being defined. With `abandon`, the
+        child keeps running if the parent is cancelled."""
         return self._added(self.result_type, abandon, args, kwargs)
 
     def map(
@@ -243,10 +245,13 @@ class WorkflowFunction(Generic[P, R]):
         abandon: bool = False,
         **kwargs: Any,
     ) -> Node[Results[R]]:
-        """Add this workflow to another one, once for each item of a node: `polish.map(plan.items)`.
-        The item is the first argument. Up to `window` run at a time, and the share `tolerate`
-        may fail (0.05, or 50 in 1,000). With `finish_all=True`, too many failures do not cancel
-        the other items: the node fails after the last one."""
+        """Run this workflow as a child once per item of a node: `polish.map(plan.items)`. The item
+        is the first argument.
+
+        Up to `window` children run concurrently. `tolerate` is the proportion that may fail, such
+        as 0.05 or `permille(50)`. With `finish_all=True`, exceeding it does not cancel the
+        remaining items, and the node fails after the last one finishes.
+        """
         is_option = "finish_all" not in self._signature.names  # a parameter keeps its name
         finish_all = is_option and kwargs.pop("finish_all", False)
         given, kwargs = with_lists(self.name, self._signature, (items, *args), kwargs)
@@ -279,7 +284,7 @@ class WorkflowFunction(Generic[P, R]):
 
     @property
     def result_type(self) -> ValueType:
-        """The type of the result."""
+        """The type of the workflow's result."""
         output = self._drawn[1]
         return ValueType(Any) if output is None else output.result_type
 

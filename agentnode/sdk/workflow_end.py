@@ -1,4 +1,4 @@
-"""What the handlers `on_failure` and `on_exit` of a workflow receive."""
+"""The argument of a workflow's `on_failure` and `on_exit` handlers."""
 
 from __future__ import annotations
 
@@ -20,12 +20,13 @@ def _state(value: object) -> object:
 
 
 class WorkflowEnd(pydantic.BaseModel, Generic[T]):
-    """How a workflow has ended.
+    """The outcome of a workflow, passed to its `on_failure` and `on_exit` handlers.
 
-    `id` identifies the run, and `name` is that of its definition. `error` names the cause, and is
-    empty if the workflow has completed. `input` is the argument of a workflow with one parameter,
-    and a dict by name if it has several. It is plain JSON data unless the annotation gives its
-    type, as in `WorkflowEnd[Order]`. An input that is not JSON arrives as bytes."""
+    `id` identifies the run, and `name` is the name of its definition. `error` gives the cause, and
+    is empty if the workflow completed. `input` is the workflow's argument, or a dict of arguments
+    by name if it has several. It is plain JSON data unless the annotation gives a type, as in
+    `WorkflowEnd[Order]`. An input that is not JSON arrives as bytes.
+    """
 
     model_config = pydantic.ConfigDict(frozen=True, defer_build=True)
 
@@ -34,7 +35,7 @@ class WorkflowEnd(pydantic.BaseModel, Generic[T]):
     state: Annotated[WorkflowState, pydantic.BeforeValidator(_state)]
     error: str
     input: T
-    input_base64: str = pydantic.Field(default="", repr=False)  # how such bytes travel
+    input_base64: str = pydantic.Field(default="", repr=False)  # a non-JSON input in transit
 
     def model_post_init(self, context: Any, /) -> None:
         if self.input_base64:

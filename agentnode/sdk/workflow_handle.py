@@ -1,4 +1,4 @@
-"""Handles of workflows that have been started."""
+"""Handles to started workflows."""
 
 from __future__ import annotations
 
@@ -35,7 +35,8 @@ _SAME: Final[Any] = ...
 
 
 class WorkflowHandle(Generic[R]):
-    """A workflow that has been started. `existed` is true if it was known already under its id."""
+    """A handle to a started workflow. `existed` is true if a workflow with its ID already
+    existed."""
 
     def __init__(
         self,
@@ -54,13 +55,15 @@ class WorkflowHandle(Generic[R]):
         return f"WorkflowHandle({self.workflow_id!r})"
 
     async def result(self, *, timeout_ms: Duration | None = None, progress: str = "") -> R:
-        """Wait for the result, and return it as the annotation of its task says. Raises
-        WorkflowFailedError when the workflow ends without a result, also if it is completed but the
-        node that gives the result has failed or was skipped. Raises
-        DeadlineError when it has not ended within
-        `timeout_ms` (default: any time), and another CoordError when the cluster has not answered
-        for the time limit of the client; the workflow goes on, so call again. `progress` is the
-        text of a progress bar, which is shown on a terminal."""
+        """Wait for the result and return it, decoded to the output task's return annotation. Set
+        `progress` to a caption to show a progress bar in a terminal.
+
+        Raises WorkflowFailedError if the workflow finishes without a result, including when it
+        completes but its output node failed or was skipped. Raises DeadlineError if it has not
+        finished within `timeout_ms` (default: no limit). Raises another CoordError if the cluster
+        does not respond within the client's timeout; the workflow keeps running, so you can call
+        again.
+        """
         workflows = await self._workflows()
         async with progress_shown(progress, workflows.watch(self.workflow_id)):
             with slot_lent():
@@ -72,9 +75,9 @@ class WorkflowHandle(Generic[R]):
     async def wait_for_handlers(
         self, *, timeout_ms: Duration | None = None
     ) -> tuple[WorkflowNode, ...]:
-        """Wait until the workflow has ended and its handlers `on_failure` and `on_exit` have
-        finished, and return how each has ended. Raises DeadlineError after `timeout_ms` (default:
-        any time)."""
+        """Wait until the workflow and its `on_failure` and `on_exit` handlers have finished, and
+        return each handler's outcome. Raises DeadlineError after `timeout_ms` (default: no
+        limit)."""
         workflows = await self._workflows()
         with slot_lent():
             end = await workflows.wait(
@@ -89,12 +92,12 @@ class WorkflowHandle(Generic[R]):
         return (await workflows.get(self.workflow_id, without_nodes=True)).state
 
     async def info(self) -> Workflow:
-        """Return what the cluster knows of the workflow and its nodes."""
+        """Return the details of the workflow and its nodes."""
         return await (await self._workflows()).get(self.workflow_id)
 
     async def watch(self) -> AsyncGenerator[Workflow]:
-        """Yield the workflow with its nodes as it is now, and again whenever it has changed, until
-        it has ended."""
+        """Yield the workflow with its nodes, first in its current state and then after each change,
+        until it finishes."""
         workflows = await self._workflows()
         async with aclosing(workflows.watch(self.workflow_id)) as changes:
             with slot_lent():
@@ -102,10 +105,13 @@ class WorkflowHandle(Generic[R]):
                     yield workflow
 
     async def stream(self, node: str) -> AsyncGenerator[OutputEvent]:
-        """Yield what the task of a node emits (`ctx.emit`) while it runs, and the end of the task
-        at last; of a loop, the same for each round that is seen. This waits until the node has a
-        task, also if another task has yet to add it, and yields nothing if it never has one. Raises
-        KeyError for a node that cannot come, and ValueError for a map."""
+        """Yield the output that a node's task emits with `ctx.emit`, followed by an end event. For
+        a loop, this repeats for each iteration observed.
+
+        The stream waits until the node has a task, even if the node has yet to be added, and yields
+        nothing if it never gets one. Raises KeyError if the node does not exist and cannot be
+        added, and ValueError for a map.
+        """
         client, followed = await self._connections.client(), ""
         while (found := await self._next_task(node, followed)) is not None:
             followed = found.task_ids[-1]
@@ -132,16 +138,16 @@ class WorkflowHandle(Generic[R]):
         return None
 
     async def history(self) -> list[WorkflowEvent]:
-        """Return what has happened to the workflow, oldest event first."""
+        """Return the workflow's events, oldest first."""
         return await (await self._workflows()).history(self.workflow_id)
 
     async def explain(self) -> WorkflowExplanation:
-        """Return what the nodes wait for that are neither done nor running."""
+        """Explain what the nodes that are neither finished nor running are waiting for."""
         return await (await self._workflows()).explain(self.workflow_id)
 
     async def signal(self, name: str, value: Any = None, *, signal_id: str = "") -> bool:
-        """Send the workflow a signal, which stays until a node takes it (`wait_for`). Return
-        whether it is new: sent again under the same `signal_id`, it does not count."""
+        """Send a signal, which is buffered until a `wait_for` node consumes it. Returns False if it
+        was ignored because the same `signal_id` was already used."""
         workflows = await self._workflows()
         return await workflows.signal(
             self.workflow_id, name, to_message(value), signal_id=signal_id
@@ -150,9 +156,11 @@ class WorkflowHandle(Generic[R]):
     async def wait_for_approval(
         self, node: str, *, timeout_ms: Duration | None = None
     ) -> WorkflowNode:
-        """Wait until an approval is open, so that `decide` is accepted, and return it with its
-        question. Raises FailedPreconditionError when it has ended or was skipped, NotFoundError
-        when there is no such node, and DeadlineError after `timeout_ms` (default: any time)."""
+        """Wait until an approval is open and can accept `decide`, then return it with its question.
+
+        Raises FailedPreconditionError if the approval has finished or was skipped, NotFoundError if
+        the node does not exist, and DeadlineError after `timeout_ms` (default: no limit).
+        """
         workflows = await self._workflows()
         with slot_lent():
             return await workflows.wait_for_approval(
@@ -162,36 +170,37 @@ class WorkflowHandle(Generic[R]):
     async def decide(
         self, node: str, approve: bool = True, *, answer: Any = None, by: str = ""
     ) -> NodeState:
-        """Answer what `approve(node)` has asked, and return the state of that node: it is open as
-        long as others have to decide, too. `by` says who decides; in a cluster with users, it is
-        the one who calls this. A decision is rejected until the approval is open: see
-        `wait_for_approval`."""
+        """Approve or reject an `approve` node, and return its state, which stays open while more
+        decisions are needed. `by` names the approver; a secured cluster uses the authenticated
+        user. The call fails if the approval is not open yet; see `wait_for_approval`."""
         workflows = await self._workflows()
         data = b"" if answer is None else to_message(answer)
         return await workflows.decide(self.workflow_id, node, approve=approve, answer=data, by=by)
 
     async def pause(self, reason: str = "") -> WorkflowState:
-        """Let nothing more begin until `resume`. Tasks that run go on."""
+        """Pause the workflow. Running tasks continue, but nothing new starts until `resume`."""
         return await (await self._workflows()).pause(self.workflow_id, reason)
 
     async def resume(self, reason: str = "") -> WorkflowState:
-        """End a pause."""
+        """Resume the workflow after `pause`."""
         return await (await self._workflows()).resume(self.workflow_id, reason)
 
     async def cancel(self, reason: str = "", *, grace_ms: Duration = 0) -> WorkflowState:
-        """Cancel the workflow. Tasks that run may end within `grace_ms` (0: 10 seconds). Then what
-        is done is compensated."""
+        """Cancel the workflow. Running tasks get `grace_ms` to finish (0 means 10 seconds), and
+        then completed nodes are compensated."""
         workflows = await self._workflows()
         return await workflows.cancel(self.workflow_id, reason, grace_ms=to_ms(grace_ms))
 
     async def retry(self, node: str, reason: str = "") -> NodeState:
-        """Run a node again whose dead task waits for a decision. If the workflow has failed, resume
-        it as `redrive` does. "part/build" names a node of a child workflow."""
+        """Retry a node whose dead task is waiting for a decision. If the workflow has failed,
+        resume it as `redrive` does. Use a path such as "part/build" for a node in a child
+        workflow."""
         return await (await self._workflows()).retry(self.workflow_id, node, reason)
 
     async def redrive(self, reason: str = "") -> int:
-        """Resume a workflow that has failed or timed out, and keep what succeeded. In a running
-        one, retry all dead tasks that wait for a decision. Return how many run again."""
+        """Resume a failed or timed-out workflow, keeping what succeeded. In a running workflow,
+        retry all dead tasks that are waiting for a decision. Returns the number of tasks, waits and
+        approvals that run again."""
         return await (await self._workflows()).redrive(self.workflow_id, reason)
 
     async def fork(
@@ -202,9 +211,9 @@ class WorkflowHandle(Generic[R]):
         input: Any = _SAME,  # noqa: A002
         definition: AnyDefinition | None = None,
     ) -> WorkflowHandle[R]:
-        """Start a new run that keeps the results before `node`, and return its handle. `input`
-        replaces the node's argument, or is a dict of its arguments if it has several. `definition`
-        is a newer version of the workflow function."""
+        """Start a new run that reuses the results before `node`, and return its handle. `input`
+        replaces the node's argument; pass a dict if it has several. `definition` is a newer version
+        of the workflow function."""
         data = None if input is _SAME else to_message(input)
         client, define_limits = (
             await self._connections.client(),
@@ -220,11 +229,11 @@ class WorkflowHandle(Generic[R]):
         )
 
     async def skip(self, node: str, reason: str = "") -> NodeState:
-        """Skip a node that has not ended. What comes after its success is skipped, too."""
+        """Skip an unfinished node. Nodes that depend on its success are skipped too."""
         return await (await self._workflows()).skip(self.workflow_id, node, reason)
 
     async def complete(self, node: str, result: Any = None, reason: str = "") -> NodeState:
-        """Complete a node that has not ended with this result, in the place of its worker."""
+        """Manually complete an unfinished node with `result`."""
         workflows = await self._workflows()
         return await workflows.complete(self.workflow_id, node, to_message(result), reason=reason)
 

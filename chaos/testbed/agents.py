@@ -1,8 +1,8 @@
-"""Real `agentnode` processes, for the workloads and nemeses that deal with agents.
+"""Real `agentnode` processes, for workloads and nemeses that involve agents.
 
-Most agents run a short command for every task. The result is the task as the agent received it, so
-it tells the attempt that produced it. Others run a handler that makes steps and effects,
-or the tasks of workflows.
+Most agents run a short command for each task. The result is the task as the agent received it,
+which identifies the attempt that produced it. Others run a handler with steps and side effects, or
+workflow tasks.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ SERVICES = {
 
 
 class Agents:
-    """The agents of a run. There are none until `up`. `hold` receives every process, so that none
-    outlives the harness."""
+    """The agent processes of a test run, started by `up`. Every process is passed to `hold`, so
+    that none outlives the harness."""
 
     def __init__(self, directory: Path, hold: Callable[[ProcessRecord], None]) -> None:
         self._directory, self._hold = directory, hold
@@ -57,7 +57,7 @@ class Agents:
         return process_state(self._processes[name])
 
     def up(self, count: int, endpoints: str, service: str = "agents") -> None:
-        """Start this many agents, beside those that run. They can start without a cluster."""
+        """Start `count` additional agents. The cluster does not have to be running."""
         self._endpoints = endpoints
         for _ in range(count):
             name = f"agent-{len(self._processes) + 1}"
@@ -77,7 +77,7 @@ class Agents:
             send_signal(self._processes[name], signal.SIGSTOP)
 
     def heal(self) -> None:
-        """Resume all paused agents and start all that are down."""
+        """Resume all paused agents and restart those that are down."""
         for name, record in list(self._processes.items()):
             send_signal(record, signal.SIGCONT)
             if self.state(name) is ProcessState.DOWN:

@@ -1,6 +1,7 @@
-"""The cluster under test: real node processes on this machine, on a network with faults.
+"""The cluster under test: real node processes on this machine, with network fault injection.
 
-Starting a node never waits until the cluster is usable, because under faults that may never happen.
+Starting a node does not wait for the cluster to become available, which may never happen while
+faults are active.
 """
 
 from __future__ import annotations
@@ -52,7 +53,7 @@ class ClusterError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class UnexpectedEnd:
-    """The end of a node that no fault had caused."""
+    """A node exit that was not caused by an injected fault."""
 
     node_id: str
     at_ns: int
@@ -60,12 +61,12 @@ class UnexpectedEnd:
 
 
 class ClusterUnderTest:
-    """A cluster of `nodes` processes with their data under `directory`.
+    """A cluster of `nodes` local processes that store their data under `directory`.
 
-    `settings` are additional settings of every node. With `steered`, the nodes run `chaos.nodes`
+    `settings` are extra settings for every node. With `steered`, the nodes run `chaos.nodes`
     instead of `coord serve`, so that the harness can control their disks and clocks. `network` is
-    one of NETWORKS. A `secure` cluster has TLS and rules. Call `up` first and `down` last. All
-    methods belong to one event loop.
+    one of NETWORKS. `secure` enables TLS and access control. Call `up` first and `down` last, and
+    call all methods on the same event loop.
     """
 
     def __init__(
@@ -107,15 +108,15 @@ class ClusterUnderTest:
 
     @property
     def endpoints(self) -> str:
-        """The addresses at which clients reach the nodes, unless they are cut off."""
+        """The client addresses of the nodes, which are subject to network faults."""
         return ",".join(self.address(node_id) for node_id in self.node_ids)
 
     def address(self, node_id: str) -> str:
-        """Return the address at which clients reach one node."""
+        """Return a node's client address."""
         return self.network.client_address(node_id)
 
     def member_addresses(self, node_id: str) -> tuple[str, str]:
-        """Return the public addresses of a node: the one for clients and the one for peers."""
+        """Return a node's advertised client and peer addresses."""
         own = next(n for n in self.network.members() if n.node_id == node_id)
         return own.client_address, own.peer_address
 
@@ -124,8 +125,8 @@ class ClusterUnderTest:
         return len(self.node_ids) // 2 + 1
 
     def client(self, name: str, **settings: Any) -> Client:
-        """Return a client that goes through the network with faults. In a secured cluster it is the
-        administrator."""
+        """Return a client whose connections are subject to network faults. In a secured cluster, it
+        authenticates as the administrator."""
         return Client(self.endpoints, name=name, credentials=self._access.credentials, **settings)
 
     def state(self, node_id: str) -> ProcessState:
@@ -133,7 +134,7 @@ class ClusterUnderTest:
         return ProcessState.DOWN if record is None else process_state(record)
 
     def pid(self, node_id: str) -> int:
-        """Return the process id of the node's last process. Raise KeyError if it was never
+        """Return the ID of the node's most recent process. Raises KeyError if it was never
         started."""
         return self._processes[node_id].pid
 
@@ -147,7 +148,7 @@ class ClusterUnderTest:
         return self.directory / node_id / "data"
 
     async def roles(self) -> dict[str, tuple[str, int]]:
-        """Return (role, term) by node, independent of cut links. Silent nodes are left out."""
+        """Return (role, term) by node, bypassing network faults. Unresponsive nodes are omitted."""
         addresses = {self.network.direct_address(n): n for n in self.running()}
         answers = await asyncio.to_thread(probe.ask_nodes, list(addresses), self._access)
         return {
@@ -156,14 +157,14 @@ class ClusterUnderTest:
         }
 
     async def leader(self) -> str | None:
-        """Return the node that claims to lead in the highest term."""
+        """Return the node that claims leadership in the highest term."""
         leaders = [
             (term, n) for n, (role, term) in (await self.roles()).items() if role == "leader"
         ]
         return max(leaders)[1] if leaders else None
 
     async def serves(self) -> bool:
-        """Return whether every node answers and one of them leads."""
+        """Return whether every node responds and one of them is the leader."""
         return len(await self.roles()) == len(self.node_ids) and await asyncio.to_thread(
             probe.serves_reads, self.address(self.node_ids[0]), self._access
         )
@@ -171,8 +172,8 @@ class ClusterUnderTest:
     # The whole cluster
 
     async def up(self) -> None:
-        """Open the network, start every node, and return when a leader serves. Raises ClusterError
-        and NetworkError."""
+        """Set up the network, start every node and wait for a leader. Raises ClusterError or
+        NetworkError on failure."""
         self._leash = Leash(self.directory, self.network.remover())
         await self.network.open(lambda: {n: one.pid for n, one in self._processes.items()})
         if self._secured is not None:
@@ -193,8 +194,8 @@ class ClusterUnderTest:
             await asyncio.sleep(0.05)
 
     async def until_agents_serve(self) -> None:
-        """Wait until all agents take tasks. Starting them takes seconds of processor time, which
-        the nodes would miss. Raises ClusterError."""
+        """Wait until all agents are claiming tasks, so that their startup does not take CPU time
+        from the nodes during a test. Raises ClusterError on failure."""
         if not self.agents.names:
             return
         deadline = time.monotonic() + READY_TIMEOUT_S
@@ -230,7 +231,7 @@ class ClusterUnderTest:
     # Single nodes
 
     async def start(self, node_id: str) -> None:
-        """Start the node if it is down, without waiting until it is usable."""
+        """Start a node if it is down, without waiting for it to become ready."""
         if self.state(node_id) is not ProcessState.DOWN:
             return
         folder = self.directory / node_id
@@ -260,18 +261,18 @@ class ClusterUnderTest:
         return launch.node_command(config)
 
     async def kill(self, *node_ids: str) -> None:
-        """Kill the nodes with SIGKILL at the same time. Return when they are gone."""
+        """Kill the nodes simultaneously with SIGKILL, and wait for them to exit."""
         await _surely(kill, self._give_up(node_ids))
 
     async def stop(self, *node_ids: str) -> None:
-        """Stop the nodes in an orderly way with SIGTERM. Kill those that still run after the grace
-        period."""
+        """Stop the nodes gracefully with SIGTERM, and kill any that are still running after the
+        grace period."""
         await _surely(terminate, self._give_up(node_ids), STOP_GRACE_MS)
 
     async def pause(self, *node_ids: str) -> None:
-        """Pause the nodes with SIGSTOP. They keep their connections.
+        """Pause the nodes with SIGSTOP. Their connections stay open.
 
-        Return when they are stopped, because the kernel stops a process a moment after the signal.
+        Waits until they have actually stopped, which happens shortly after the signal is sent.
         """
         self._signal(node_ids, signal.SIGSTOP)
         deadline = time.monotonic() + PAUSE_WITHIN_S
@@ -285,7 +286,7 @@ class ClusterUnderTest:
         self._signal(node_ids, signal.SIGCONT)
 
     async def heal(self) -> None:
-        """Undo every fault: repair links, disks and clocks, resume paused nodes, and start those
+        """Clear all faults: restore links, disks and clocks, resume paused nodes, and restart those
         that are down."""
         self.links.clear()
         self.resume(*self.node_ids)
@@ -295,7 +296,7 @@ class ClusterUnderTest:
             await self.start(node_id)
 
     async def until_down(self, node_id: str, within_s: float) -> bool:
-        """Return whether the node ended by itself in time."""
+        """Return whether the node exits on its own within `within_s` seconds."""
         deadline = time.monotonic() + within_s
         while self.state(node_id) is not ProcessState.DOWN:
             if time.monotonic() > deadline:
@@ -304,8 +305,8 @@ class ClusterUnderTest:
         return True
 
     def note_unexpected_ends(self, now_ns: int) -> None:
-        """Record the nodes that ended by themselves since the last call, except those that a fault
-        excuses."""
+        """Record the nodes that have exited since the last call, unless an injected fault explains
+        the exit."""
         for node_id in sorted(self._expected):
             if self.state(node_id) is not ProcessState.DOWN:
                 continue
@@ -341,15 +342,14 @@ class ClusterUnderTest:
 
 
 def last_words(log: str) -> tuple[str, ...]:
-    """Return the last lines of a log, preceded by its last errors, which tell more."""
+    """Return the last errors in a log, followed by its last lines."""
     lines = log.splitlines()
     errors = [line for line in lines[-200:-6] if "[error" in line or "[critical" in line]
     return tuple(errors[-4:] + lines[-6:])
 
 
 async def to_the_end(work: Coroutine[Any, Any, None]) -> None:
-    """Finish the work even if the caller is cancelled. The cancellation is raised once the work is
-    done."""
+    """Finish `work` even if the caller is cancelled, and raise the cancellation afterwards."""
     working = asyncio.ensure_future(work)
     try:
         await asyncio.shield(working)

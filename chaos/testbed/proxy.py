@@ -39,11 +39,11 @@ class Mode(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """The treatment of bytes on a link.
+    """The delay, loss and bandwidth of a link.
 
-    `bandwidth` is in bytes per second for each connection; 0 means unlimited. `loss_permille` is
-    the share of chunks that are late by a retransmission, which is the only visible effect of a
-    lost packet on a TCP connection.
+    `bandwidth` is in bytes per second per connection; 0 means unlimited. `loss_permille` is the
+    proportion of chunks delayed by a retransmission, which is how packet loss appears on a TCP
+    connection.
     """
 
     mode: Mode = Mode.PASS
@@ -59,7 +59,7 @@ CUT = Condition(mode=Mode.DROP)
 
 @dataclass(eq=False)
 class Link:
-    """One direction between two ends. Use `Links` to change its condition."""
+    """A directed link between two endpoints. Use `Links` to change its condition."""
 
     source: str
     target: str
@@ -76,13 +76,13 @@ class Link:
             self.reset()
 
     def reset(self) -> None:
-        """Break every connection that runs over this link, like an RST."""
+        """Reset every connection on this link, like a TCP RST."""
         for stream in tuple(self.streams):
             stream.abort()
 
 
 class Links:
-    """The directed links by the names of their ends. Each is created on first use."""
+    """The directed links, keyed by the names of their ends. Each is created on first use."""
 
     def __init__(self, seed: int = 0, make: Callable[[str, str], Link] = Link) -> None:
         self.rng = random.Random(seed)
@@ -113,8 +113,8 @@ Namer = Callable[[int, int], str]
 
 
 class Door:
-    """A listening port in front of `target_port`, which belongs to `target`. `name_source`
-    identifies the caller by the port it came from and the port it connected to."""
+    """A proxy port that forwards to `target_port` on `target`. `name_source` identifies the caller
+    from its source and destination ports."""
 
     def __init__(self, links: Links, target: str, target_port: int, name_source: Namer) -> None:
         self.port = 0

@@ -1,13 +1,13 @@
-"""The client of the coordination store. It is asynchronous; `coord.client.sync` has the same names
-in blocking form.
+"""The asynchronous client of the coordination store. `coord.client.sync` offers the same API with
+blocking calls.
 
     async with Client("127.0.0.1:7400,127.0.0.1:7401") as client:
         await client.tasks.submit("emails", b"...")
         async with client.locks.lock("report") as grant:
-            ...  # show grant.fencing_token to what the lock protects
+            ...  # pass grant.fencing_token to the protected resource
 
-Every failure is a CoordError. After a DefiniteError the operation did not happen, after an
-IndefiniteError it may have.
+Every failed call raises a CoordError. A DefiniteError means that the operation did not take effect;
+an IndefiniteError means that it may have.
 """
 
 from __future__ import annotations

@@ -46,10 +46,10 @@ class ClusterStatus:
     members: tuple[MemberStatus, ...]
     node_id: str
     state_bytes: int = 0
-    """The memory that the state takes, as the leader counts it; 0 if there is no leader."""
+    """The size of the replicated state as measured by the leader, or 0 if there is no leader."""
     quota_bytes: int = 0
     quota_alarm: bool = False
-    """True while the cluster refuses new tasks and keys (QUOTA_EXCEEDED)."""
+    """True while the cluster rejects new tasks and keys (QUOTA_EXCEEDED)."""
 
 
 @dataclass(frozen=True, slots=True)

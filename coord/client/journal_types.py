@@ -1,4 +1,4 @@
-"""The types of journals that users of the client see."""
+"""Types for task journals."""
 
 from __future__ import annotations
 
@@ -17,25 +17,25 @@ JOURNAL_FORMAT: Final = 2
 
 
 class JournalState(IntEnum):
-    """What an entry of a journal says."""
+    """The kind and state of a journal entry."""
 
     UNKNOWN = 0
     STEP = 1
-    """A step has returned the outcome."""
+    """A step finished with the recorded outcome."""
     EFFECT_BEGUN = 2
-    """An effect was begun, and nobody has said how it ended: it may have happened or not."""
+    """A side effect began, but no outcome was recorded. It may or may not have happened."""
     EFFECT_DONE = 3
-    """An effect has happened, with the outcome."""
+    """A side effect happened, with the recorded outcome."""
     EFFECT_NOT_DONE = 4
-    """An effect certainly did not happen. It may be begun again."""
+    """A side effect definitely did not happen, and can be begun again."""
     SIGNAL = 5
-    """A signal has come, and no wait has taken it. Its key is its id."""
+    """A signal arrived and has not been consumed. The key is the signal's ID."""
     SIGNAL_TAKEN = 6
-    """A signal has come, and a wait has taken it, with its value."""
+    """A signal arrived, and a wait consumed it and its value."""
     WAITED = 7
-    """A wait has ended with a signal. The outcome is its value."""
+    """A wait ended with a signal, whose value is the outcome."""
     TIMED_OUT = 8
-    """A wait has ended because its time was over."""
+    """A wait timed out."""
 
     @classmethod
     def _missing_(cls, value: object) -> JournalState:
@@ -43,17 +43,17 @@ class JournalState(IntEnum):
 
 
 class JournalEntry(NamedTuple):
-    """An entry in the journal of a task: a step, an effect, a wait or a signal. `number` is its
-    place, from 1. `outcome_bytes` is the size of the outcome, also where that was left out.
-    `signal` is the name of the signal that the entry is about. A worker uses `hint` to tell calls
-    with the same key apart."""
+    """An entry in a task's journal: a step, side effect, wait or signal. `number` is its position,
+    starting at 1. `outcome_bytes` is the size of the outcome, even if the outcome was omitted.
+    `signal` is the name of the related signal. Workers use `hint` to distinguish calls with the
+    same key."""
 
     number: int
     state: JournalState
     key: str
     outcome: bytes
     outcome_bytes: int
-    fencing_token: int  # of whoever wrote the entry
+    fencing_token: int  # of the lease that wrote the entry
     attempt: int
     worker: str
     written_unix_ms: int
@@ -62,7 +62,7 @@ class JournalEntry(NamedTuple):
 
     @property
     def stored_key(self) -> str:
-        """The key as it was written: with the hint, if there is one."""
+        """The key as stored, including the hint if there is one."""
         return f"{self.key}{HINT_MARK}{self.hint}" if self.hint else self.key
 
 
@@ -73,29 +73,32 @@ def split_key(stored_key: str) -> tuple[str, str]:
 
 
 class JournalWrite(NamedTuple):
-    """An entry to write: a step, or the beginning or end of an effect. An effect that is
-    `repeatable` may begin again if its outcome is unknown."""
+    """An entry to write: a step, or the beginning or end of a side effect. A `repeatable` effect
+    may begin again if its outcome is unknown."""
 
     state: JournalState
     key: str
     outcome: bytes = b""
     repeatable: bool = False
-    charges: Charges | None = None  # reported with the entry, as by `Limits.charge`
+    charges: Charges | None = None  # reported with the entry, as in `Limits.charge`
 
 
 class JournalResult(NamedTuple):
-    """The result of a `JournalWrite`. It was written if both fields are None. `known` is the entry
-    that the journal already had under the key."""
+    """The result of a `JournalWrite`. The entry was written if both fields are None. `known` is the
+    existing entry with the same key, if any."""
 
     known: JournalEntry | None
     error: CoordError | None
 
 
 class Handover(NamedTuple):
-    """What earlier holders of a task have left: who had it last (`attempt` 0: not known), why that
-    attempt ended, and the end of the journal. `open_effects` are effects that were begun, before
-    those entries, and not ended. `wait_key` is the wait that suspended the task, if the journal has
-    no outcome for it yet, and `wait_deadline_ms` is its deadline in cluster time (0: none)."""
+    """Context from a task's earlier attempts: the last worker (`attempt` is 0 if unknown), why its
+    attempt ended, and the most recent journal entries.
+
+    `open_effects` are older side effects that were begun but never ended. `wait_key` identifies the
+    wait that suspended the task, if it has no recorded outcome yet. `wait_deadline_ms` is that
+    wait's deadline in cluster time, or 0 if it has none.
+    """
 
     worker: str
     attempt: int

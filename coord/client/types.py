@@ -1,8 +1,9 @@
-"""The types that users of the client see. Times are integer milliseconds, and payloads are bytes.
-Revisions and fencing tokens are positive integers that only grow.
+"""The client's public types. Times are integer milliseconds, and payloads are bytes. Revisions and
+fencing tokens are positive, increasing integers.
 
-The types of which there is one for every task are named tuples, because a frozen data class takes
-ten times as long."""
+Types that are created for every task are named tuples, because a frozen dataclass takes ten times
+as long to construct.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 class TaskState(IntEnum):
-    """The state of a task. The numbers are those of coord.v1.TaskState."""
+    """The state of a task. The values match coord.v1.TaskState."""
 
     UNKNOWN = 0
     SCHEDULED = 1
@@ -43,7 +44,7 @@ class TaskState(IntEnum):
 
     @property
     def finished(self) -> bool:
-        """True if the task has ended: it does not change any more unless somebody retries it."""
+        """True if the task has finished. Its state changes again only if it is retried."""
         return self in (TaskState.COMPLETED, TaskState.DEAD, TaskState.CANCELLED)
 
     @classmethod
@@ -52,17 +53,17 @@ class TaskState(IntEnum):
 
 
 class OnExhausted(IntEnum):
-    """The fate of a task whose attempts or lost leases are used up."""
+    """What happens when a task runs out of attempts or loses too many leases."""
 
     DEAD = 0
     PAUSE = 1
-    """Its queue is paused, and the task waits there with fresh attempts until you resume it."""
+    """Pause the queue. The task waits in it with fresh attempts until the queue is resumed."""
     ASK = 2
-    """It is dead, and its workflow waits until you retry, skip or complete its node."""
+    """The task is dead, and its workflow waits until you retry, skip or complete the node."""
 
 
 class PayloadForm(IntEnum):
-    """How the payload of a task holds the arguments of its function."""
+    """How a task's payload encodes the arguments of its function."""
 
     UNSPECIFIED = 0
     """The worker infers it from the payload and the function's signature."""
@@ -71,81 +72,80 @@ class PayloadForm(IntEnum):
     NAMED = 2
     """The payload is a JSON object of arguments by name."""
     NONE = 3
-    """The task has no arguments, whatever its payload is."""
+    """The task has no arguments, and the payload is ignored."""
 
 
 class ConcurrencyStrategy(IntEnum):
-    """The fate of a new task, or of others, while as many tasks of its concurrency key are
-    unfinished as may run at a time."""
+    """What happens when a task is submitted while its concurrency key already has as many
+    unfinished tasks as its limit allows."""
 
     QUEUE = 0
     """The new task waits."""
     CANCEL_NEWEST = 1
-    """The new task is cancelled at once. Its submit succeeds."""
+    """The submission succeeds, but the new task is cancelled immediately."""
     CANCEL_OLDEST = 2
-    """The oldest of the others is cancelled, whether it runs or waits."""
+    """The oldest existing task is cancelled, whether it is running or waiting."""
     REPLACE = 3
-    """All that wait are cancelled, also if the key has room. Those that run go on."""
+    """All waiting tasks are cancelled, even if the key has capacity. Running tasks continue."""
     ORDERED = 4
     """The new task waits until the older ones have finished, including their retries and waits."""
     ORDERED_BLOCKING = 5
-    """The same, but a dead task blocks the key until it is retried or cancelled."""
+    """Like ORDERED, but a dead task blocks the key until it is retried or cancelled."""
 
 
 class ErrorClass(IntEnum):
-    """The kind of error that has ended an attempt."""
+    """The kind of error that ended an attempt."""
 
     PERMANENT = 1
-    """Another attempt would fail alike: the task is dead at once."""
+    """Retrying cannot help, so the task is dead immediately."""
     TRANSIENT = 2
-    """Something that the task calls has failed: breakers count it, and the task is tried again."""
+    """A dependency failed. The task is retried, and circuit breakers count the failure."""
     OVERLOAD = 3
-    """Something that the task calls had too much to do: as TRANSIENT, but the attempt does not
-    count."""
+    """A dependency is overloaded. Like TRANSIENT, but does not use up an attempt."""
 
 
 @dataclass(frozen=True, slots=True)
 class TaskSpec:
-    """One task to submit. Zero in a number field means the cluster's default. All fields but
-    `queue` and `payload` are options (see `TaskOptions`)."""
+    """A task to submit. In a numeric field, 0 selects the cluster's default. All fields except
+    `queue` and `payload` are also available as keyword options; see `TaskOptions`."""
 
     queue: str
     payload: bytes = b""
-    priority: int = 0  # larger is sooner
-    idempotency_key: str = ""  # a second submit with the same key returns the first task
-    type: str = ""  # the handler that is meant
+    priority: int = 0  # higher values run first
+    idempotency_key: str = ""  # submitting the same key again returns the first task
+    type: str = ""  # selects the handler
     delay_ms: int = 0
     not_before_unix_ms: int = 0
     max_attempts: int = 0
     backoff_initial_ms: int = 0
     backoff_max_ms: int = 0
-    backoff_multiplier_permille: int = 0  # 2000 doubles
+    backoff_multiplier_permille: int = 0  # 2000 doubles the delay after each attempt
     attempt_timeout_ms: int = 0
     progress_timeout_ms: int = 0
     total_timeout_ms: int = 0
     retention_ms: int = 0
     labels: Mapping[str, str] = field(default_factory=dict)
-    max_lost_leases: int = 0  # workers that may be lost with the task before it is dead
-    schedule_to_start_timeout_ms: int = 0  # from ready to taken
-    retry_jitter_permille: int = 0  # how much longer a wait between attempts may be
+    max_lost_leases: int = 0  # lost leases allowed before the task is dead
+    schedule_to_start_timeout_ms: int = 0  # from ready to claimed
+    retry_jitter_permille: int = 0  # the most that jitter adds to a retry delay
     on_exhausted: int = 0  # an OnExhausted
-    requires: Sequence[str] = ()  # conditions on the worker's labels: "gpu=a100", "zone!=eu"
-    resources: Mapping[str, int] = field(default_factory=dict)  # taken of the worker: {"gpu": 1}
-    limits: Mapping[str, int] = field(default_factory=dict)  # its cost of named limits
-    concurrency_key: str = ""  # so many tasks of the queue with this key run at a time:
-    concurrency_limit: int = 0  # 0 = 1 if there is a key
-    fairness_key: str = ""  # the tenant on whose account the task is handed out
-    deadline_ms: int = 0  # when it should be done, for queues with the order DEADLINE
-    weight: int = 0  # for queues with the order COST, which hand out
-    size: int = 0  # the smallest weight + size / speed first
+    requires: Sequence[str] = ()  # conditions on worker labels: "gpu=a100", "zone!=eu"
+    resources: Mapping[str, int] = field(default_factory=dict)  # needed on the worker: {"gpu": 1}
+    limits: Mapping[str, int] = field(default_factory=dict)  # cost by limit name
+    concurrency_key: str = ""  # tasks in a queue with the same key share a concurrency limit
+    concurrency_limit: int = 0  # tasks per key that may run concurrently; 0 means 1
+    fairness_key: str = ""  # the tenant that the task counts against
+    deadline_ms: int = 0  # target completion time, for queues with DEADLINE order
+    weight: int = 0  # queues with COST order run the lowest weight + size / speed first
+    size: int = 0  # see weight
     concurrency_strategy: int | str = 0  # a ConcurrencyStrategy, or its name: "ordered"
-    affinity_key: str = ""  # tasks with the same key go to the same worker; it is waited for
-    affinity_wait_ms: int = 0  # so long at most, then any worker may take the task; 0 = 3000
+    affinity_key: str = ""  # tasks with the same key prefer the same worker
+    affinity_wait_ms: int = 0  # how long to wait for that worker; 0 means 3000
     payload_form: int = field(default=0, compare=False)  # a PayloadForm
 
     @classmethod
     def of(cls, queue: str, payload: bytes, options: TaskOptions) -> TaskSpec:
-        """Return a task with these options. None stands for the default."""
+        """Create a task spec from keyword options. None selects an option's default."""
         given: dict[str, Any] = {**options}
         if None in given.values():
             given = {name: value for name, value in given.items() if value is not None}
@@ -153,9 +153,9 @@ class TaskSpec:
 
 
 class TaskOptions(TypedDict, total=False):
-    """The options of a task as keywords, for all functions that submit tasks: `submit("q",
-    **options)`. They are the fields of `TaskSpec` after the payload, and have the same meaning. A
-    duration can also be a `timedelta`, and `retry_jitter_permille` a fraction below 1."""
+    """The keyword options accepted wherever tasks are submitted, as in `submit("q", **options)`.
+    They match the fields of `TaskSpec`. Durations also accept a `timedelta`, and
+    `retry_jitter_permille` accepts a fraction below 1."""
 
     priority: int
     idempotency_key: str
@@ -215,8 +215,7 @@ def _option(option: Field[Any]) -> inspect.Parameter:
 
 
 class SubmittedTask(NamedTuple):
-    """A submitted task. `existed` is true if the idempotency key named a task that was already
-    known."""
+    """A submitted task. `existed` is true if the idempotency key matched an existing task."""
 
     task_id: str
     revision: int
@@ -225,7 +224,7 @@ class SubmittedTask(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TaskHandle:
-    """The name of one attempt of a task: enough to heartbeat, complete, fail or release it."""
+    """Identifies one attempt of a task, so that you can heartbeat, complete, fail or release it."""
 
     task_id: str
     fencing_token: int
@@ -233,8 +232,8 @@ class TaskHandle:
 
 @dataclass(frozen=True, slots=True)
 class Gang:
-    """The gang that a task belongs to: tasks that have begun at the same moment. `task_id` is the
-    first of them, and `index` (from 0) the place of this one."""
+    """A task's position in a gang, a group of tasks that start together. `task_id` is the gang's
+    first task, and `index` is this task's position, starting at 0."""
 
     task_id: str
     index: int
@@ -242,15 +241,15 @@ class Gang:
 
 
 class ClaimedTask(NamedTuple):
-    """A task held under a lease. The lease also ends with the session `session_id`. `claimed_at_s`
-    is a time on `time.monotonic()`; the lease began then or later."""
+    """A task held under a lease. The lease also ends if the session `session_id` does.
+    `claimed_at_s` is a `time.monotonic()` value no later than the start of the lease."""
 
     task_id: str
     queue: str
     type: str
     payload: bytes
     fencing_token: int
-    attempt: int  # 1 for the first
+    attempt: int  # starts at 1
     max_attempts: int
     lease_ttl_ms: int
     checkpoint: bytes = b""
@@ -260,21 +259,21 @@ class ClaimedTask(NamedTuple):
     progress_timeout_ms: int = 0
     session_id: int = 0
     claimed_at_s: float = 0.0
-    lost_leases: int = 0  # attempts before this one that ended because their worker was lost
-    resources: Mapping[str, int] = MappingProxyType({})  # that it takes of the worker
+    lost_leases: int = 0  # earlier attempts that ended because their worker was lost
+    resources: Mapping[str, int] = MappingProxyType({})  # reserved on the worker
     gang: Gang | None = None
-    handover: Handover | None = None  # what earlier holders have left; None for the first one
-    workflow: WorkflowPart | None = None  # its place in a workflow, and what others give to it
+    handover: Handover | None = None  # context from earlier attempts; None on the first
+    workflow: WorkflowPart | None = None  # its workflow node, and inputs from other nodes
     payload_form: int = 0  # a PayloadForm
-    feature_level: int = 0  # of the cluster, if it is 8 or higher
-    cluster_time_ms: int = 0  # when the node answered the claim (from level 8 on)
+    feature_level: int = 0  # the cluster's feature level, or 0 if it is below 8
+    cluster_time_ms: int = 0  # when the node answered the claim; 0 below feature level 8
     claimed_unix_ms: int = 0  # the same moment on the cluster's wall clock
 
 
 @dataclass(frozen=True, slots=True)
 class LostTask:
-    """A task that is not held under this token any more, because it was cancelled or its lease has
-    ended. `state` says what became of it, and `reason` why, as far as the task says."""
+    """A task that this fencing token no longer holds, because the task was cancelled or its lease
+    ended. `state` is its new state, and `reason` gives the cause if it is known."""
 
     task_id: str
     fencing_token: int
@@ -284,8 +283,8 @@ class LostTask:
 
 @dataclass(frozen=True, slots=True)
 class EndingTask:
-    """A task whose workflow is being stopped. What is committed within `grace_ms` still counts.
-    Then the task is taken away."""
+    """A task whose workflow is stopping. A result committed within `grace_ms` is still accepted;
+    after that, the task is revoked."""
 
     task_id: str
     fencing_token: int
@@ -295,8 +294,8 @@ class EndingTask:
 
 @dataclass(frozen=True, slots=True)
 class HeartbeatItem:
-    """The renewal of one lease. A `checkpoint` is stored durably with the task. `progress_permille`
-    (0 to 1000) says how far the handler is."""
+    """A request to renew one lease. `checkpoint` is stored durably with the task.
+    `progress_permille` reports the handler's progress, from 0 to 1000."""
 
     task_id: str
     fencing_token: int
@@ -305,11 +304,12 @@ class HeartbeatItem:
 
 
 class ItemResult(NamedTuple):
-    """The outcome of one item of a batch. Without an `error`, the item was carried out.
+    """The result of one item in a batch. The item succeeded if `error` is not set.
 
-    After a heartbeat, a `grace_ms` that is not None says that the workflow of the task is being
-    stopped, because of `ending_reason`. What is committed within that time still counts. Then the
-    task is taken away."""
+    For a heartbeat, a `grace_ms` other than None means that the task's workflow is stopping because
+    of `ending_reason`. A result committed within that time is still accepted; after that, the task
+    is revoked.
+    """
 
     error: CoordError | None = None
     state: TaskState = TaskState.UNKNOWN
@@ -324,7 +324,7 @@ class ItemResult(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A task as the cluster knows it."""
+    """A task and its current state."""
 
     task_id: str
     spec: TaskSpec
@@ -332,7 +332,7 @@ class Task:
     attempt: int  # attempts started
     create_revision: int
     mod_revision: int
-    fencing_token: int  # of the current lease; 0 = not claimed
+    fencing_token: int  # of the current lease; 0 if not claimed
     session_id: int
     worker: str
     lease_remaining_ms: int
@@ -345,19 +345,19 @@ class Task:
     finished_unix_ms: int
     lost_leases: int
     payload_dropped: bool = False
-    """The payload of a completed task is not kept."""
+    """True if the payload was discarded because the task completed."""
     overloads: int = 0
-    """Attempts that do not count because what they called was overloaded."""
+    """Attempts that were not counted because a dependency was overloaded."""
     gang: Gang | None = None
     waits_for: tuple[str, ...] = ()
     """The signals that a suspended task waits for."""
     relatives: Relatives = NO_RELATIVES
-    """Its parent and its children. Only `Tasks.get` fills this in."""
+    """The task's parent and children. Set only by `Tasks.get`."""
     workflow_id: str = ""
-    """The workflow that it belongs to, if any."""
+    """The workflow that the task belongs to, if any."""
     node: str = ""
     input: bytes = b""
-    """What a task of a workflow works on, as JSON. Only `Tasks.get` fills this in."""
+    """The input of a workflow task, as JSON. Set only by `Tasks.get`."""
 
     @property
     def finished(self) -> bool:
@@ -394,68 +394,67 @@ class Task:
 
 @dataclass(frozen=True, slots=True)
 class TaskExplanation:
-    """The explanation why a task is not running: one sentence, and machine-readable words."""
+    """Why a task is not running: a one-sentence summary and machine-readable reasons."""
 
     state: TaskState
     summary: str
     reasons: tuple[str, ...]
-    ahead: int  # tasks that its queue hands out first
+    ahead: int  # tasks ahead of it in the queue
     ready_in_ms: int
     workers: int
-    blocked_by: tuple[Blocker, ...] = ()  # empty if it is only its turn that has not come
+    blocked_by: tuple[Blocker, ...] = ()  # empty if it is only waiting for its turn
     relatives: Relatives = NO_RELATIVES
 
 
 class RetentionPolicy(IntEnum):
-    """The policy of a queue when one of its quotas is used up."""
+    """What a queue does when it reaches a quota."""
 
     REFUSE = 1
-    """The queue refuses new tasks."""
+    """Reject new tasks."""
     DROP_RESULTS_OLDEST = 2
-    """The queue forgets completed tasks before their time, in the order in which they completed."""
+    """Evict completed tasks before their retention ends, in order of completion."""
 
 
 class OrderPolicy(IntEnum):
-    """The order in which a queue hands out ready tasks of equal priority."""
+    """The order in which ready tasks of equal priority are claimed."""
 
     FIFO = 1
     """First come, first served."""
     DEADLINE = 2
-    """The earliest end of `deadline_ms` or `total_timeout_ms` first, and tasks without either
-    last."""
+    """Earliest `deadline_ms` or `total_timeout_ms` first. Tasks with neither come last."""
     COST = 3
-    """The smallest `weight + size / speed` first, for the speed of the worker that asks."""
+    """Lowest `weight + size / speed` first, using the speed of the claiming worker."""
 
 
 class PlacementPolicy(IntEnum):
-    """The choice between several workers that wait for the next task."""
+    """How a queue chooses among the workers that are waiting for a task."""
 
     FIRST_COME = 1
-    """The worker that came first, with as many tasks as it has free slots."""
+    """The worker that has waited longest receives a task for each of its free slots."""
     ROUND_ROBIN = 2
-    """One worker after the other."""
+    """Workers take turns."""
     WEIGHTED = 3
-    """One worker after the other, each as often as its label "weight" says."""
+    """Workers take turns in proportion to their "weight" label."""
     LEAST_LOADED = 4
     """The worker with the smallest share of its slots in use."""
     RANDOM = 5
-    """Any worker, by a seed."""
+    """A random worker, determined by the queue's seed."""
 
 
 class FairnessCharge(IntEnum):
-    """What a queue charges its tenants for, so that they get equal shares of it."""
+    """The measure of usage that a queue balances across its tenants."""
 
     COUNT = 1
-    """Their tasks."""
+    """The number of tasks."""
     TIME = 2
-    """The time for which their tasks are held."""
+    """The time for which tasks are held by workers."""
     TOKENS = 3
-    """The tokens that their tasks take: what workers report as charges of "tokens"."""
+    """The tokens used, which workers report as charges to "tokens"."""
 
 
 @dataclass(frozen=True, slots=True)
 class QueueInfo:
-    """The tasks of a queue by state, and its totals since it was made. The totals never
+    """A queue's settings, task counts by state, and totals since its creation. The totals never
     decrease."""
 
     queue: str
@@ -472,43 +471,42 @@ class QueueInfo:
     dead: int
     oldest_ready_ms: int
     kept: int = 0
-    """The number of tasks in any state, including those that are kept after their end."""
+    """The number of tasks in any state, including retained finished tasks."""
     size_bytes: int = 0
-    """The memory of these tasks, and of what is left of forgotten ones. This is an estimate."""
+    """The estimated memory used by these tasks and by the tombstones of purged ones."""
     tombstones: int = 0
-    """The number of idempotency keys of forgotten tasks that are still known."""
+    """The number of idempotency keys still retained for purged tasks."""
     forgotten_early_total: int = 0
     quota_tasks: int = 0
-    """0 means none."""
+    """0 means unlimited."""
     quota_bytes: int = 0
     policy: RetentionPolicy = RetentionPolicy.REFUSE
     full_by: str = ""
-    """The quota that is used up: "tasks", "bytes", or "" for neither."""
+    """The quota that has been reached: "tasks", "bytes", or "" for neither."""
     deleting: bool = False
     retries_per_minute: int = 0
-    """0 means any number."""
+    """0 means unlimited."""
     paused_by_task_id: str = ""
-    """The task that has paused the queue, because its attempts were used up."""
+    """The task that paused the queue by running out of attempts."""
     blocked: int | None = None
-    """The number of ready tasks that no concurrency key or named limit lets through now; None if
-    the node did not count them."""
+    """The number of ready tasks blocked by a concurrency key or named limit, or None if the node
+    did not count them."""
     order: OrderPolicy = OrderPolicy.FIFO
     ageing_ms: int = 0
-    """So much waiting is worth one level of priority. 0 means that priority comes first."""
+    """The waiting time that equals one priority level. With 0, priority always wins."""
     speeds: tuple[int, ...] = ()
     fairness_charge: FairnessCharge = FairnessCharge.COUNT
     reordering: bool = False
-    """The queue is sorting its ready tasks for a new order."""
+    """True while the queue re-sorts its ready tasks after a change of order."""
     placement: PlacementPolicy = PlacementPolicy.FIRST_COME
     placement_seed: int = 0
     suspended: int = 0
-    """The number of tasks whose handlers wait for a signal or a time."""
+    """The number of tasks whose handlers are waiting for a signal or timer."""
 
 
 @dataclass(frozen=True, slots=True)
 class LockWaiter:
-    """A session that waits for a lock. `ticket` is its place in the queue; the smallest one is
-    next."""
+    """A session waiting for a lock. The waiter with the lowest `ticket` is next."""
 
     session_id: int
     holder: str
@@ -517,9 +515,8 @@ class LockWaiter:
 
 @dataclass(frozen=True, slots=True)
 class LockInfo:
-    """A lock as the cluster knows it. `waiter_count` is the number of waiters. `waiters` are the
-    first of them, in the order in which they will get the lock; see `Locks.waiters` for the
-    others."""
+    """A held lock. `waiter_count` is the total number of waiters, and `waiters` lists the first
+    ones in queue order. Use `Locks.waiters` for the rest."""
 
     name: str
     held: bool
@@ -533,8 +530,8 @@ class LockInfo:
 
 @dataclass(frozen=True, slots=True)
 class KeyValue:
-    """A pair, as mvccpb.KeyValue of etcd v3. `version` counts the puts since the key was
-    created."""
+    """A key-value pair, like etcd v3's mvccpb.KeyValue. `version` counts the writes since the key
+    was created."""
 
     key: bytes
     value: bytes
@@ -546,8 +543,8 @@ class KeyValue:
 
 @dataclass(frozen=True, slots=True)
 class RangeResult:
-    """The pairs of an interval. `more` is true if the limit has cut them short. `count` is the
-    number of keys in the interval."""
+    """The result of a range read. `count` is the total number of keys in the range, and `more` is
+    true if the limit truncated the result."""
 
     kvs: tuple[KeyValue, ...]
     more: bool
@@ -570,9 +567,9 @@ class DeleteResult:
 
 @dataclass(frozen=True, slots=True)
 class TxnResult:
-    """The result of a transaction. `succeeded` is true if every comparison held, so that the
-    success branch ran; else the failure branch ran. `responses` has one entry for each operation of
-    that branch, in order."""
+    """The result of a transaction. `succeeded` is true if all comparisons were true and the success
+    branch ran, and false if the failure branch ran. `responses` has one entry per operation of that
+    branch, in order."""
 
     succeeded: bool
     revision: int
@@ -581,7 +578,7 @@ class TxnResult:
 
 @dataclass(frozen=True, slots=True)
 class SessionInfo:
-    """A session and the liveness of its client. `queues` and `slots` are what a worker serves."""
+    """A session and its liveness. For a worker, `queues` and `slots` describe what it serves."""
 
     session_id: int
     kind: str
@@ -595,4 +592,4 @@ class SessionInfo:
     locks_held: int
     create_revision: int
     opened_unix_ms: int
-    stuck: tuple[str, ...] = ()  # tasks whose handlers do not end although they were told to
+    stuck: tuple[str, ...] = ()  # tasks whose handlers ignore cancellation

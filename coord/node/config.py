@@ -113,182 +113,211 @@ class ServerConfig(BaseSettings):
         env_prefix="COORD_", extra="forbid", env_ignore_empty=True, validate_default=False
     )
 
-    node_id: str = _setting("n1", NAME_RULE, "The name of this node, one of `members`.")
+    node_id: str = _setting("n1", NAME_RULE, "This node's ID, which must appear in `members`.")
     cluster_id: str = _setting(
-        "coord", NAME_RULE, "The name of the cluster: nodes of another one are refused."
+        "coord", NAME_RULE, "The cluster's name. Nodes with a different one are rejected."
     )
     data_dir: Path | None = _setting(
         None,
         "a directory of this node's own (required unless in_memory)",
-        "Where the log, the votes and the snapshots are kept. With a configuration file, the "
-        "default is the directory `data` beside it.",
+        "The directory for the Raft log, votes and snapshots. With a configuration file, it "
+        "defaults to `data` in the same directory as the file.",
     )
     in_memory: bool = _setting(
         False,
         "true or false; true keeps nothing on disk, one node only",
-        "Keep nothing on disk, for tests.",
+        "Store nothing on disk. Intended for tests.",
     )
     listen: str = _setting(
-        "", ADDRESS_RULE, "Where clients connect; empty: this node's client address in `members`."
+        "",
+        ADDRESS_RULE,
+        "The address on which to listen for clients. Defaults to this node's client address in "
+        "`members`.",
     )
     advertise: str = _setting(
-        "", ADDRESS_RULE, "The client address that others are told; empty: as in `members`."
+        "", ADDRESS_RULE, "The client address to advertise. Defaults to the one in `members`."
     )
     peer_listen: str = _setting(
-        "", ADDRESS_RULE, "Where the other nodes connect; empty: its peer address in `members`."
+        "",
+        ADDRESS_RULE,
+        "The address on which to listen for other nodes. Defaults to this node's peer address in "
+        "`members`.",
     )
     peer_advertise: str = _setting(
-        "", ADDRESS_RULE, "The peer address that others are told; empty: as in `members`."
+        "", ADDRESS_RULE, "The peer address to advertise. Defaults to the one in `members`."
     )
     members: Annotated[tuple[MemberConfig, ...], NoDecode] = _setting(
         (),
         f"1 to {MAX_MEMBERS} of {_MEMBER_RULE}, ';' between them",
-        "How the cluster begins: the id, the peer address and the client address of each node. "
-        "Once it runs, the members stand in the log.",
+        "The initial members: each node's ID, peer address and client address. After the first "
+        "start, membership is stored in the Raft log.",
     )
 
     tls_dir: Path | None = _setting(
         None,
         "a directory with ca.crt, node.crt and node.key (coord init makes it)",
-        "The certificates of this node. With them, all connections use TLS, and every caller needs "
-        "credentials. In a configuration file, a relative path begins at the file.",
+        "The directory with this node's certificates. Setting it enables TLS on all connections "
+        "and requires every caller to authenticate. In a configuration file, a relative path is "
+        "resolved from the file's directory.",
     )
     client_certificates: bool = _setting(
         False,
         "true or false; true needs tls_dir",
-        "Clients need a certificate of the cluster as well, not only a token.",
+        "Require clients to present a certificate trusted by the cluster (mutual TLS); a token "
+        "alone is not enough.",
     )
     insecure: bool = _setting(
         False,
         "true or false",
-        "Listen without TLS on addresses that other machines reach. Whoever reaches them can do "
-        "everything.",
+        "Allow listening on non-loopback addresses without TLS. Anyone who can connect then has "
+        "full access.",
     )
     admin_token_hash: str = _setting(
         "",
         "the SHA-256 of a token as 64 hexadecimal digits (coord init writes it)",
-        "The hash of the first administrator's token. A new one lets an administrator in again "
-        "after a lock-out.",
+        "The hash of the initial administrator token. Set a new hash to regain access after a "
+        "lockout.",
     )
     jwt_issuer: str = _setting(
         "",
         "the text that tokens have as iss; a URL (https://...) for OpenID Connect",
-        "Who issues the JWTs that are accepted. Empty: none are.",
+        "The issuer whose JWTs are accepted. If empty, JWT authentication is disabled.",
     )
     jwt_audience: str = _setting(
-        "", "a text", "What JWTs must have as `aud`; empty: the `cluster_id`."
+        "", "a text", "The required `aud` claim of JWTs. Defaults to `cluster_id`."
     )
     jwt_keys: Path | None = _setting(
         None,
         "a file with public keys: PEM, or a JSON Web Key Set",
-        "The keys that sign JWTs; empty: those that the issuer publishes (OpenID Connect).",
+        "The public keys that verify JWTs. Defaults to the keys that the issuer publishes through "
+        "OpenID Connect.",
     )
     jwt_algorithms: Annotated[tuple[JwtAlgorithm, ...], NoDecode] = _setting(
         ("ES256", "RS256", "EdDSA"),
         "any of ES256, ES384, ES512, RS256, RS384, RS512, PS256, PS384, PS512, EdDSA; ',' between "
         "them",
-        "The algorithms with which JWTs may be signed.",
+        "The accepted JWT signature algorithms.",
     )
     jwt_user_claim: str = _setting(
-        "sub", "the name of a claim", "The claim of a JWT that names the user of the cluster."
+        "sub", "the name of a claim", "The JWT claim that holds the user name."
     )
 
     reflection: bool = _setting(
         False,
         "true or false",
-        "Describe the API to everybody who asks (gRPC reflection). Without TLS, nodes always do.",
+        "Enable gRPC reflection, which describes the API to any caller. Always enabled without "
+        "TLS.",
     )
     max_calls_per_second: int = _count(
-        0, 0, 1_000_000, "How many calls a second one user may make at this node; 0: no bound."
+        0, 0, 1_000_000, "The rate limit for each user on this node. 0 means unlimited."
     )
 
     log_level: Literal["debug", "info", "warning", "error"] = _setting(
-        "info", "debug, info, warning or error", "The least important lines that are logged."
+        "info", "debug, info, warning or error", "The minimum severity to log."
     )
     log_format: Literal["console", "json"] = _setting(
-        "console", "console or json", "How a line of the log looks."
+        "console", "console or json", "The format of log lines."
     )
 
     election_timeout_ms: int = _milliseconds(
         600,
         60,
         60_000,
-        "How long a follower hears nothing before it stands for election; at most 1.7 times that.",
+        "How long a follower waits without hearing from the leader before it starts an election. "
+        "The actual wait is randomized, up to 1.7 times this value.",
     )
     heartbeat_interval_ms: int = _milliseconds(
         50,
         10,
         10_000,
-        "How often a busy leader is heard at least; less than a third of `election_timeout_ms`.",
+        "The longest interval between heartbeats from a busy leader. Must be less than a third of "
+        "`election_timeout_ms`.",
     )
     idle_heartbeat_interval_ms: int = _milliseconds(
         0,
         0,
         20_000,
-        "The same while nothing is written; 0: a quarter of `election_timeout_ms`. Stale reads "
-        "then report ages of up to three such intervals.",
+        "The heartbeat interval while there are no writes. 0 means a quarter of "
+        "`election_timeout_ms`. On an idle cluster, stale reads report ages of up to three "
+        "intervals.",
     )
     leader_lease_ms: int = _milliseconds(
         0,
         0,
         1_000,
-        "How long a leader may answer reads without asking its followers; 0: never. At most "
-        "`election_timeout_ms`. It trusts clocks to differ in rate by 20 % at most, and a failover "
-        "takes so much longer.",
+        "How long the leader may serve reads without contacting its followers. 0 disables lease "
+        "reads. Must not exceed `election_timeout_ms`. Leases assume that clock rates differ by "
+        "at most 20%, and lengthen a failover by this duration.",
     )
     leader_wait_ms: int = _milliseconds(
-        2_000, 0, 60_000, "How long a call waits for a leader before it is refused."
+        2_000, 0, 60_000, "How long a call waits for a leader before it is rejected."
     )
     hold_back_ms: int = _milliseconds(
-        250, 0, 5_000, "How long keep-alives and renewals wait to share a log entry."
+        250,
+        0,
+        5_000,
+        "How long keep-alives and lease renewals are delayed so that they can share a log entry.",
     )
     shutdown_grace_ms: int = _milliseconds(
-        5_000, 0, 600_000, "How long running calls have to end when the node stops."
+        5_000, 0, 600_000, "How long calls in flight may take to finish when the node shuts down."
     )
     transfer_timeout_ms: int = _milliseconds(
-        3_000, 1, 60_000, "How long a transfer of leadership may take."
+        3_000, 1, 60_000, "The timeout for a leadership transfer."
     )
     state_check_interval_ms: int = _milliseconds(
-        10_000, 0, 86_400_000, "How often nodes compare the digests of their states; 0: never."
+        10_000, 0, 86_400_000, "How often nodes compare their state digests. 0 disables the check."
     )
 
     max_message_bytes: int = _count(
-        8 * 1024 * 1024, 64 * 1024, 32 * 1024 * 1024, "The largest request of a client."
+        8 * 1024 * 1024, 64 * 1024, 32 * 1024 * 1024, "The maximum size of a client request."
     )
     max_waiting_requests: int = _count(
-        20_000, 1, 1_000_000, "How many requests wait to be proposed; more are refused (BUSY)."
+        20_000,
+        1,
+        1_000_000,
+        "The maximum number of requests waiting to be proposed. Further requests are rejected "
+        "with BUSY.",
     )
     max_waiting_bytes: int = _count(
-        256 * 1024 * 1024, 1024 * 1024, 1 << 36, "How many bytes of requests wait to be proposed."
+        256 * 1024 * 1024,
+        1024 * 1024,
+        1 << 36,
+        "The maximum total size of the requests waiting to be proposed.",
     )
-    max_entry_requests: int = _count(4_096, 1, 100_000, "How many requests share a log entry.")
+    max_entry_requests: int = _count(
+        4_096, 1, 100_000, "The maximum number of requests batched into one log entry."
+    )
     max_entry_bytes: int = _count(
         4 * 1024 * 1024,
         64 * 1024,
         32 * 1024 * 1024,
-        "How large a log entry of several requests is.",
+        "The maximum size of a log entry that batches several requests.",
     )
-    pipeline: int = _count(3, 1, 64, "How many log entries are under way at the same time.")
+    pipeline: int = _count(3, 1, 64, "The maximum number of log entries in flight.")
     segment_bytes: int = _count(
-        64 * 1024 * 1024, 64 * 1024, 1 << 32, "How large a file of the log gets."
+        64 * 1024 * 1024,
+        64 * 1024,
+        1 << 32,
+        "The size at which the Raft log starts a new segment file.",
     )
     journal_reserve_bytes: int = _count(
         256 * 1024,
         0,
         1 << 30,
-        "How much room the log reserves ahead, so that a sync need not write a new file size.",
+        "How much disk space the Raft log preallocates, so that a sync does not have to update "
+        "the file size.",
     )
     snapshot_entries: int = _count(
-        100_000, 100, 100_000_000, "A snapshot is due after so many log entries."
+        100_000, 100, 100_000_000, "Take a snapshot after this many log entries."
     )
     keep_entries: int = _count(
         10_000,
         1,
         10_000_000,
-        "How many log entries are kept behind a snapshot, for followers that are behind.",
+        "How many log entries to keep after a snapshot, so that lagging followers can catch up.",
     )
     snapshot_bytes: int = _count(
-        256 * 1024 * 1024, 64 * 1024, 1 << 40, "A snapshot is due after so many bytes of log."
+        256 * 1024 * 1024, 64 * 1024, 1 << 40, "Take a snapshot after this many bytes of log."
     )
 
     @classmethod

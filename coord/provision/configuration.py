@@ -10,36 +10,36 @@ CONFIGURATION_FILE: Final = "coord.toml"
 TLS_DIRECTORY: Final = "tls"
 
 _BEGIN: Final = """\
-# Node {node_id} of the cluster {cluster_id}. Start it with: coord serve --config coord.toml
-# Every setting is explained in docs/reference/configuration.md.
+# Node {node_id} of cluster {cluster_id}. Start it with: coord serve --config coord.toml
+# See docs/reference/configuration.md for all settings.
 
 cluster_id = {cluster_id_toml}
 node_id = {node_id_toml}
 
-# The certificates of this node, beside this file. Nobody else may read them.
+# This node's certificates and key, relative to this file. Keep them private.
 tls_dir = "{tls_dir}"
 """
 _CLIENT_CERTIFICATES: Final = """\
-# Clients need a certificate too.
+# Require client certificates (mutual TLS).
 client_certificates = true
 """
 _DATA: Final = """
-# The data is in the directory "data" beside this file, unless you name another one:
+# Data is stored in the directory "data" next to this file. To store it elsewhere:
 # data_dir = "/var/lib/coord"
 """
 _LISTEN: Final = """
-# Where this node listens for clients, and for the other nodes. 0.0.0.0 means all its addresses.
+# The listen addresses for clients and for other nodes. 0.0.0.0 means all interfaces.
 listen = {listen}
 peer_listen = {peer_listen}
 """
 _ADMIN: Final = """
-# The hash of the administrator's token. To get back in after a lock-out, put the hash of a new one
-# here and restart the node (docs/operations/security.md).
+# The hash of the administrator token. To regain access after a lockout, set the hash of a new
+# token here and restart the node. See docs/operations/security.md.
 admin_token_hash = "{admin_token_hash}"
 """
 _MEMBERS: Final = """
-# How the cluster begins: for each node its id, the address for nodes and the one for clients.
-# Later changes of the members go through the cluster itself (`coord member`).
+# The initial members: each node's ID, peer address and client address.
+# Once the cluster is running, change its members with `coord member`.
 members = [
 {members}
 ]

@@ -1,9 +1,10 @@
-"""The credentials of a client: what it trusts, and how it proves who it is.
+"""Client credentials: the certificates that a client trusts, and how it authenticates.
 
-They come from arguments, from the environment (COORD_TOKEN, COORD_CREDENTIALS, COORD_NAMESPACE) or
-from the file that `coord login` writes. Such a file is TOML. It has any of `token`, `roots`,
-`certificate`, `key`, `server_name`, `namespace` and `endpoints`, with certificates and keys as PEM
-texts, and it must be private (`coord.security.private_files.is_exposed`)."""
+Credentials come from arguments, the environment (COORD_TOKEN, COORD_CREDENTIALS, COORD_NAMESPACE)
+or the file written by `coord login`. A credentials file is TOML with any of the keys `token`,
+`roots`, `certificate`, `key`, `server_name`, `namespace` and `endpoints`. Certificates and keys are
+PEM strings. The file must be private (`coord.security.private_files.is_exposed`).
+"""
 
 from __future__ import annotations
 
@@ -36,9 +37,13 @@ class CredentialsError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """See the module. `token` is the text of a token of the cluster, or a JWT. `roots` and
-    `certificate` are PEM. `server_name` is the DNS name that the certificates of nodes must have;
-    if it is empty, that is the name in the address. `endpoints` are used if no others are given."""
+    """The credentials and trusted certificates of a client.
+
+    `token` is a token issued by the cluster, or a JWT. `roots` holds the trusted CA certificates
+    and `certificate` the client certificate, both as PEM. `server_name` is the DNS name required in
+    node certificates; it defaults to the host in the address. `endpoints` is used if the client is
+    given none.
+    """
 
     token: str = field(default="", repr=False)
     roots: bytes = field(default=b"", repr=False)
@@ -50,7 +55,7 @@ class Credentials:
 
     @property
     def secure(self) -> bool:
-        """True if connections are to be secured with TLS."""
+        """True if connections use TLS."""
         return bool(self.token or self.roots or self.certificate)
 
 

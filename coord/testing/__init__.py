@@ -1,4 +1,4 @@
-"""Tests of agents, without nodes and without waiting: a cluster in memory, on virtual time."""
+"""Test agents against an in-memory cluster that runs on virtual time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The cluster in memory: the real server, state machine, client and workers on one event loop."""
+"""An in-memory cluster: the real server, state machine, client and workers on one event loop."""
 
 from __future__ import annotations
 
@@ -43,23 +43,25 @@ _MEMORY_BYTES: Final = 1 << 30
 
 
 class LocalCluster:
-    """A cluster in memory for tests: `async with LocalCluster(seed=1) as cluster:`.
+    """An in-memory cluster for tests: `async with LocalCluster(seed=1) as cluster:`.
 
-    It runs what a node runs, apart from disks and other nodes. Time is virtual: when everything
-    waits, it jumps to the next moment at which something is due. So `await handle.result()` returns
-    at once, however long the task waits, and `advance` moves the time for a test that has nothing
-    to wait for. Everything on the event loop follows it, also `asyncio.sleep`.
+    It runs the same code as a real node, without disks or peers. Time is virtual: whenever
+    everything is waiting, the clock jumps to the next timer. `await handle.result()` therefore
+    returns immediately, however long the task sleeps. Use `advance` to move the clock explicitly.
+    Everything on the event loop uses this clock, including `asyncio.sleep`. `start` is the initial
+    date and time.
 
-    `seed` chooses everything that is left to chance, and seeds the module `random` too. With
-    `crash_permille`, a worker crashes in so many of 1,000 cases where it talks to the cluster. With
-    `crash_at`, it crashes at the point of this number, and nowhere else. `crash_everywhere` tries
-    them all. `start` is the time of the calendar at which the cluster begins.
+    `seed` determines all random choices, and also seeds the `random` module. `crash_permille` is
+    the probability, in thousandths, that a worker crashes each time it contacts the cluster.
+    `crash_at` crashes a worker at exactly one numbered crash point; `crash_everywhere` tries each
+    point in turn.
 
-    With `roles`, the cluster has rules as a secured one: its workers are a user with only these
-    roles, such as `["worker", "submitter"]`, and `client` is that of an administrator.
+    `roles` enables access control, as in a secured cluster. Workers then run as a user with only
+    those roles, such as `["worker", "submitter"]`, and `client` is an administrator.
 
     While the cluster runs, every client without explicit endpoints connects to it, in any thread,
-    whatever COORD_ENDPOINTS or a credentials file says."""
+    regardless of COORD_ENDPOINTS or a credentials file.
+    """
 
     def __init__(
         self,
@@ -84,24 +86,24 @@ class LocalCluster:
 
     @property
     def client(self) -> Client:
-        """A client of the cluster. In a handler it is that of its worker, whose session ends when
-        the worker crashes."""
+        """A client connected to the cluster. Inside a handler, this is the worker's client, whose
+        session ends if the worker crashes."""
         _, process = self._caller()
         return self._client if process is None or process.client is None else process.client
 
     @property
     def now(self) -> datetime:
-        """The time of the calendar in the cluster."""
+        """The current virtual date and time."""
         return self._start + timedelta(milliseconds=self._time.now_ms - self._began_ms)
 
     @property
     def points(self) -> Sequence[str]:
-        """The points at which a worker could crash so far, in their order."""
+        """The crash points passed so far, in order."""
         return self._crashes.points
 
     @property
     def crashes(self) -> Sequence[str]:
-        """The points at which a worker has crashed."""
+        """The points at which a worker crashed."""
         return self._crashes.happened
 
     def work(
@@ -116,10 +118,11 @@ class LocalCluster:
         resources: Mapping[str, int] | None = None,
         lease_ttl_ms: Duration = DEFAULT_LEASE_TTL_MS,
     ) -> Workers:
-        """Start workers for the tasks of an agent or a registry, as `agentnode run` does.
+        """Start workers for an agent or registry, like `agentnode run`.
 
-        They work until the cluster ends. As `async with cluster.work(agent):`, they leave at the
-        end of the block, after they have finished what they are at."""
+        The workers run until the cluster stops. With `async with cluster.work(agent):`, they finish
+        their current tasks and stop at the end of the block.
+        """
         registry = tasks.registry if isinstance(tasks, Agent) else tasks
         config = WorkerConfig(
             queues=tuple(queues) or tuple(registry.queues) or ("default",),
@@ -146,8 +149,7 @@ class LocalCluster:
     async def advance(
         self, seconds: float = 0, *, minutes: float = 0, hours: float = 0, days: float = 0
     ) -> None:
-        """Let so much time pass. All that is due meanwhile happens in its order, and has happened
-        when this returns."""
+        """Advance virtual time. Everything that falls due runs in order before this returns."""
         if seconds > _MOST_SECONDS:
             raise ValueError(
                 f"advance({seconds}) are {seconds / 86_400:.0f} days: it takes seconds, not"
@@ -161,11 +163,11 @@ class LocalCluster:
             await self._time.sleep_until(self._time.now_ms + 1)
 
     async def settle(self) -> None:
-        """Return when all has happened that needs no time."""
+        """Run everything that is ready, without advancing time."""
         await self._time.quiet()
 
     async def crash(self) -> None:
-        """Let the worker crash whose handler awaits this. It does not return."""
+        """Crash the current worker. Await this inside a handler; it never returns."""
         fleet, process = self._caller()
         if fleet is None or process is None:
             raise RuntimeError("only a handler can crash its worker; a test calls Workers.kill()")
@@ -174,12 +176,12 @@ class LocalCluster:
         await asyncio.get_running_loop().create_future()
 
     def check_replays(self) -> None:
-        """Raise AssertionError if a handler that was restarted has made other durable calls than
-        before, or has observed other outcomes. `crash_everywhere` calls this."""
+        """Raise AssertionError if a restarted handler made different durable calls, or observed
+        different outcomes, than in an earlier run. `crash_everywhere` calls this automatically."""
         self._replays.check()
 
     async def lose_leader(self, seconds: float = 1) -> None:
-        """Let the cluster be without a leader for some time, as when a node dies."""
+        """Leave the cluster without a leader for `seconds`, as during a failover."""
         self._replicator.set_role(Role.FOLLOWER)
         try:
             await self.advance(seconds)

@@ -1,4 +1,4 @@
-"""A test that is run with a crash at every point at which a worker can crash."""
+"""Run a test with a worker crash at every possible point."""
 
 from __future__ import annotations
 
@@ -10,13 +10,15 @@ from coord.testing.cluster import LocalCluster
 async def crash_everywhere(
     test: Callable[[LocalCluster], Awaitable[object]], *, seed: int = 0
 ) -> int:
-    """Run a test once as it is, and then once for each point at which a worker can crash, with a
-    crash there. Return the number of points. Raises AssertionError if a restarted handler does not
-    observe what it observed before.
+    """Run a test once without crashes, then once per crash point with a worker crash at that point.
+    Returns the number of crash points.
 
-    The test is given a new cluster each time. What it raises has a note that names the point. It
-    has to make anew whatever its handlers change, such as a fake of a bank. Raises ValueError if
-    there is no point, because no worker has done anything."""
+    Each run gets a new cluster, and the test must recreate any state that its handlers modify, such
+    as a fake bank. If the test raises, the exception carries a note that names the crash point.
+
+    Raises AssertionError if a restarted handler observes something different than before, and
+    ValueError if there are no crash points because no worker did anything.
+    """
     async with LocalCluster(seed=seed) as cluster:
         await test(cluster)
         await cluster.settle()

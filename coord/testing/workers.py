@@ -1,7 +1,8 @@
-"""The workers of a cluster in memory: real ones, each with a client of its own, that can crash.
+"""The workers of an in-memory cluster. They are real workers, each with its own client, and can be
+crashed.
 
-A worker that crashes is started again at once, under its old name, as a supervisor does it. What it
-held stays with it until the lease is over.
+A crashed worker restarts immediately under the same name, as it would under a supervisor. Its tasks
+stay claimed until their leases expire.
 """
 
 from __future__ import annotations
@@ -225,18 +226,18 @@ class Fleet:
 
 
 class Workers:
-    """The workers that `LocalCluster.work` has started. They end with the cluster, or with the
-    block of `async with`, which lets them finish what they are at."""
+    """The workers started by `LocalCluster.work`. They stop with the cluster, or gracefully at the
+    end of an `async with` block."""
 
     def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet
 
     async def stop(self) -> None:
-        """Let the workers finish what they are at, and leave."""
+        """Stop the workers after they finish their current tasks."""
         await self._fleet.stop()
 
     def kill(self) -> None:
-        """Let all of them crash now, as SIGKILL does. They are started again at once."""
+        """Crash all workers, as SIGKILL would. They restart immediately."""
         self._fleet.kill()
 
     async def __aenter__(self) -> Workers:

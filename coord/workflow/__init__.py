@@ -1,1 +1,2 @@
-"""Definitions of workflows. Files, the builder and `@agent.workflow` all make the same message."""
+"""Workflow definitions. Files, the builder and `@agent.workflow` all compile to the same
+message."""

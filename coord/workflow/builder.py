@@ -1,4 +1,4 @@
-"""The builder of definitions, for programs:
+"""Build workflow definitions in code:
 
     flow = WorkflowBuilder("research")
     plan = flow.task("plan", queue="llm", type="make_plan")
@@ -8,7 +8,8 @@
     flow.task("publish", queue="web", type="publish").after(ok).when(ok.facts["approved"])
     bundle = flow.build()
 
-Options have the names that they have in files. All that is wrong is told by `build`.
+Options have the same names as in workflow files. `build` validates the definition and reports every
+problem.
 """
 
 from __future__ import annotations
@@ -47,14 +48,15 @@ _WARNED: dict[Any, Any] = {}  # in which `warnings` notes what it has shown alre
 
 
 class HasOptions(Protocol):
-    """A task function, or something like it."""
+    """An object that supplies task options, such as a task function."""
 
     def node_options(self) -> Mapping[str, Any]:
-        """Return the options of its tasks."""
+        """Return the task options."""
 
 
 class NodeBuilder(Placeholder):
-    """A node that is being described. Every method returns the node itself."""
+    """A node under construction. Its configuration methods return the node, so calls can be
+    chained."""
 
     def __init__(self, name: str, does: Mapping[str, Any]) -> None:
         self.name = name
@@ -74,37 +76,41 @@ class NodeBuilder(Placeholder):
 
     @property
     def succeeded(self) -> Edge:
-        """Its success. `after(node)` means the same."""
+        """The outcome in which the node succeeds. `after(node)` is short for
+        `after(node.succeeded)`."""
         return Edge(self._referred(), "success")
 
     @property
     def failed(self) -> Edge:
-        """Its failure: it is dead, has timed out or was cancelled."""
+        """The outcome in which the node fails: it is dead, timed out or was cancelled."""
         return Edge(self._referred(), "failure")
 
     @property
     def done(self) -> Edge:
-        """Its success or its failure."""
+        """The outcome in which the node either succeeds or fails."""
         return Edge(self._referred(), "done")
 
     @property
     def skipped(self) -> Edge:
-        """Its being skipped, because its join or its condition did not hold."""
+        """The outcome in which the node is skipped, because its join or condition was not
+        satisfied."""
         return Edge(self._referred(), "skipped")
 
     @property
     def facts(self) -> Facts:
-        """The facts that it will commit, for conditions: `node.facts["pages"] >= 10`."""
+        """The facts that the node will commit, for use in conditions: `node.facts["pages"] >=
+        10`."""
         return Facts(self._referred())
 
     @property
     def items(self) -> Items:
-        """For `map`: the items that it commits, or else the list that it returns; or its results,
-        if it has a list of them."""
+        """The node's items, for `map`: those that it commits, or else the list that it returns. For
+        a node with several results, such as a map, these are its results."""
         return Items(self._referred())
 
     def __getitem__(self, name: str) -> Field:
-        """A field of its result, which is a JSON object, for the input of others."""
+        """Refer to a field of the node's result, which must be a JSON object, as input for another
+        node."""
         if not isinstance(name, str):
             self._no_value()
         return Field(self._referred(), name)
@@ -112,7 +118,7 @@ class NodeBuilder(Placeholder):
     # ---- where it stands
 
     def after(self, *others: NodeBuilder | Edge) -> Self:
-        """Let it begin after the success of others, or after another end of theirs:
+        """Run the node after other nodes succeed, or after a specific outcome:
         `after(draft.failed)`."""
         for one in others:
             if not isinstance(one, NodeBuilder | Edge):
@@ -121,14 +127,16 @@ class NodeBuilder(Placeholder):
         return self
 
     def join(self, count: int | Literal["all", "any"]) -> Self:
-        """Let it begin when so many of the ends in `after` have happened, not all. Without `after`,
-        the results that it works on count. Otherwise it waits for these in any case."""
+        """Start the node once `count` of its `after` dependencies are satisfied, instead of all.
+        Without `after`, the count applies to the nodes that supply its input; with `after`, it
+        always waits for those."""
         self._once("join", count, "keep the one that you mean")
         self._data["join"] = count
         return self
 
     def when(self, condition: Condition) -> Self:
-        """Skip it unless a condition on facts holds. After several calls, all have to hold."""
+        """Skip the node unless a condition on facts is true. With several calls, all conditions
+        must be true."""
         _check_condition(condition)
         if "when" in self._data:
             condition = Condition(self._data["when"]) & condition
@@ -139,7 +147,7 @@ class NodeBuilder(Placeholder):
     # ---- on what it works
 
     def args(self, value: Any) -> Self:
-        """Give it this input: bytes as they are, anything else as JSON."""
+        """Set the node's input. Bytes are passed unchanged, and other values as JSON."""
         self._once("args", value, "pass all arguments in one call")
         if isinstance(value, bytes):
             self._data["args_base64"] = base64.b64encode(value).decode()
@@ -148,9 +156,9 @@ class NodeBuilder(Placeholder):
         return self
 
     def input(self, *parts: Any, **named: Any) -> Self:
-        """Give it an input in parts: results of nodes, fields of them (`plan["url"]`), facts, the
-        input of the workflow, items of a map, plain values, and lists of these. It comes after the
-        nodes among them."""
+        """Assemble the node's input from parts: node results, their fields (`plan["url"]`), facts,
+        the workflow's input, map items, plain values, or lists of these. The node depends on every
+        node that it refers to."""
         if parts and named:
             raise TypeError("name all parts of an input, or none")
         found: Any = {name: self._part(one) for name, one in named.items()}
@@ -163,7 +171,7 @@ class NodeBuilder(Placeholder):
         return self
 
     def input_is_default(self) -> None:
-        """Let a later call of `args` or `input` replace its current input without a warning."""
+        """Let a later call to `args` or `input` replace the current input without a warning."""
         self._calls.pop("args", None)
         self._calls.pop("input", None)
 
@@ -176,12 +184,13 @@ class NodeBuilder(Placeholder):
         batch: int = 1,
         finish_all: bool = False,
     ) -> Self:
-        """Do it once for each item of another node: up to `window` at a time, of which `tolerate`
-        in 1,000 may fail. `batch` is the number of items of one task. With `finish_all`, too many
-        failures do not cancel the other items: the node fails after the last one.
+        """Run the node once per item. `items` is anything that `each` accepts. Other item lists in
+        the node's `input` are zipped with it.
 
-        `items` can be anything that `each` takes. Further items among the parts of its `input` are
-        lists that are mapped side by side with this one."""
+        Up to `window` tasks run concurrently, and each receives `batch` items. `tolerate` is how
+        many per 1,000 may fail. With `finish_all`, exceeding it does not cancel the remaining
+        items, and the node fails after the last one finishes.
+        """
         items = each(items)
         self._data["map"] = {
             "over": items.over,
@@ -195,8 +204,8 @@ class NodeBuilder(Placeholder):
         return self
 
     def loop(self, *, until: Condition, max_iterations: int) -> Self:
-        """Repeat it until a condition on its facts holds. From the second time on, its result takes
-        the place of the first part of its input, and the others stay."""
+        """Repeat the node until a condition on its facts is true. From the second iteration on, the
+        previous result replaces the first part of its input, and the other parts stay the same."""
         _check_condition(until)
         self._data["loop"] = {"until": until.data, "max_iterations": max_iterations}
         self._once("loop", self._data["loop"], "combine the conditions with & or |")
@@ -204,8 +213,8 @@ class NodeBuilder(Placeholder):
         return self
 
     def compensate(self, task: HasOptions | None = None, /, **options: Any) -> Self:
-        """Undo it with a task, if the workflow fails or is cancelled later. The task gets its
-        result. It is a function with `@agent.task()`, or has these options."""
+        """Register a task that undoes this node if the workflow later fails or is cancelled. The
+        task receives the node's result. Pass an `@agent.task()` function, or task options."""
         given = {**(task.node_options() if task else {}), **options}
         self._data["compensate"] = replace_options(given, self._source)
         self._once("compensate", self._data["compensate"], "let one task undo all of it")
@@ -213,12 +222,12 @@ class NodeBuilder(Placeholder):
 
     @property
     def named_before(self) -> set[str]:
-        """The nodes that it has been told to come after."""
+        """The nodes that this node is declared to run after."""
         return {edge.node for edge in (*self._given, *self._after)}
 
     def data(self, above: Mapping[str, frozenset[str]]) -> dict[str, Any]:
-        """Return it as it stands in a file. `above` are all nodes before each of those that are
-        known."""
+        """Return the node in workflow-file form. `above` maps each known node to all of its
+        upstream nodes."""
         needs_all = self._data.get("join", "all") == "all"
         counted = self._after if self._after and not needs_all else [*self._given, *self._after]
         edges = [{"node": one.node, "on": one.on} for one in counted]
@@ -239,7 +248,7 @@ class NodeBuilder(Placeholder):
         return edges
 
     def rename(self, name: str) -> None:
-        """Change its name. Raises ValueError if another node has named it already."""
+        """Rename the node. Raises ValueError if another node already refers to it."""
         if self._is_referred:
             raise ValueError(f"{self.name!r} is named by others already: give it its name first")
         self.name, self.what = name, f"the result of {name!r}"
@@ -312,9 +321,12 @@ Mappable = Items | NodeBuilder | Field | Input | Iterable[Any]
 
 
 def each(values: Mappable) -> Items:
-    """Return a list as the items of a map: a literal, a parameter of the workflow, the result of a
-    node, or a field of one of these. The first argument of `map` needs no `each`. Other arguments
-    do, to be mapped side by side with it: `add.map([1, 2], each([10, 20]))`."""
+    """Mark a list as the items of a map. It can be a literal, a workflow parameter, a node's
+    result, or a field of one of these.
+
+    The first argument of `map` does not need `each`. Use it on other arguments to zip them with the
+    first: `add.map([1, 2], each([10, 20]))`.
+    """
     if isinstance(values, Items):
         return values
     if isinstance(values, NodeBuilder):
@@ -374,7 +386,8 @@ def _check_condition(condition: object) -> None:
 
 
 class WorkflowBuilder:
-    """A workflow that is being described. `options` are the fields of a file beside its nodes."""
+    """Builds a workflow definition. `options` are the top-level fields of a workflow file, other
+    than its nodes."""
 
     def __init__(self, name: str, **options: Any) -> None:
         self._data = {"name": name, **replace_options(options, _of_input)}
@@ -384,55 +397,56 @@ class WorkflowBuilder:
         self.origin = (caller.f_code.co_filename, caller.f_lineno)  # the place that warnings name
 
     def task(self, name: str, **task: Any) -> NodeBuilder:
-        """Add a task. Its options are those of `coord.client.TaskSpec`."""
+        """Add a task node. See `coord.client.TaskSpec` for the options."""
         return self.add(NodeBuilder(name, task))
 
     def approve(self, name: str, **options: Any) -> NodeBuilder:
-        """Add a question to people. It has the facts `approved` and `decided_by`."""
+        """Add a human approval, which has the facts `approved` and `decided_by`."""
         return self.add(NodeBuilder(name, {"approve": options}))
 
     def wait(self, name: str, *signals: str, **options: Any) -> NodeBuilder:
-        """Add a wait for signals to the workflow: the first of them or, with `all`, each."""
+        """Add a node that waits for the first of `signals`, or for all of them with `all=True`."""
         return self.add(NodeBuilder(name, {"wait": {"signals": [*signals], **options}}))
 
     def sleep(self, name: str, sleep_ms: int) -> NodeBuilder:
-        """Add a time to wait."""
+        """Add a timer node."""
         return self.add(NodeBuilder(name, {"sleep_ms": sleep_ms}))
 
     def workflow(self, name: str, other: Bundle, **options: Any) -> NodeBuilder:
-        """Add another workflow. With `abandon=True`, it goes on if this one is cancelled. All tasks
-        in it take the `limits`, too."""
+        """Add a child workflow. With `abandon=True`, it keeps running if this workflow is
+        cancelled. `limits` apply to all of its tasks."""
         self.need(other)
         return self.add(NodeBuilder(name, {"workflow": {"digest": other.digest, **options}}))
 
     def on_failure(self, task: HasOptions | None = None, /, **options: Any) -> None:
-        """Run a task after the workflow has failed, was cancelled or has timed out. It is a
-        function with `@agent.task()`, or has these options."""
+        """Run a task if the workflow fails, is cancelled or times out. Pass an `@agent.task()`
+        function, or task options."""
         self._data["on_failure"] = {**(task.node_options() if task else {}), **options}
 
     def on_exit(self, task: HasOptions | None = None, /, **options: Any) -> None:
-        """Run a task after the workflow has ended in any way, and after `on_failure`."""
+        """Run a task when the workflow finishes, whatever the outcome. It runs after
+        `on_failure`."""
         self._data["on_exit"] = {**(task.node_options() if task else {}), **options}
 
     def need(self, other: Bundle) -> None:
-        """Let a definition be stored before this one, which has a node for it."""
+        """Register a child workflow's definition, so that it is stored before this one."""
         self._children.append(other)
 
     @property
     def needs(self) -> Sequence[Bundle]:
-        """The definitions that have to be stored before its nodes can begin."""
+        """The child definitions that must be stored before this workflow's nodes can start."""
         return needed_by(self._children)
 
     def add(self, node: N) -> N:
-        """Add a node. Raises ValueError if another one has its name."""
+        """Add a node. Raises ValueError if its name is taken."""
         if node.name in self.nodes:
             raise ValueError(f"two nodes are called {node.name!r}: give one another name")
         self.nodes[node.name] = node
         return node
 
     def build(self, output: NodeBuilder | None = None) -> Bundle:
-        """Return the definition, whose result is that of `output`. Raises DefinitionError with all
-        that is wrong."""
+        """Validate and return the definition. `output` is the node that provides the workflow's
+        result. Raises DefinitionError listing every problem."""
         data = {**self._data, "nodes": self._described()}
         if output is not None:
             data["output"] = output.name
@@ -440,8 +454,8 @@ class WorkflowBuilder:
         return replace(Bundle.of(definition, self._children), warnings=self._warned(definition))
 
     def specs(self) -> Sequence[pb.NodeSpec]:
-        """Return the nodes alone, for a workflow that runs already. Raises DefinitionError with all
-        that is wrong."""
+        """Return only the nodes, for adding to a running workflow. Raises DefinitionError listing
+        every problem."""
         definition = compiled({**self._data, "nodes": self._described()})
         self._warned(definition)
         return definition.nodes
@@ -459,8 +473,8 @@ class WorkflowBuilder:
         return found
 
     def rename(self, node: NodeBuilder, name: str) -> None:
-        """Give a node another name. Raises ValueError if that is taken, or if other nodes have
-        named this one already."""
+        """Rename a node. Raises ValueError if the name is taken or other nodes already refer to the
+        node."""
         if name in self.nodes:
             raise ValueError(f"two nodes are called {name!r}: give one another name")
         before = node.name

@@ -1,4 +1,4 @@
-"""Definitions with all that has to be stored for them."""
+"""Definitions bundled with their dependencies."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from coord.workflow.problems import Problem
 
 @dataclass(frozen=True, slots=True)
 class Bundle:
-    """A definition. `needs` are those of the workflows in it, each after those that it needs
-    itself. `depth` is how deep these stand in each other. `warnings` are about this definition
-    alone; see `coord.workflow.pitfalls`."""
+    """A definition and its dependencies. `needs` lists the definitions of its child workflows in
+    dependency order, and `depth` is how deeply they are nested. `warnings` covers only this
+    definition; see `coord.workflow.pitfalls`."""
 
     definition: pb.WorkflowDefinition
     digest: str
@@ -24,7 +24,7 @@ class Bundle:
 
     @classmethod
     def of(cls, definition: pb.WorkflowDefinition, children: Iterable[Bundle] = ()) -> Bundle:
-        """Return a definition with its children, and theirs."""
+        """Bundle a definition with its children and their dependencies."""
         below = [*children]
         return cls(definition, digest_of(definition), needed_by(below), depth_with(below))
 
@@ -34,18 +34,17 @@ class Bundle:
 
     @property
     def all_warnings(self) -> list[Problem]:
-        """The warnings about this definition and about those that it needs."""
+        """The warnings for this definition and its dependencies."""
         return [problem for one in self.all for problem in one.warnings]
 
     @property
     def all(self) -> tuple[Bundle, ...]:
-        """The definitions in the order in which they are to be stored."""
+        """All definitions, in the order in which they must be stored."""
         return (*self.needs, self)
 
 
 def needed_by(children: Iterable[Bundle]) -> tuple[Bundle, ...]:
-    """Return these bundles and all that they need, each once and after those that it needs
-    itself."""
+    """Return the bundles and their dependencies in dependency order, without duplicates."""
     found: dict[str, Bundle] = {}
     for child in children:
         for one in child.all:
@@ -54,5 +53,5 @@ def needed_by(children: Iterable[Bundle]) -> tuple[Bundle, ...]:
 
 
 def depth_with(children: Iterable[Bundle]) -> int:
-    """Return how deep workflows stand in one with these children."""
+    """Return the nesting depth of a workflow with these children."""
     return max([1 + child.depth for child in children], default=0)

@@ -1,7 +1,7 @@
-"""The way from plain data, in the form of files, to the message of a definition.
+"""Compile plain data in workflow-file form to a definition message.
 
-Files, the builder and `@agent.workflow` all come this way. What is wrong with one field does not
-hide what is wrong with others.
+Files, the builder and `@agent.workflow` all use this compiler. An error in one field does not hide
+errors in others.
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ _OF_KEYS: Final = {
 
 
 def compiled(data: Any, depth: int = 0) -> pb.WorkflowDefinition:
-    """Return the definition that plain data describes. `depth` is how deep the workflows in it
-    stand in each other. Raises DefinitionError with all that is wrong."""
+    """Compile plain data to a definition. `depth` is how deeply its child workflows are nested.
+    Raises DefinitionError listing every problem."""
     definition, problems = read_definition(data, depth)
     if problems:
         raise DefinitionError(problems)
@@ -55,7 +55,7 @@ def compiled(data: Any, depth: int = 0) -> pb.WorkflowDefinition:
 
 
 def read_definition(data: Any, depth: int = 0) -> tuple[pb.WorkflowDefinition, list[Problem]]:
-    """Return the definition as far as it can be read, and all that is wrong with it."""
+    """Return as much of the definition as can be parsed, and every problem found."""
     reader = _Reader()
     definition = reader.definition(data)
     problems = reader.problems
@@ -331,7 +331,7 @@ _NODE_FIELDS: Final = {**GraphForm.model_fields, **dict.fromkeys(_KINDS)}
 
 
 def task_of(form: TaskForm) -> task_spec_pb2.TaskSpec:
-    """Return the message of what a task is to do."""
+    """Convert a task's options to its message."""
     given = form.model_dump(exclude_defaults=True)
     given["queue"] = form.queue
     requires = given.pop("requires", [])

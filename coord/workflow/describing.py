@@ -1,4 +1,4 @@
-"""The way back: from the message of a definition to plain data, in the form of files."""
+"""Convert a definition message back to plain data in workflow-file form."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ _HANDLERS: Final = ("on_failure", "on_exit")
 
 
 def definition_data(definition: pb.WorkflowDefinition) -> dict[str, Any]:
-    """Return the data of a definition. `coord.workflow.compiling` makes the same definition of
-    it."""
+    """Return a definition as plain data, which `coord.workflow.compiling` compiles to the same
+    definition."""
     found = _fields(definition, without=("nodes", "keys", "keep_children", *_HANDLERS))
     for name in _HANDLERS:
         if definition.HasField(name):

@@ -1,4 +1,4 @@
-"""The digest of a definition: clients and nodes make it alike."""
+"""Definition digests, which clients and nodes compute identically."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ DIGEST_LENGTH: Final = 64
 
 
 def canonical_bytes(definition: pb.WorkflowDefinition) -> bytes:
-    """Return the one form in which a definition is stored and hashed: fields by number, maps by
-    key, nothing that this version does not know. Payload forms are left out, so that a definition
-    has the same digest at every feature level."""
+    """Return the canonical encoding used to store and hash a definition: fields sorted by number,
+    maps sorted by key, and no unknown fields. Payload forms are omitted, so the digest is the same
+    at every feature level."""
     known = pb.WorkflowDefinition()
     known.CopyFrom(definition)
     known.DiscardUnknownFields()
@@ -25,7 +25,7 @@ def canonical_bytes(definition: pb.WorkflowDefinition) -> bytes:
 
 
 def digest_of(definition: pb.WorkflowDefinition) -> str:
-    """Return the name of a definition by its content."""
+    """Return the content hash that identifies a definition."""
     return digest_of_bytes(canonical_bytes(definition))
 
 

@@ -1,9 +1,9 @@
-"""What a builder hands out before there is a workflow: names of things to come.
+"""Placeholders for values that exist only when a workflow runs.
 
     pages.after(plan, other.failed)
     publish.when((plan.facts["pages"] >= 10) & ok.approved)
 
-None of them has a value, and whoever uses one as if it had is told so.
+Using a placeholder as an ordinary value raises PlaceholderError.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ _OPERATORS: Final = (
 
 
 class PlaceholderError(TypeError):
-    """Something that is only known when the workflow runs was used as a value."""
+    """A placeholder was used as a value, but its value is not known until the workflow runs."""
 
 
 class Placeholder:
-    """A thing without a value. `what` describes it in messages."""
+    """A reference to a value that is not known yet. `what` describes it in error messages."""
 
     what = "this"
 
@@ -52,7 +52,7 @@ for _name in _OPERATORS.split():
 
 
 class Condition(Placeholder):
-    """A condition on facts. `data` is its form in files."""
+    """A condition on facts. `data` is its workflow-file form."""
 
     what = "a condition"
 
@@ -76,8 +76,8 @@ class Condition(Placeholder):
 
 
 class Fact(Condition):
-    """A fact that a node will commit. Compare it, or use it as a condition if it is true or
-    false."""
+    """A fact that a node will commit. Compare it with a value, or use a boolean fact directly as a
+    condition."""
 
     def __init__(self, node: str, name: str) -> None:
         super().__init__({"fact": f"{node}.{name}", "equals": True})
@@ -106,7 +106,7 @@ class Fact(Condition):
 
     @property
     def present(self) -> Condition:
-        """Whether the node has committed the fact at all."""
+        """A condition that is true if the node committed this fact."""
         return self._compared("present", True)
 
     def _compared(self, sign: str, value: object) -> Condition:
@@ -119,7 +119,7 @@ class Fact(Condition):
 
 
 class Facts(Placeholder):
-    """The facts of a node, by their names."""
+    """A node's facts, by name."""
 
     def __init__(self, node: str) -> None:
         self._node = node
@@ -130,7 +130,7 @@ class Facts(Placeholder):
 
 
 class Edge(Placeholder):
-    """An end of a node, after which others can come."""
+    """An outcome of a node that other nodes can depend on."""
 
     def __init__(self, node: str, on: str) -> None:
         self.node, self.on = node, on
@@ -138,8 +138,8 @@ class Edge(Placeholder):
 
 
 class Items(Placeholder):
-    """A list that a map works on: by default the items that a node commits or returns. `over` is
-    its form in files. `node` is empty if the list comes from no node."""
+    """The list that a map iterates over, by default the items that a node commits or returns.
+    `over` is its workflow-file form. `node` is empty if the list does not come from a node."""
 
     def __init__(self, node: str, over: Mapping[str, Any] | None = None) -> None:
         self.node = node
@@ -147,16 +147,16 @@ class Items(Placeholder):
         self.what = f"the list of items of {node!r}" if node else "the list of items"
 
     def flatten(self) -> Items:
-        """Return the items of all tasks of a map as one list: those that each task commits, or else
-        the list that it returns."""
+        """Concatenate the items of all tasks in a map. Each task contributes the items that it
+        commits, or else the list that it returns."""
         if not isinstance(self.over, str):
             raise TypeError("only the items of a map can be flattened: write node.items.flatten()")
         return Items(self.node, {"flatten": self.node})
 
 
 class Item(Placeholder):
-    """The item that a task of a map works on, or a dotted path within it. For a compensation, it is
-    the result that is undone. It can be a key, a label or a delay."""
+    """The current item of a map task, or a dotted path within it. In a compensation, it is the
+    result being undone. It can be used as a key, label or delay."""
 
     what = "the item"
 
@@ -166,7 +166,7 @@ class Item(Placeholder):
 
 
 class Field(Placeholder):
-    """A field of the result of a node."""
+    """A field of a node's result."""
 
     def __init__(self, node: str, name: str) -> None:
         self.node, self.name = node, name
@@ -179,7 +179,7 @@ class Field(Placeholder):
 
 
 class Input(Placeholder):
-    """The input of the workflow, or a field of it. A nested field has a dotted path."""
+    """The workflow's input, or a field of it. Use a dotted path for a nested field."""
 
     def __init__(self, field: str = "*") -> None:
         self.field = field

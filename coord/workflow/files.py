@@ -1,4 +1,4 @@
-"""Definitions in YAML or JSON.
+"""Read workflow definitions from YAML or JSON.
 
     name: research
     nodes:
@@ -6,7 +6,7 @@
       pages: {queue: web, type: read_page, map: {over: plan, window: 50}}
       draft: {queue: llm, type: write, after: [pages]}
 
-A file can name others, for workflows in this one: `workflow: {file: other.yaml}`.
+A file can include another as a child workflow: `workflow: {file: other.yaml}`.
 """
 
 from __future__ import annotations
@@ -42,14 +42,14 @@ _UNREAD: Final = "0" * DIGEST_LENGTH
 
 
 def read_file(path: str | Path) -> Bundle:
-    """Return the definition in a file, with those that it names. Raises DefinitionError with all
-    mistakes and their places, and OSError if the file cannot be read."""
+    """Read a definition and the files that it includes. Raises DefinitionError listing every
+    problem and its location, and OSError if the file cannot be read."""
     return _Files().read(Path(path), ())
 
 
 def read_text(text: str | bytes, *, file: str = "") -> Bundle:
-    """Return the definition in a text. `file` is its name in messages. Raises DefinitionError with
-    all mistakes and their places."""
+    """Parse a definition from a string. `file` is the name shown in error messages. Raises
+    DefinitionError listing every problem and its location."""
     data = text.encode("utf-8", "surrogatepass") if isinstance(text, str) else text
     document = _document(data, file)
     return _bundle(document, file, *_Files().included(document, None, ()))

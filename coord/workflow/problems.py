@@ -1,4 +1,4 @@
-"""The mistakes in a definition, each with its place."""
+"""Problems in a workflow definition, and their locations."""
 
 from __future__ import annotations
 
@@ -24,7 +24,8 @@ _MAX_LISTED: Final = 12
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One mistake. Those of a text have a line and a column, which count from 1."""
+    """One problem in a definition. If the definition came from text, it has a line and column, both
+    starting at 1."""
 
     message: str
     path: Path = ()
@@ -32,7 +33,7 @@ class Problem:
     column: int = 0
     file: str = ""
     of_key: bool = False
-    """The name of the field is wrong, and not its value."""
+    """True if the problem is the field's name rather than its value."""
 
     def __str__(self) -> str:
         if self.line and self.file:
@@ -44,7 +45,7 @@ class Problem:
 
 
 class DefinitionError(ValueError):
-    """A definition with mistakes. `problems` holds them all, in the order of their places."""
+    """A workflow definition is invalid. `problems` lists every problem, sorted by location."""
 
     def __init__(self, problems: Sequence[Problem]) -> None:
         self.problems = tuple(problems)
@@ -52,7 +53,7 @@ class DefinitionError(ValueError):
 
 
 class DefinitionWarning(UserWarning):
-    """A valid definition that probably does not do what its author expects."""
+    """A definition is valid, but probably does not do what its author intended."""
 
 
 def did_you_mean(name: str, known: Iterable[str]) -> str:

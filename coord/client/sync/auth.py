@@ -25,22 +25,22 @@ __all__ = ["Auth"]
 
 
 class Auth:
-    """Who may do what in a secured cluster. Users can make and revoke tokens of their own. The rest
-    needs the role admin in all namespaces."""
+    """Manage users, roles and tokens in a secured cluster. Users can create and revoke their own
+    tokens. Everything else requires the admin role in all namespaces."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Auth) -> None:
         self._loop = loop
         self._inner = inner
 
     def whoami(self, *, timeout_ms: int | None = None) -> CallerIdentity:
-        """Return who this client is to the cluster, and what roles it has."""
+        """Return the identity and roles of the caller."""
         return self._loop.run(self._inner.whoami(timeout_ms=timeout_ms))
 
     def login(
         self, user: str, password: str, *, ttl_ms: int = 0, timeout_ms: int | None = None
     ) -> NewToken:
-        """Return a token for a user, in exchange for the password. It is valid for `ttl_ms` (0: 12
-        hours). Raises UnauthenticatedError if the password is wrong."""
+        """Exchange a user's password for a token that is valid for `ttl_ms` (0 means 12 hours).
+        Raises UnauthenticatedError if the password is wrong."""
         return self._loop.run(
             self._inner.login(user, password, ttl_ms=ttl_ms, timeout_ms=timeout_ms)
         )
@@ -56,13 +56,13 @@ class Auth:
         expected_revision: int | None = None,
         timeout_ms: int | None = None,
     ) -> User:
-        """Make a user, or change it: `roles` are all that it has afterwards, as `worker`,
-        `worker@NAMESPACE` or `worker@*`.
+        """Create or update a user. `roles` replaces the user's roles, each written as `worker`,
+        `worker@NAMESPACE` or `worker@*`. Omit `password` to keep the current one, or pass an empty
+        string to remove it.
 
-        Without a `password`, the one it has stays; an empty one is taken away. With `only_new`, a
-        user who exists already raises FailedPreconditionError. So does one that has another
-        `mod_revision` than `expected_revision`, because somebody else has changed it meanwhile; 0
-        expects that there is no such user yet."""
+        Raises FailedPreconditionError if `only_new` is set and the user exists, or if
+        `expected_revision` differs from the user's `mod_revision`, which indicates a concurrent
+        update. An `expected_revision` of 0 requires that the user does not exist."""
         return self._loop.run(
             self._inner.put_user(
                 name,
@@ -76,19 +76,20 @@ class Auth:
         )
 
     def get_user(self, name: str, *, timeout_ms: int | None = None) -> User:
-        """Return a user. Raises NotFoundError if there is none of this name."""
+        """Return a user. Raises NotFoundError if the user does not exist."""
         return self._loop.run(self._inner.get_user(name, timeout_ms=timeout_ms))
 
     def list_users(
         self, *, limit: int = 1_000, after: str = "", timeout_ms: int | None = None
     ) -> list[User]:
-        """Return users in order of their names: those behind the name `after`."""
+        """Return up to `limit` users sorted by name, starting after the name `after`."""
         return self._loop.run(
             self._inner.list_users(limit=limit, after=after, timeout_ms=timeout_ms)
         )
 
     def delete_user(self, name: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a user with all its tokens. Raises NotFoundError."""
+        """Delete a user and all of the user's tokens. Raises NotFoundError if the user does not
+        exist."""
         self._loop.run(self._inner.delete_user(name, timeout_ms=timeout_ms))
 
     def put_role(
@@ -99,8 +100,8 @@ class Auth:
         expected_revision: int | None = None,
         timeout_ms: int | None = None,
     ) -> None:
-        """Make a role, or replace its rules, which are texts such as `submit queue:mail-*` (see
-        `Rule.parse`). `expected_revision` is as in `put_user`."""
+        """Create a role or replace its rules. Rules are strings such as `submit queue:mail-*`; see
+        `Rule.parse`. `expected_revision` works as in `put_user`."""
         self._loop.run(
             self._inner.put_role(
                 name, rules, expected_revision=expected_revision, timeout_ms=timeout_ms
@@ -108,11 +109,12 @@ class Auth:
         )
 
     def list_roles(self, *, timeout_ms: int | None = None) -> list[Role]:
-        """Return all roles, also the built-in ones."""
+        """Return all roles, including the built-in ones."""
         return self._loop.run(self._inner.list_roles(timeout_ms=timeout_ms))
 
     def delete_role(self, name: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a role that nobody has any more. Raises NotFoundError."""
+        """Delete a role that is no longer assigned to any user. Raises NotFoundError if the role
+        does not exist."""
         self._loop.run(self._inner.delete_role(name, timeout_ms=timeout_ms))
 
     def create_token(
@@ -124,8 +126,9 @@ class Auth:
         note: str = "",
         timeout_ms: int | None = None,
     ) -> NewToken:
-        """Make a token for a user (default: the caller). It is valid for `ttl_ms` (0: until it is
-        revoked). With `roles`, it may do only what these allow as well."""
+        """Create a token for a user, by default the caller. The token expires after `ttl_ms`; with
+        0 it is valid until revoked. Pass `roles` to restrict the token to what both the user and
+        those roles allow."""
         return self._loop.run(
             self._inner.create_token(
                 user, ttl_ms=ttl_ms, roles=roles, note=note, timeout_ms=timeout_ms
@@ -135,7 +138,7 @@ class Auth:
     def create_join_token(
         self, node_id: str, *, ttl_ms: int = 3_600_000, timeout_ms: int | None = None
     ) -> NewToken:
-        """Make a token with which `coord serve --join` takes in a node of this id, once."""
+        """Create a single-use token that lets the node `node_id` join with `coord serve --join`."""
         return self._loop.run(
             self._inner.create_join_token(node_id, ttl_ms=ttl_ms, timeout_ms=timeout_ms)
         )
@@ -143,8 +146,8 @@ class Auth:
     def create_task_token(
         self, task: ClaimedTask, *, roles: Iterable[str] = (), timeout_ms: int | None = None
     ) -> NewToken:
-        """Make a token that is valid only as long as this lease of a task is. In a cluster that is
-        not secured, its text is empty, which means no token."""
+        """Create a token that is valid only for the current lease of a task. In an unsecured
+        cluster its text is empty, which clients treat as no token."""
         return self._loop.run(
             self._inner.create_task_token(task, roles=roles, timeout_ms=timeout_ms)
         )
@@ -152,20 +155,21 @@ class Auth:
     def list_tokens(
         self, user: str = "", *, limit: int = 1_000, after: str = "", timeout_ms: int | None = None
     ) -> list[TokenInfo]:
-        """Return tokens of a user (empty: of all) in order of their ids: those behind `after`."""
+        """Return up to `limit` tokens sorted by ID, starting after the ID `after`. An empty `user`
+        lists the tokens of all users."""
         return self._loop.run(
             self._inner.list_tokens(user, limit=limit, after=after, timeout_ms=timeout_ms)
         )
 
     def revoke_token(self, token_id: str, *, timeout_ms: int | None = None) -> None:
-        """End a token now. Raises NotFoundError."""
+        """Revoke a token immediately. Raises NotFoundError if the token does not exist."""
         self._loop.run(self._inner.revoke_token(token_id, timeout_ms=timeout_ms))
 
     def revoke_certificate(
         self, serial: str, *, until_unix_ms: int = 0, timeout_ms: int | None = None
     ) -> None:
-        """Refuse a certificate from now on. `serial` is hexadecimal, as `openssl x509 -serial`
-        prints it; `until_unix_ms` is when the certificate expires (0: in ten years)."""
+        """Revoke a certificate. `serial` is hexadecimal, as printed by `openssl x509 -serial`.
+        `until_unix_ms` is the certificate's expiry time; 0 means ten years from now."""
         self._loop.run(
             self._inner.revoke_certificate(
                 serial, until_unix_ms=until_unix_ms, timeout_ms=timeout_ms
@@ -175,5 +179,5 @@ class Auth:
     def audit(
         self, *, after: int = 0, limit: int = 1_000, timeout_ms: int | None = None
     ) -> AuditPage:
-        """Return a page of the audit log, oldest first: the records behind the number `after`."""
+        """Return a page of the audit log, oldest first, starting after record number `after`."""
         return self._loop.run(self._inner.audit(after=after, limit=limit, timeout_ms=timeout_ms))

@@ -28,29 +28,30 @@ __all__ = ["Client", "LockGrant", "LostSignal"]
 
 
 class Client(BlockingClient):
-    """A connection to the cluster through any of its nodes; use it as `with Client(...)`.
+    """A client for a cluster. Use it as a context manager: `with Client(...) as client`.
 
-    `endpoints` is "host:port,host:port" or an iterable of "host:port". Without it, the client uses
-    those of COORD_ENDPOINTS, or else 127.0.0.1:7400. An endpoint that is not HOST:PORT raises
-    ValueError. `name` identifies the client for people (default: host:pid). Nothing happens until
-    the first call, which looks for the leader. The first write opens a session of `session_ttl_ms`,
-    and the client keeps it alive from then on. `timeout_ms` bounds each call, including its
-    retries.
+    `endpoints` lists one or more nodes, as "host:port,host:port" or an iterable of "host:port". It
+    defaults to COORD_ENDPOINTS, then to 127.0.0.1:7400. A malformed endpoint raises ValueError. The
+    client connects and finds the leader on its first call. `timeout_ms` limits each call, including
+    retries. `name` is a display name (default: host:pid).
 
-    With `use_session=False`, writes are not deduplicated, so they are not repeated once their
-    outcome is unknown; locks and claims still open a session. With `end_session=False`, the client
-    leaves its session to run out when it closes.
+    The first write opens a session with a TTL of `session_ttl_ms`, which the client keeps alive.
+    With `use_session=False`, writes are not deduplicated, so a write with an unknown outcome is not
+    retried; locks and claims still open a session. With `end_session=False`, closing the client
+    leaves its session to expire.
 
-    `credentials` are a `Credentials`, or the path of a file with them. `token` replaces its token.
-    Without both, the client uses those of COORD_TOKEN and COORD_CREDENTIALS, or of the file that
-    `coord login` has written. Credentials that cannot be used raise a ValueError. With credentials,
-    TLS secures all connections. `namespace` is that of the queues, locks and other names that the
-    client uses (default: COORD_NAMESPACE, or that of the credentials).
+    `credentials` is a `Credentials` object or the path of a credentials file, and `token` overrides
+    the token in it. If you pass neither, the client uses COORD_TOKEN and COORD_CREDENTIALS, or the
+    file written by `coord login`. Unusable credentials raise ValueError. A client with credentials
+    uses TLS for all connections.
 
-    `kind`, `labels`, `queues` and `slots` describe the session to others; workers set them.
+    `namespace` scopes the queues, locks and other names that the client uses. It defaults to
+    COORD_NAMESPACE, then to the namespace in the credentials.
 
-    A client does not survive a fork: in a child process it raises ClientClosedError, and so does a
-    new client there if the parent had used one."""
+    Workers set `kind`, `labels`, `queues` and `slots` to describe their session in listings.
+
+    Clients are not fork-safe: calls in a forked child raise ClientClosedError, even on a new client
+    if the parent process had used one."""
 
     def __init__(
         self,
@@ -103,19 +104,19 @@ class Client(BlockingClient):
 
     @property
     def endpoints(self) -> tuple[str, ...]:
-        """All nodes known so far, the given ones first."""
+        """The addresses of all known nodes, starting with the configured ones."""
         return self._inner.endpoints
 
     @property
     def session_id(self) -> int:
-        """The id of the open session; 0 = none is open."""
+        """The ID of the current session, or 0 if none is open."""
         return self._inner.session_id
 
     def open_session(self, *, timeout_ms: int | None = None) -> int:
-        """Open the session now instead of with the first write, and return its id."""
+        """Open the session now instead of on the first write, and return its ID."""
         return self._loop.run(self._inner.open_session(timeout_ms=timeout_ms))
 
     def report_stuck(self, task_ids: Sequence[str]) -> None:
-        """Tell the cluster which tasks have handlers that do not end and keep their slots; workers
-        call this. `sessions.list` shows these tasks."""
+        """Report tasks whose handlers ignore cancellation and still occupy their slots. Workers
+        call this, and `sessions.list` shows the tasks."""
         self._loop.call(lambda: self._inner.report_stuck(task_ids))

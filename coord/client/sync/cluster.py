@@ -22,80 +22,83 @@ __all__ = ["Cluster"]
 
 
 class Cluster:
-    """Look at the nodes, move the leadership, and change the members."""
+    """Inspect nodes, transfer leadership, and manage membership and quotas."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Cluster) -> None:
         self._loop = loop
         self._inner = inner
 
     def status(self, *, timeout_ms: int | None = None) -> ClusterStatus:
-        """Ask every member for its status. This works without a leader, as long as one node
-        answers."""
+        """Return the status of every member. Works without a leader, as long as one node
+        responds."""
         return self._loop.run(self._inner.status(timeout_ms=timeout_ms))
 
     def node_status(self, address: str, *, timeout_ms: int | None = None) -> NodeStatus:
-        """Return what the node at this address knows of itself. There is only one attempt."""
+        """Return the status reported by the node at `address`. The call is not retried."""
         return self._loop.run(self._inner.node_status(address, timeout_ms=timeout_ms))
 
     def digests(self, *, timeout_ms: int | None = None) -> list[NodeDigest]:
-        """Return the digest of each member, once that member has applied what was committed at the
-        time of the call. A member that cannot be asked has an `error`."""
+        """Return each member's state digest, taken after the member has applied everything
+        committed at the time of the call. The result for an unreachable member has `error` set."""
         return self._loop.run(self._inner.digests(timeout_ms=timeout_ms))
 
     def transfer_leader(self, target: str = "", *, timeout_ms: int | None = None) -> LeaderTransfer:
-        """Transfer the leadership to `target`, a node id. An empty one means the follower that is
-        least behind."""
+        """Transfer leadership to the node with the ID `target`, by default the most up-to-date
+        follower."""
         return self._loop.run(self._inner.transfer_leader(target, timeout_ms=timeout_ms))
 
     def members(self, *, timeout_ms: int | None = None) -> list[Member]:
-        """Return the members of the cluster, as the leader knows them (linearizable)."""
+        """Return the members of the cluster. The read is linearizable."""
         return self._loop.run(self._inner.members(timeout_ms=timeout_ms))
 
     def add_member(
         self, node_id: str, address: str, peer_address: str, *, timeout_ms: int | None = None
     ) -> list[Member]:
-        """Add a node as a learner, and return the members. The node copies the log once it runs,
-        and votes once it is promoted. Raises FailedPreconditionError if another member has the id
-        or an address, if there are too many members, or if another change is not committed yet."""
+        """Add a node as a learner and return the members. A learner replicates the log but does not
+        vote until it is promoted. Raises FailedPreconditionError if the ID or an address is in use,
+        the cluster has too many members, or another membership change is still in progress."""
         return self._loop.run(
             self._inner.add_member(node_id, address, peer_address, timeout_ms=timeout_ms)
         )
 
     def promote_member(self, node_id: str, *, timeout_ms: int | None = None) -> list[Member]:
-        """Let a learner vote, and return the members. The call waits, within the time-out, until
-        the learner has caught up. Raises NotFoundError and FailedPreconditionError."""
+        """Promote a learner to a voting member and return the members. Waits up to the timeout for
+        the learner to catch up. Raises NotFoundError for an unknown node, and
+        FailedPreconditionError if it cannot be promoted."""
         return self._loop.run(self._inner.promote_member(node_id, timeout_ms=timeout_ms))
 
     def remove_member(self, node_id: str, *, timeout_ms: int | None = None) -> list[Member]:
-        """Remove a member, and return the members. A leader transfers its leadership first, and a
-        node that runs stops itself. Raises NotFoundError, and FailedPreconditionError if there
-        would be no majority without this member. The call is not repeated once its outcome is
-        unknown: look at `members` then."""
+        """Remove a member and return the remaining ones. A leader transfers leadership first, and
+        the removed node shuts down.
+
+        Raises NotFoundError for an unknown node, and FailedPreconditionError if the cluster would
+        lose its quorum. The call is not retried if its outcome is unknown; check `members` in that
+        case."""
         return self._loop.run(self._inner.remove_member(node_id, timeout_ms=timeout_ms))
 
     def level(self, *, timeout_ms: int | None = None) -> FeatureLevel:
-        """Return the feature level in force (linearizable), and the levels that the members' builds
-        support."""
+        """Return the cluster's feature level and the highest level that each member supports. The
+        read is linearizable."""
         return self._loop.run(self._inner.level(timeout_ms=timeout_ms))
 
     def raise_level(self, level: int = 0, *, timeout_ms: int | None = None) -> FeatureLevel:
-        """Raise the feature level (0: to the highest that the leader's build supports). The level
-        never goes down again. Raises FailedPreconditionError while the build of a member does not
-        support it, or a member is not connected. A repetition changes nothing."""
+        """Raise the feature level, by default to the highest that the leader supports. The level
+        cannot be lowered again. Raises FailedPreconditionError if a member is disconnected or does
+        not support the level. The call is idempotent."""
         return self._loop.run(self._inner.raise_level(level, timeout_ms=timeout_ms))
 
     def quota(self, *, timeout_ms: int | None = None) -> Quota:
-        """Return how large the state is, and how large it may become (linearizable)."""
+        """Return the size of the replicated state and its quota. The read is linearizable."""
         return self._loop.run(self._inner.quota(timeout_ms=timeout_ms))
 
     def set_quota(self, limit_bytes: int, *, timeout_ms: int | None = None) -> Quota:
-        """Set how large the state may become (0: as large as the machines have room for). A
-        repetition changes nothing."""
+        """Set the maximum size of the replicated state. With 0, the limit is derived from the
+        machine's memory. The call is idempotent."""
         return self._loop.run(self._inner.set_quota(limit_bytes, timeout_ms=timeout_ms))
 
     def namespace_quota(self, namespace: str, *, timeout_ms: int | None = None) -> NamespaceQuota:
-        """Return what the tasks of a namespace take together, and may take (linearizable). An empty
-        name is the default namespace."""
+        """Return a namespace's task usage and quota. An empty name means the default namespace. The
+        read is linearizable."""
         return self._loop.run(self._inner.namespace_quota(namespace, timeout_ms=timeout_ms))
 
     def set_namespace_quota(
@@ -106,8 +109,8 @@ class Cluster:
         limit_bytes: int = 0,
         timeout_ms: int | None = None,
     ) -> NamespaceQuota:
-        """Set how many tasks, and how many bytes of them, a namespace may have (0: no limit). A
-        repetition changes nothing."""
+        """Limit the number and total size of a namespace's tasks; 0 means unlimited. The call is
+        idempotent."""
         return self._loop.run(
             self._inner.set_namespace_quota(
                 namespace, limit_tasks=limit_tasks, limit_bytes=limit_bytes, timeout_ms=timeout_ms

@@ -16,7 +16,7 @@ __all__ = ["Deployments"]
 
 
 class Deployments:
-    """The versions that workers and submitters have declared, as with `Agent(version=...)`."""
+    """Manage the versions that workers and submitters declare with `Agent(version=...)`."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Deployments) -> None:
         self._loop = loop
@@ -25,18 +25,19 @@ class Deployments:
     def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[Deployment]:
-        """Return the versions with their workers and their unfinished work, oldest first."""
+        """Return all versions, oldest first, with their workers and unfinished work."""
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
     def set(self, version: str, share: int = 100, *, timeout_ms: int | None = None) -> None:
-        """Send `share` percent of its application's new runs to a version, from any submitter. The
-        rest goes to the version that had them before. Existing runs keep their version. Raises
-        NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the version."""
+        """Route `share` percent of an application's new runs to `version`, regardless of the
+        submitter. The rest go to the version that received them before. Existing runs keep their
+        version. Raises NotFoundError (VERSION_NOT_FOUND) if no worker or submitter has declared the
+        version."""
         self._loop.run(self._inner.set(version, share, timeout_ms=timeout_ms))
 
     def unset(self, version: str, *, timeout_ms: int | None = None) -> None:
-        """Remove all shares of a version's application. New runs get their submitter's version
-        again."""
+        """Remove all shares of the application that `version` belongs to, so that new runs use
+        their submitter's version again."""
         self._loop.run(self._inner.unset(version, timeout_ms=timeout_ms))
 
     def move(
@@ -48,11 +49,11 @@ class Deployments:
         task_id: str = "",
         timeout_ms: int | None = None,
     ) -> None:
-        """Pin the runs of version `source` to `target`, or unpin them if that is "". With
-        `workflow_id` or `task_id`, only that run and its descendants move. Running attempts finish
-        where they are, and tasks that the target does not handle stay.
+        """Move the runs pinned to version `source` to `target`, or unpin them if `target` is empty.
+        With `workflow_id` or `task_id`, move only that run and its descendants. Running attempts
+        finish on their current worker, and tasks that the target does not handle are not moved.
 
-        Returns when the move is complete. `timeout_ms` bounds each of the calls that this takes."""
+        Returns when the move is complete. `timeout_ms` applies to each underlying request."""
         self._loop.run(
             self._inner.move(
                 source, target, workflow_id=workflow_id, task_id=task_id, timeout_ms=timeout_ms

@@ -17,11 +17,11 @@ __all__ = ["Journal"]
 
 
 class Journal:
-    """The journals of tasks. Whoever holds a task writes its journal, and the next holder reads it.
-    `agentnode` does both (`ctx.step`, `ctx.once`).
+    """Read and write task journals. The worker that holds a task writes its journal, and the next
+    worker replays it. `agentnode` does both for you in `ctx.step` and `ctx.once`.
 
-    Every method takes `timeout_ms` (default: the client's) and raises CoordError. Below feature
-    level 4 there are no journals (LEVEL_TOO_LOW)."""
+    Every method accepts `timeout_ms`, which defaults to the client's, and raises CoordError on
+    failure."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Journal) -> None:
         self._loop = loop
@@ -35,9 +35,9 @@ class Journal:
         *,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
-        """Record the outcome of a step. Returns None, or the entry if the journal has one under
-        this key: that stays, and its outcome counts. Raises StaleFencingTokenError when somebody
-        else has the task by now."""
+        """Record the outcome of a step and return None. If the journal already has an entry for
+        `key`, return that entry unchanged; use its outcome instead of yours. Raises
+        StaleFencingTokenError if the caller no longer holds the task."""
         return self._loop.run(self._inner.record(task, key, outcome, timeout_ms=timeout_ms))
 
     def begin(
@@ -48,10 +48,10 @@ class Journal:
         repeatable: bool = False,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
-        """Announce an effect on the world outside. Returns None if it may happen now, or else the
-        entry that the journal has. Its state says whether the effect has happened (EFFECT_DONE) or
-        nobody knows (EFFECT_BEGUN). With `repeatable`, an effect of which nobody knows may happen
-        again."""
+        """Record the intent to perform a side effect. Returns None if the caller may perform it
+        now. Otherwise returns the existing entry, whose state is EFFECT_DONE if the effect happened
+        or EFFECT_BEGUN if its outcome is unknown. With `repeatable`, an effect with an unknown
+        outcome may be performed again."""
         return self._loop.run(
             self._inner.begin(task, key, repeatable=repeatable, timeout_ms=timeout_ms)
         )
@@ -64,14 +64,14 @@ class Journal:
         *,
         timeout_ms: int | None = None,
     ) -> None:
-        """Say that an effect has happened. Only the token that has begun it may do so, also after
-        it has lost the task."""
+        """Record that a side effect happened. This requires the fencing token that began the
+        effect, and works even after that lease was lost."""
         self._loop.run(self._inner.end(task, key, outcome, timeout_ms=timeout_ms))
 
     def withdraw(
         self, task: ClaimedTask | TaskHandle, key: str, *, timeout_ms: int | None = None
     ) -> None:
-        """Say that an effect certainly did not happen. It may be begun again."""
+        """Record that a side effect definitely did not happen, so that it can be begun again."""
         self._loop.run(self._inner.withdraw(task, key, timeout_ms=timeout_ms))
 
     def read(
@@ -85,11 +85,12 @@ class Journal:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> list[JournalEntry]:
-        """Return the journal of a task, in order: all entries with numbers above `after`. With a
-        `limit`, these are no more than that, and no more than fit in one answer, but at least one.
+        """Return a task's journal entries in order, starting after entry number `after`. With a
+        `limit`, return at most that many and only as many as fit in one response, but at least one
+        if any exist.
 
-        With a `fencing_token`, the call raises StaleFencingTokenError when somebody else has the
-        task. Raises NotFoundError when the task is not known, or no longer."""
+        Raises NotFoundError if the task does not exist or was purged. With a `fencing_token`,
+        raises StaleFencingTokenError if that token no longer holds the task."""
         return self._loop.run(
             self._inner.read(
                 task_id,
@@ -109,6 +110,6 @@ class Journal:
         *,
         timeout_ms: int | None = None,
     ) -> list[JournalResult]:
-        """Write several entries in one request, in order. Returns one result for each, and raises
+        """Write several entries in order, in one request. Returns one result per entry, and raises
         only if the whole request fails."""
         return self._loop.run(self._inner.write(task, items, timeout_ms=timeout_ms))

@@ -17,8 +17,8 @@ __all__ = ["Kv"]
 
 
 class Kv:
-    """Read and write key-value pairs. Reads are linearizable, unless the caller asks for `stale`
-    (see `Stale`) or, as in etcd, `serializable`."""
+    """Read and write key-value pairs. Reads are linearizable unless you pass `stale` (see `Stale`)
+    or etcd's `serializable` option."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Kv) -> None:
         self._loop = loop
@@ -33,7 +33,8 @@ class Kv:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> KeyValue | None:
-        """Return the pair of this key (as it was at `revision`), or None when there is none."""
+        """Return a key's entry, or None if the key does not exist. Pass `revision` to read it at an
+        earlier revision."""
         return self._loop.run(
             self._inner.get(
                 key,
@@ -53,7 +54,7 @@ class Kv:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> list[KeyValue]:
-        """Return all pairs whose key begins with this prefix, in order of their keys."""
+        """Return the entries whose keys start with `prefix`, sorted by key."""
         return self._loop.run(
             self._inner.get_prefix(
                 prefix, limit=limit, revision=revision, stale=stale, timeout_ms=timeout_ms
@@ -75,10 +76,12 @@ class Kv:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> RangeResult:
-        """Return one key, or the keys from `key` up to `range_end` (b"\\0": to the last one).
+        """Return one key, or the range from `key` up to but excluding `range_end`. A `range_end` of
+        b"\\0" means no upper bound.
 
-        Keys in their own order that do not fit in one answer are read in pages, at one revision. In
-        any other order, so many keys are refused: ask for fewer."""
+        If the result is too large for one response, the client reads it in pages at a single
+        revision. Paging requires the default order by key; with any other order, such a read is
+        rejected and you must request fewer keys."""
         return self._loop.run(
             self._inner.range(
                 key,
@@ -96,18 +99,18 @@ class Kv:
         )
 
     def put(self, key: Key, value: Key, *, lease: int = 0, timeout_ms: int | None = None) -> int:
-        """Write a pair, and return the revision of the write."""
+        """Set a key and return the revision of the write."""
         return self._loop.run(self._inner.put(key, value, lease=lease, timeout_ms=timeout_ms))
 
     def delete(self, key: Key, *, timeout_ms: int | None = None) -> bool:
-        """Delete one key. Returns False when there was none."""
+        """Delete a key. Returns False if it did not exist."""
         return self._loop.run(self._inner.delete(key, timeout_ms=timeout_ms))
 
     def delete_prefix(self, prefix: Key, *, timeout_ms: int | None = None) -> int:
-        """Delete all keys that begin with this prefix, and return how many there were.
+        """Delete all keys that start with `prefix`, and return how many were deleted.
 
-        This is one step if a node accepts it as one; otherwise the keys are deleted page by page.
-        `delete_range` always is one step."""
+        The deletion is atomic if it fits in one request; otherwise the keys are deleted in pages.
+        Use `delete_range` if it must be atomic."""
         return self._loop.run(self._inner.delete_prefix(prefix, timeout_ms=timeout_ms))
 
     def delete_range(
@@ -118,9 +121,9 @@ class Kv:
         prev_kv: bool = False,
         timeout_ms: int | None = None,
     ) -> DeleteResult:
-        """Delete one key, or the keys from `key` up to `range_end`, in one step.
+        """Atomically delete one key, or the range from `key` up to but excluding `range_end`.
 
-        A node refuses more keys than it deletes at once (TOO_LARGE)."""
+        A range with too many keys for one request is rejected (TOO_LARGE)."""
         return self._loop.run(
             self._inner.delete_range(key, range_end, prev_kv=prev_kv, timeout_ms=timeout_ms)
         )
@@ -133,17 +136,19 @@ class Kv:
         *,
         timeout_ms: int | None = None,
     ) -> TxnResult:
-        """Carry out `success` if all comparisons hold, else `failure`, in one step."""
+        """Atomically run the `success` operations if all comparisons are true, and the `failure`
+        operations otherwise."""
         return self._loop.run(self._inner.txn(compare, success, failure, timeout_ms=timeout_ms))
 
     def compare_and_set(
         self, key: Key, expected_mod_revision: int, value: Key, *, timeout_ms: int | None = None
     ) -> bool:
-        """Write the pair if its mod_revision is the expected one (0: the key must not exist)."""
+        """Set a key only if its `mod_revision` equals `expected_mod_revision`. Pass 0 to require
+        that the key does not exist."""
         return self._loop.run(
             self._inner.compare_and_set(key, expected_mod_revision, value, timeout_ms=timeout_ms)
         )
 
     def compact(self, revision: int, *, timeout_ms: int | None = None) -> None:
-        """Forget the history before `revision`."""
+        """Discard the history before `revision`."""
         self._loop.run(self._inner.compact(revision, timeout_ms=timeout_ms))

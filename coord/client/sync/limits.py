@@ -18,8 +18,8 @@ __all__ = ["Limits"]
 
 
 class Limits:
-    """The named limits. A task that names a limit (`limits={"openai": 1}`) is handed out only when
-    every part of the limit has room for it. Limits hold across all queues."""
+    """Manage named limits, which apply across all queues. A task that names a limit, as in
+    `limits={"openai": 1}`, starts only when every part of that limit has capacity for it."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Limits) -> None:
         self._loop = loop
@@ -36,13 +36,13 @@ class Limits:
         by: str = "",
         timeout_ms: int | None = None,
     ) -> None:
-        """Define a limit as a whole: a part that is not given, it does not have afterwards. What is
-        in use or was spent stays counted. `slots` is how much may be in use at a time. A budget
-        does not go together with slots or a rate.
+        """Create or replace a limit. Parts that you omit are removed, but current usage and
+        spending stay counted. `slots` caps concurrent use. A budget cannot be combined with slots
+        or a rate.
 
-        `by` is a label of tasks. Each of its values then has such a limit of its own, which is a
-        key: with `slots=1, by="user"`, one task of each user runs at a time. Tasks without the
-        label share a key."""
+        `by` names a task label. The limit then applies separately to each value of that label,
+        called a key: `slots=1, by="user"` runs one task per user at a time. Tasks without the label
+        share one key."""
         self._loop.run(
             self._inner.set(
                 name,
@@ -56,8 +56,8 @@ class Limits:
         )
 
     def delete(self, name: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a limit. Tasks that name it are not held by it any more. Raises NotFoundError
-        (LIMIT_NOT_FOUND) when there is none."""
+        """Delete a limit, which unblocks the tasks that name it. Raises NotFoundError
+        (LIMIT_NOT_FOUND) if it does not exist."""
         self._loop.run(self._inner.delete(name, timeout_ms=timeout_ms))
 
     def pause(
@@ -68,14 +68,14 @@ class Limits:
         key: str | None = None,
         timeout_ms: int | None = None,
     ) -> None:
-        """Let nothing through for so long, or until `resume` (at most 366 days). Tasks that run are
-        left alone. With `key`, only tasks with that key of the limit are stopped. Raises
-        NotFoundError when there is no such limit."""
+        """Pause a limit for `for_ms`, or until `resume` is called, for at most 366 days. Running
+        tasks are not affected. With `key`, pause only that key. Raises NotFoundError if the limit
+        does not exist."""
         self._loop.run(self._inner.pause(name, for_ms, key=key, timeout_ms=timeout_ms))
 
     def resume(self, name: str, *, key: str | None = None, timeout_ms: int | None = None) -> None:
-        """End the pause of a limit, or of one key of it: neither ends the other. Raises
-        NotFoundError when there is no such limit."""
+        """Resume a paused limit, or one paused `key`. The limit and its keys are paused and resumed
+        independently. Raises NotFoundError if the limit does not exist."""
         self._loop.run(self._inner.resume(name, key=key, timeout_ms=timeout_ms))
 
     def take(
@@ -88,12 +88,13 @@ class Limits:
         wait_ms: int = 0,
         timeout_ms: int | None = None,
     ) -> bool:
-        """Take a limit for a part of a task that you hold, and return whether it had room within
-        `wait_ms`. It goes back with `give_back`, and with the lease of the task at the latest.
+        """Acquire `cost` units of a limit for a task that you hold, waiting up to `wait_ms`.
+        Returns whether they were acquired. They are released by `give_back`, or when the task's
+        lease ends.
 
-        `use` is a number of your choice: give each use of one limit that a task has at the same
-        time its own. A second call with the same number takes nothing more. Raises NotFoundError
-        (LIMIT_NOT_FOUND) when there is no such limit."""
+        `use` is a number that you choose to distinguish a task's concurrent uses of the same limit.
+        Repeating a call with the same number acquires nothing more. Raises NotFoundError
+        (LIMIT_NOT_FOUND) if the limit does not exist."""
         return self._loop.run(
             self._inner.take(task, name, cost, use=use, wait_ms=wait_ms, timeout_ms=timeout_ms)
         )
@@ -108,9 +109,9 @@ class Limits:
         charge: int | None = None,
         timeout_ms: int | None = None,
     ) -> None:
-        """Give back a limit that `take` has taken. `succeeded` tells its breaker about the service
-        that it protects: False is a fault, None says nothing. `charge` is what was spent of a
-        budget, if that is not the cost."""
+        """Release what `take` acquired. `succeeded` reports the outcome to the limit's circuit
+        breaker: True is a success, False a failure, and None is not counted. `charge` is the amount
+        spent from a budget, if it differs from the cost."""
         self._loop.run(
             self._inner.give_back(
                 task, name, use=use, succeeded=succeeded, charge=charge, timeout_ms=timeout_ms
@@ -120,22 +121,21 @@ class Limits:
     def charge(
         self, task: ClaimedTask, charges: Charges, *, timeout_ms: int | None = None
     ) -> tuple[str, ...]:
-        """Report what a task has spent under a lease, also after the lease has ended; `agentnode`
-        does this for `ctx.charge`. Repeating a report charges nothing more. Returns the names that
-        count nowhere, because no budget or tenant's account applies. Needs feature level 8."""
+        """Report what a task spent under a lease, even if that lease has ended. `agentnode` calls
+        this for `ctx.charge`. Repeating a report does not charge twice. Returns the names that were
+        ignored because no budget or tenant account applies."""
         return self._loop.run(self._inner.charge(task, charges, timeout_ms=timeout_ms))
 
     def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[LimitInfo]:
-        """Return all limits, in order of their names."""
+        """Return all limits, sorted by name."""
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
     def get(
         self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> LimitInfo:
-        """Return a limit. Raises NotFoundError (LIMIT_NOT_FOUND) when there is none with this
-        name."""
+        """Return a limit. Raises NotFoundError (LIMIT_NOT_FOUND) if it does not exist."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
 
     def keys(
@@ -147,8 +147,8 @@ class Limits:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[LimitKey]:
-        """Return the keys of a limit that are in use or remember something: the first `most` behind
-        `after`, in order. All other keys are as new."""
+        """Return up to `most` keys of a limit in order, starting after the key `after`. Only keys
+        that are in use or have recorded state are listed; all others have their full capacity."""
         return self._loop.run(
             self._inner.keys(name, most=most, after=after, stale=stale, timeout_ms=timeout_ms)
         )
@@ -156,5 +156,5 @@ class Limits:
     def get_key(
         self, name: str, key: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> LimitKey:
-        """Return one key of a limit, whether it was ever used or not."""
+        """Return the state of one key of a limit, even if the key has never been used."""
         return self._loop.run(self._inner.get_key(name, key, stale=stale, timeout_ms=timeout_ms))

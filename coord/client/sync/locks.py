@@ -19,7 +19,7 @@ __all__ = ["LockGrant", "Locks", "LostSignal"]
 
 
 class Locks:
-    """Acquire, release and look at locks."""
+    """Acquire, release and inspect locks."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Locks) -> None:
         self._loop = loop
@@ -34,13 +34,14 @@ class Locks:
         wait_ms: int = 0,
         timeout_ms: int | None = None,
     ) -> LockGrant | None:
-        """Acquire the lock, waiting in its fair queue for up to `wait_ms`. Returns None when
-        somebody else has it.
+        """Acquire a lock, waiting in its first-come, first-served queue for up to `wait_ms`.
+        Returns None if the lock is still held by another holder. `timeout_ms` is added to
+        `wait_ms`.
 
-        With a `ttl_ms` of 0, the lock lives as long as the session. Otherwise it also ends by
-        itself, unless it is refreshed. `holder` distinguishes the contenders of one session; the
-        same holder acquires the lock again at once. None means a new holder for each call: the
-        client's name and a number. `timeout_ms` counts on top of `wait_ms`."""
+        The lock is released when the session ends. With `ttl_ms`, it also expires unless you
+        refresh it in time. `holder` distinguishes contenders within a session, and the current
+        holder can acquire the lock again immediately. By default, each call uses a new holder made
+        of the client's name and a number."""
         found = self._loop.run(
             self._inner.acquire(
                 name, holder=holder, ttl_ms=ttl_ms, wait_ms=wait_ms, timeout_ms=timeout_ms
@@ -49,25 +50,25 @@ class Locks:
         return LockGrant(self._loop, found) if found is not None else None
 
     def release(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
-        """Release the lock. Raises SessionExpiredError or StaleFencingTokenError when it was gone
-        already."""
+        """Release a lock. Raises SessionExpiredError or StaleFencingTokenError if it was already
+        lost."""
         self._loop.run(self._inner.release(grant.inner, timeout_ms=timeout_ms))
 
     def release_by_token(
         self, name: str, fencing_token: int, *, timeout_ms: int | None = None
     ) -> None:
-        """Release a lock that was acquired elsewhere, by its fencing token."""
+        """Release a lock by its fencing token, for example one that another process acquired."""
         self._loop.run(self._inner.release_by_token(name, fencing_token, timeout_ms=timeout_ms))
 
     def refresh(self, grant: LockGrant, *, timeout_ms: int | None = None) -> int:
-        """Extend a lock with its own TTL to now + TTL, and return the TTL. When the cluster
-        refuses, `grant.lost` is set."""
+        """Restart the TTL of a lock that has one, and return the TTL. Sets `grant.lost` if the
+        cluster rejects the refresh."""
         return self._loop.run(self._inner.refresh(grant.inner, timeout_ms=timeout_ms))
 
     def get(
         self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> LockInfo | None:
-        """Return the lock, with the first hundred waiters, or None when nobody holds it."""
+        """Return a lock with its first 100 waiters, or None if it is not held."""
         return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
 
     def waiters(
@@ -79,7 +80,8 @@ class Locks:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[LockWaiter]:
-        """Return the waiters of the lock in their order: those behind the ticket `after`."""
+        """Return up to `limit` waiters of a lock in queue order, starting after the ticket
+        `after`."""
         return self._loop.run(
             self._inner.waiters(name, limit, after, stale=stale, timeout_ms=timeout_ms)
         )
@@ -93,7 +95,8 @@ class Locks:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[LockInfo]:
-        """Return locks in order of their names: those behind the name `after`."""
+        """Return up to `limit` locks whose names start with `prefix`, sorted by name and starting
+        after the name `after`."""
         return self._loop.run(
             self._inner.list(prefix, limit, after, stale=stale, timeout_ms=timeout_ms)
         )
@@ -108,11 +111,11 @@ class Locks:
         wait_ms: int = 30_000,
         timeout_ms: int | None = None,
     ) -> Iterator[LockGrant]:
-        """Hold the lock in a `with` block. With `ttl_ms`, the client refreshes it meanwhile. Raises
-        LockNotAcquiredError when the lock was not free within `wait_ms`.
+        """Hold a lock for the duration of a `with` block. With `ttl_ms`, the client refreshes the
+        lock automatically. Raises LockNotAcquiredError if it cannot be acquired within `wait_ms`.
 
-        The block is not interrupted when the lock is lost: look at `grant.lost`, and show
-        `grant.fencing_token` to what the lock protects. The lock is released on exit, also after a
+        Losing the lock does not interrupt the block, so check `grant.lost` and pass
+        `grant.fencing_token` to the protected resource. The lock is released on exit, including on
         cancellation."""
         with self._loop.entered(
             self._inner.lock(

@@ -24,7 +24,7 @@ __all__ = ["Queues"]
 
 
 class Queues:
-    """The queues in which tasks wait. A queue exists from its first task on."""
+    """Inspect and manage task queues. A queue is created when its first task is submitted."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Queues) -> None:
         self._loop = loop
@@ -33,28 +33,28 @@ class Queues:
     def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[QueueInfo]:
-        """Return all queues, in order of their names."""
+        """Return all queues, sorted by name."""
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
     def get(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> QueueInfo:
-        """Return a queue. Raises NotFoundError when there is none with this name."""
+        """Return a queue. Raises NotFoundError if it does not exist."""
         return self._loop.run(self._inner.get(queue, stale=stale, timeout_ms=timeout_ms))
 
     def stats(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> QueueStats:
-        """Return how far the workers of a queue keep up with it, and how many it could use. Raises
-        NotFoundError when there is no such queue."""
+        """Return how well a queue's workers are keeping up, and how many slots it could use. Raises
+        NotFoundError if the queue does not exist."""
         return self._loop.run(self._inner.stats(queue, stale=stale, timeout_ms=timeout_ms))
 
     def pause(self, queue: str, *, timeout_ms: int | None = None) -> None:
-        """Pause a queue: it accepts tasks, and hands out none until it is resumed."""
+        """Pause a queue. It still accepts tasks, but none can be claimed until it is resumed."""
         self._loop.run(self._inner.pause(queue, timeout_ms=timeout_ms))
 
     def resume(self, queue: str, *, timeout_ms: int | None = None) -> None:
-        """Resume a queue: it hands out tasks again."""
+        """Resume a paused queue."""
         self._loop.run(self._inner.resume(queue, timeout_ms=timeout_ms))
 
     def configure(
@@ -74,17 +74,17 @@ class Queues:
         placement_seed: int | None = None,
         timeout_ms: int | None = None,
     ) -> None:
-        """Set what is given, and leave the rest as it is. A quota of 0 means none, and 0 retries a
-        minute mean any number. `weights` are the shares of tenants, by their fairness keys; a
-        tenant without one has 1. A queue that does not exist is made.
+        """Update the given settings of a queue, creating the queue if needed. For the quotas and
+        `retries_per_minute`, 0 means unlimited. `weights` maps fairness keys to tenant shares; the
+        default weight is 1.
 
-        `order`, `ageing_ms` and `speeds` also hold for the tasks that are ready already.
-        `ageing_ms` is how much waiting is worth one level of priority; 0 means that priority comes
-        first. The order `COST` tells the given speeds of workers apart, at most 8; the speed of a
-        worker is its label "speed".
+        `order`, `ageing_ms` and `speeds` also apply to tasks that are already ready. `ageing_ms` is
+        the waiting time that equals one priority level; with 0, priority always wins. `speeds`
+        lists up to 8 worker speeds for the `COST` order to distinguish. A worker's speed is its
+        "speed" label.
 
-        `placement` chooses between workers that wait. `placement_seed` is for the policy `RANDOM`:
-        with the same seed, the same tasks go to the same workers."""
+        `placement` chooses among waiting workers. `placement_seed` seeds the `RANDOM` policy: the
+        same seed assigns the same tasks to the same workers."""
         self._loop.run(
             self._inner.configure(
                 queue,
@@ -104,9 +104,10 @@ class Queues:
         )
 
     def delete(self, queue: str, *, force: bool = False, timeout_ms: int | None = None) -> int:
-        """Delete a queue with all that it keeps, and return how many tasks that were. `timeout_ms`
-        bounds each of the steps that this takes.
+        """Delete a queue and all of its tasks, and return the number of tasks deleted. `timeout_ms`
+        applies to each underlying request. If the deletion is interrupted, call this again to
+        resume it.
 
-        Raises FailedPreconditionError (QUEUE_NOT_EMPTY) if the queue has unfinished tasks, unless
-        `force` cancels them. An interrupted delete goes on when it is repeated."""
+        Raises FailedPreconditionError (QUEUE_NOT_EMPTY) if the queue has unfinished tasks. Pass
+        `force` to cancel them instead."""
         return self._loop.run(self._inner.delete(queue, force=force, timeout_ms=timeout_ms))

@@ -16,7 +16,7 @@ __all__ = ["Sessions"]
 
 
 class Sessions:
-    """Look at sessions, and end them."""
+    """List, renew and close sessions."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Sessions) -> None:
         self._loop = loop
@@ -31,19 +31,18 @@ class Sessions:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[SessionInfo]:
-        """Return sessions of a kind ("client", "worker"; empty = all) in order of their ids: those
-        behind the id `after`."""
+        """Return up to `limit` sessions sorted by ID, starting after the ID `after`. `kind` filters
+        them to "client" or "worker"."""
         return self._loop.run(
             self._inner.list(kind, limit, after, stale=stale, timeout_ms=timeout_ms)
         )
 
     def keep_alive(self, session_id: int, *, timeout_ms: int | None = None) -> int:
-        """Extend any session to now + its TTL, and return the TTL. A client does this for its own
-        session by itself. Raises SessionExpiredError when the session is over."""
+        """Restart the TTL of any session, and return the TTL. A client renews its own session
+        automatically. Raises SessionExpiredError if the session has ended."""
         return self._loop.run(self._inner.keep_alive(session_id, timeout_ms=timeout_ms))
 
     def close(self, session_id: int, *, timeout_ms: int | None = None) -> None:
-        """End any session now, for example that of a stuck worker. Its locks are released, and its
-        tasks go back to their queues. Raises SessionExpiredError when the session is over
-        already."""
+        """Close any session immediately, such as a stuck worker's. Its locks are released and its
+        tasks are requeued. Raises SessionExpiredError if the session has already ended."""
         self._loop.run(self._inner.close(session_id, timeout_ms=timeout_ms))

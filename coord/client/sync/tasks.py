@@ -35,8 +35,9 @@ __all__ = ["Tasks"]
 
 
 class Tasks:
-    """Submit, claim, commit and look at tasks. Every method takes `timeout_ms` (default: the
-    client's) and raises CoordError; the error tells whether the operation may have happened."""
+    """Submit, claim, complete and inspect tasks. Every method accepts `timeout_ms`, which defaults
+    to the client's. Failures raise CoordError, which indicates whether the operation may have taken
+    effect."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Tasks) -> None:
         self._loop = loop
@@ -45,8 +46,8 @@ class Tasks:
     def heartbeat(
         self, items: Sequence[HeartbeatItem], *, timeout_ms: int | None = None
     ) -> builtins.list[ItemResult]:
-        """Renew leases, store checkpoints, report progress. Returns one result for each item, in
-        order. Raises only when the call itself fails."""
+        """Renew leases, store checkpoints and report progress. Returns one result per item, in
+        order, and raises only if the whole request fails."""
         return self._loop.run(self._inner.heartbeat(items, timeout_ms=timeout_ms))
 
     def complete(
@@ -58,10 +59,12 @@ class Tasks:
         commit: Commit | None = None,
         timeout_ms: int | None = None,
     ) -> ItemResult:
-        """Commit the result. Raises StaleFencingTokenError when somebody else has the lease by now,
-        or nobody. `charges` is what the attempt has spent of budgets, by the names of the limits;
-        without it, a budget is charged the cost that the task was submitted with. `commit` is what
-        a task of a workflow leaves to others; if it is refused, the task is still held."""
+        """Complete a task and commit its result. Raises StaleFencingTokenError if the caller no
+        longer holds the lease.
+
+        `charges` maps limit names to what the attempt spent. Without it, each budget is charged the
+        cost declared at submission. `commit` carries what a workflow task passes on to other nodes;
+        if it is rejected, the caller still holds the task."""
         return self._loop.run(
             self._inner.complete(
                 task, result, charges=charges, commit=commit, timeout_ms=timeout_ms
@@ -79,17 +82,17 @@ class Tasks:
         journal_length: int | None = None,
         timeout_ms: int | None = None,
     ) -> JournalEntry | None:
-        """Wait on behalf of the handler of a task: for one of these signals, or only for a time.
-        `agentnode` does this (`ctx.wait`, `ctx.sleep`).
+        """Suspend a task until one of `signals` arrives or `wait_ms` elapses. `agentnode` calls
+        this for `ctx.wait` and `ctx.sleep`.
 
-        Returns the entry of the journal that says how the wait under this key has ended. None means
-        that it goes on: the caller does not hold the task any more, and whoever gets it next makes
-        the same call. `wait_ms` None is without end, and 0 only looks. With `keep_concurrency`, no
-        other task gets the concurrency key of this one meanwhile.
+        If the wait identified by `key` has ended, returns the journal entry with its outcome.
+        Otherwise returns None: the task is suspended, the caller no longer holds it, and the next
+        worker to claim it repeats the call. A `wait_ms` of None waits indefinitely, and 0 only
+        polls. With `keep_concurrency`, the task keeps its concurrency key while it is suspended.
 
-        A handler that waits for several things passes an empty key and the `journal_length` that it
-        has seen (feature level 8). Any signal or the timeout then resumes the task, and nothing is
-        recorded. If the journal has grown, the call returns its last entry instead."""
+        To wait for several things, pass an empty key and the `journal_length` that the handler has
+        seen. Any signal or the timeout then resumes the task, and nothing is recorded. If the
+        journal has grown, the call returns its last entry instead."""
         return self._loop.run(
             self._inner.suspend(
                 task,
@@ -108,8 +111,8 @@ class Tasks:
         *,
         timeout_ms: int | None = None,
     ) -> builtins.list[ItemResult]:
-        """Commit results. Returns one result for each item, in order. Raises only when the call
-        itself fails."""
+        """Complete several tasks. Returns one result per item, in order, and raises only if the
+        whole request fails."""
         return self._loop.run(self._inner.complete_many(items, timeout_ms=timeout_ms))
 
     def fail(
@@ -124,11 +127,12 @@ class Tasks:
         fault: bool = False,
         timeout_ms: int | None = None,
     ) -> ItemResult:
-        """Report a failed attempt. If it is not `retryable`, the task is dead at once. An
-        `error_class` says so too, and more; `retryable` is not looked at then. `retry_after_ms`
-        overrides the backoff. `charges` are as for `complete`. `fault` says that the service which
-        the limits of the task protect has failed or is overloaded: their circuit breakers count it.
-        The `state` of the result tells what became of the task."""
+        """Report a failed attempt. The `state` of the result shows what happened to the task.
+
+        With `retryable=False`, the task is dead immediately. `error_class` classifies the failure
+        more precisely and overrides `retryable`. `retry_after_ms` overrides the backoff. Set
+        `fault` if the service protected by the task's limits failed or is overloaded, so that their
+        circuit breakers count it. `charges` works as in `complete`."""
         return self._loop.run(
             self._inner.fail(
                 task,
@@ -151,9 +155,11 @@ class Tasks:
         rejected_by: str = "",
         timeout_ms: int | None = None,
     ) -> ItemResult:
-        """Give the task back without counting the attempt. The `reason` is for people; `explain`
-        shows it until the task is claimed again. `rejected_by` parks a task whose payload does not
-        fit: it is a fingerprint of the worker's code, and the task waits for other code."""
+        """Return a task to its queue without counting the attempt. `explain` shows `reason` until
+        the task is claimed again.
+
+        To park a task whose payload the worker cannot accept, set `rejected_by` to a fingerprint of
+        the worker's code. The task then waits for a worker with different code."""
         return self._loop.run(
             self._inner.release(
                 task,
@@ -174,9 +180,11 @@ class Tasks:
         timeout_ms: int | None = None,
         **options: Unpack[TaskOptions],
     ) -> SubmittedTask:
-        """Submit one task; see TaskSpec for the fields. With `refuse_infeasible`, the call raises
-        FailedPreconditionError (INFEASIBLE) if no connected worker could ever take the task, or if
-        a limit is too small for it; otherwise it would wait."""
+        """Submit a task. See `TaskSpec` for the options.
+
+        By default, a task waits even if no connected worker could ever run it or a limit is too
+        small for it. With `refuse_infeasible`, the call raises FailedPreconditionError (INFEASIBLE)
+        instead."""
         return self._loop.run(
             self._inner.submit(
                 queue,
@@ -196,11 +204,13 @@ class Tasks:
         version: str = "",
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
-        """Submit tasks, in order. Up to 1000 tasks of 4 MiB together are accepted as a whole or not
-        at all. More are sent in several such groups; after an error, the groups before it stay
-        accepted. `refuse_infeasible` is as for `submit`. With a `parent`, which the caller must
-        hold, the tasks become its children. They are pinned to the submitter's `version`, unless
-        their parent or a deployment's shares choose another."""
+        """Submit several tasks in order. A batch of up to 1,000 tasks and 4 MiB is accepted
+        atomically. Larger submissions are split into batches; if one fails, the earlier batches
+        remain submitted.
+
+        `refuse_infeasible` works as in `submit`. With `parent`, a task that the caller holds, the
+        tasks become its children. They are pinned to the submitter's `version`, unless their parent
+        or a deployment's shares select another."""
         return self._loop.run(
             self._inner.submit_many(
                 tasks,
@@ -218,10 +228,11 @@ class Tasks:
         refuse_infeasible: bool = False,
         timeout_ms: int | None = None,
     ) -> builtins.list[SubmittedTask]:
-        """Submit 2 to 128 tasks of which all begin at the same moment, on as many free slots, or
-        none does. They go to one queue and may differ in `payload`, `idempotency_key` and `labels`
-        only. With `refuse_infeasible`, the call raises FailedPreconditionError (INFEASIBLE) if the
-        connected workers do not have so many slots; otherwise the tasks would wait."""
+        """Submit a gang of 2 to 128 tasks, which start together once there is a free slot for each.
+        They must share a queue, and may differ only in `payload`, `idempotency_key` and `labels`.
+
+        With `refuse_infeasible`, the call raises FailedPreconditionError (INFEASIBLE) if the
+        connected workers have too few slots. Otherwise the gang waits."""
         return self._loop.run(
             self._inner.submit_gang(
                 tasks, refuse_infeasible=refuse_infeasible, timeout_ms=timeout_ms
@@ -238,11 +249,11 @@ class Tasks:
         worker: str = "",
         timeout_ms: int | None = None,
     ) -> builtins.list[ClaimedTask]:
-        """Take up to `max_tasks` tasks under a lease, waiting up to `wait_ms` for the first.
-        Returns none when there was none. `timeout_ms` counts on top of `wait_ms`.
+        """Lease up to `max_tasks` tasks, waiting up to `wait_ms` for the first one. The result is
+        empty if none are available. `timeout_ms` is added to `wait_ms`.
 
-        A cancelled call loses no task: those already handed out are given back. Raises
-        SessionExpiredError when the session ended meanwhile; the next call opens another one."""
+        If the call is cancelled, any tasks that it already claimed are released. Raises
+        SessionExpiredError if the session ends during the call; the next call opens a new one."""
         return self._loop.run(
             self._inner.claim(
                 queues,
@@ -262,7 +273,7 @@ class Tasks:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Task:
-        """Return a task. Raises NotFoundError when it is not known, or no longer."""
+        """Return a task. Raises NotFoundError if it does not exist or was purged."""
         return self._loop.run(
             self._inner.get(task_id, omit_payload=omit_payload, stale=stale, timeout_ms=timeout_ms)
         )
@@ -278,8 +289,8 @@ class Tasks:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[Task]:
-        """Return tasks in order of submission: those behind the task id `after`. Empty filters mean
-        all."""
+        """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
+        empty filter matches all tasks."""
         return self._loop.run(
             self._inner.list(
                 queue,
@@ -295,12 +306,12 @@ class Tasks:
     def wait(
         self, task_ids: Sequence[str], *, omit_payload: bool = False, timeout_ms: int | None = None
     ) -> builtins.list[Task]:
-        """Wait until every one of them is at an end, and return them in the given order. When the
-        time-out passes first, they are returned as they are: look at `finished`. Raises
-        NotFoundError when a task is not known.
+        """Wait for all of the tasks to finish, and return them in the given order. On timeout, they
+        are returned in their current state, so check `finished`. Raises NotFoundError if a task
+        does not exist.
 
-        There may be any number of tasks. The client asks for some at a time. When the waiting is
-        over, it fetches those it has not asked for yet, which takes additional time."""
+        You can pass any number of tasks, and the client requests them in batches. After a timeout
+        it still fetches the remaining batches, which takes additional time."""
         return self._loop.run(
             self._inner.wait(task_ids, omit_payload=omit_payload, timeout_ms=timeout_ms)
         )
@@ -313,10 +324,9 @@ class Tasks:
         omit_payload: bool = False,
         timeout_ms: int | None = None,
     ) -> Iterator[Task]:
-        """Yield each of the tasks once it has ended, in the order in which they end. Raises
-        DeadlineError when they have not all ended within `wait_ms` (default: any time), and
-        NotFoundError when a task is not known. `timeout_ms` is the time in which a node must
-        answer."""
+        """Yield the tasks as they finish. Raises DeadlineError if they have not all finished within
+        `wait_ms` (default: no limit), and NotFoundError if a task does not exist. `timeout_ms`
+        limits how long a node may take to respond."""
         yield from self._loop.iterate(
             self._inner.as_completed(
                 task_ids, wait_ms=wait_ms, omit_payload=omit_payload, timeout_ms=timeout_ms
@@ -324,8 +334,8 @@ class Tasks:
         )
 
     def result(self, task_id: str, timeout_ms: int | None = None) -> bytes:
-        """Wait for the task's result. Raises TaskFailedError when the task ended dead or cancelled,
-        and DeadlineError when it has not ended in time."""
+        """Wait for a task's result and return it. Raises TaskFailedError if the task is dead or
+        cancelled, and DeadlineError on timeout."""
         return self._loop.run(self._inner.result(task_id, timeout_ms))
 
     def stream(
@@ -335,26 +345,29 @@ class Tasks:
         after: OutputChunk | tuple[int, int] | None = None,
         timeout_ms: int | None = None,
     ) -> Iterator[OutputEvent]:
-        """Yield the output of a task as its handler emits it, and the end of the task at last:
+        """Yield a task's output as its handler emits it, followed by an OutputEnd:
 
             for event in client.tasks.stream(task_id):
                 if isinstance(event, OutputChunk):
                     print(event.value, end="")
 
-        It begins with what the cluster still keeps, or behind the chunk `after`, which can also be
-        given as (fencing_token, number). An OutputGap shows where chunks are missing. After an
-        OutputReset, everything before it is void. Raises NotFoundError when the task is not known,
-        and CoordError after `timeout_ms` without contact to any node."""
+        The stream starts with the output that the cluster still retains. To resume, pass the last
+        chunk or its (fencing_token, number) as `after`. An OutputGap marks missing chunks, and an
+        OutputReset invalidates everything before it.
+
+        Raises NotFoundError if the task does not exist, and CoordError if no node can be reached
+        for `timeout_ms`."""
         yield from self._loop.iterate(
             self._inner.stream(task_id, after=after, timeout_ms=timeout_ms)
         )
 
     def cancel(self, task_id: str, reason: str = "", *, timeout_ms: int | None = None) -> TaskState:
-        """End the task, and return its state. A worker that holds it finds its token stale."""
+        """Cancel a task and return its state. If a worker holds the task, its fencing token becomes
+        stale."""
         return self._loop.run(self._inner.cancel(task_id, reason, timeout_ms=timeout_ms))
 
     def retry(self, task_id: str, *, timeout_ms: int | None = None) -> TaskState:
-        """Put one dead or cancelled task back in its queue with fresh attempts."""
+        """Requeue a dead or cancelled task with a fresh set of attempts."""
         return self._loop.run(self._inner.retry(task_id, timeout_ms=timeout_ms))
 
     def fork(
@@ -366,10 +379,10 @@ class Tasks:
         idempotency_key: str = "",
         timeout_ms: int | None = None,
     ) -> SubmittedTask:
-        """Submit a copy of a task that starts with the first `after` entries of its journal, so the
-        steps and effects recorded there are not repeated. The source can be in any state, and does
-        not change. `payload` replaces its payload. Raises InvalidArgumentError for a task of a
-        workflow, or if the journal is shorter."""
+        """Submit a copy of a task that keeps the first `after` journal entries, so those steps and
+        side effects are not repeated. The source task can be in any state and is not changed.
+        `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
+        to a workflow or its journal has fewer entries."""
         return self._loop.run(
             self._inner.fork(
                 task_id,
@@ -381,7 +394,7 @@ class Tasks:
         )
 
     def redrive(self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None) -> int:
-        """Put all dead tasks of a queue (up to `limit`) back, and return how many there were."""
+        """Requeue up to `limit` dead tasks of a queue, and return how many were requeued."""
         return self._loop.run(self._inner.redrive(queue, limit, timeout_ms=timeout_ms))
 
     def signal(
@@ -393,12 +406,13 @@ class Tasks:
         signal_id: str = "",
         timeout_ms: int | None = None,
     ) -> bool:
-        """Send a task a signal: bytes as they are, anything else as JSON. Returns whether its
-        handler was waiting for it (`ctx.wait`); otherwise the signal stays until it does.
+        """Send a signal to a task. Bytes are sent unchanged, and other values as JSON. Returns
+        whether the handler was waiting for it in `ctx.wait`; if not, the signal is buffered until
+        it does.
 
-        A signal is delivered once. If you may send it again, after a crash for example, give it a
-        `signal_id` of its own: a second signal with that id is ignored. Raises
-        FailedPreconditionError when the task is at an end."""
+        Each signal is delivered once. To make resending safe, for example after a crash, pass a
+        unique `signal_id`: duplicates are ignored. Raises FailedPreconditionError if the task has
+        finished."""
         return self._loop.run(
             self._inner.signal(task_id, name, value, signal_id=signal_id, timeout_ms=timeout_ms)
         )
@@ -406,5 +420,5 @@ class Tasks:
     def explain(
         self, task_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> TaskExplanation:
-        """Explain why the task is not running."""
+        """Explain why a task is not running."""
         return self._loop.run(self._inner.explain(task_id, stale=stale, timeout_ms=timeout_ms))

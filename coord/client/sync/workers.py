@@ -17,7 +17,7 @@ __all__ = ["Workers"]
 
 
 class Workers:
-    """The workers of the cluster, by the ids of their sessions."""
+    """Inspect and manage workers, which are identified by their session IDs."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Workers) -> None:
         self._loop = loop
@@ -33,13 +33,13 @@ class Workers:
         version: str = "",
         timeout_ms: int | None = None,
     ) -> None:
-        """Declare as a whole what this client offers to the tasks that it claims: the types that it
-        handles (none: all), its labels, and its resources in whole units. It is handed only tasks
-        that this is enough for; those that it has are left alone. When the client has to open
-        another session, it declares the same again before it claims anything. With the `version` of
-        its application, it also gets the tasks that are pinned to that version.
+        """Declare this client's capabilities as a worker, replacing any earlier offer: the task
+        `types` that it handles (default: all), its `labels`, and its `resources` in whole units.
+        With `version`, it also receives tasks pinned to that application version.
 
-        Raises FailedPreconditionError (LEVEL_TOO_LOW) below feature level 3."""
+        The client then receives only tasks that match the offer. Tasks that it already holds are
+        not affected. If it has to open a new session, it repeats the offer before claiming
+        anything."""
         self._loop.run(
             self._inner.offer(
                 types=types,
@@ -52,23 +52,23 @@ class Workers:
         )
 
     def drain(self, session_id: int, *, timeout_ms: int | None = None) -> None:
-        """Hand a worker nothing more. It keeps the tasks that it has. Raises SessionExpiredError
-        when there is no such worker."""
+        """Stop assigning tasks to a worker. It keeps the tasks that it holds. Raises
+        SessionExpiredError if the worker does not exist."""
         self._loop.run(self._inner.drain(session_id, timeout_ms=timeout_ms))
 
     def resume(self, session_id: int, *, timeout_ms: int | None = None) -> None:
-        """Let a drained worker take part again."""
+        """Resume assigning tasks to a drained worker."""
         self._loop.run(self._inner.resume(session_id, timeout_ms=timeout_ms))
 
     def list(
         self, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> builtins.list[WorkerInfo]:
-        """Return all workers, in order of their sessions."""
+        """Return all workers, sorted by session ID."""
         return self._loop.run(self._inner.list(stale=stale, timeout_ms=timeout_ms))
 
     def explain(
         self, session_id: int, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> WorkerExplanation:
-        """Explain why a worker is given nothing: for each of its queues, what holds the ready
-        tasks."""
+        """Explain why a worker receives no tasks, by listing what blocks the ready tasks in each of
+        its queues."""
         return self._loop.run(self._inner.explain(session_id, stale=stale, timeout_ms=timeout_ms))

@@ -34,26 +34,28 @@ __all__ = ["Workflows"]
 
 
 class Workflows:
-    """Start workflows, follow them, and step in. Every method takes `timeout_ms` (default: the
-    client's) and raises CoordError; the error tells whether the operation may have happened.
+    """Start, monitor and control workflows. Every method accepts `timeout_ms`, which defaults to
+    the client's. Failures raise CoordError, which indicates whether the operation may have taken
+    effect.
 
-    Inputs, signals and answers are bytes as they are, and anything else as JSON."""
+    Inputs, signal values and answers are sent unchanged if they are bytes, and as JSON
+    otherwise."""
 
     def __init__(self, loop: BlockingLoop, inner: _async.Workflows) -> None:
         self._loop = loop
         self._inner = inner
 
     def put(self, definition: NewDefinition, *, timeout_ms: int | None = None) -> StoredDefinition:
-        """Store a definition under its digest, with all that it needs. Doing it again changes
-        nothing. It can have any form that `start` takes. Raises InvalidArgumentError or
-        DefinitionError for a definition with a mistake."""
+        """Store a definition and its dependencies, identified by digest. Accepts the same forms of
+        definition as `start`. The call is idempotent. Raises InvalidArgumentError or
+        DefinitionError if the definition is invalid."""
         return self._loop.run(self._inner.put(definition, timeout_ms=timeout_ms))
 
     def get_definition(
         self, definition: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> DefinitionInfo:
-        """Return a definition by its digest, or the newest one of a name. Raises NotFoundError when
-        there is none."""
+        """Return a definition by digest, or the latest one with a given name. Raises NotFoundError
+        if it does not exist."""
         return self._loop.run(
             self._inner.get_definition(definition, stale=stale, timeout_ms=timeout_ms)
         )
@@ -66,14 +68,15 @@ class Workflows:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[DefinitionInfo]:
-        """Return the newest definition of each name behind the name `after`, in order."""
+        """Return the latest definition for up to `limit` names, sorted by name and starting after
+        the name `after`."""
         return self._loop.run(
             self._inner.list_definitions(limit, after, stale=stale, timeout_ms=timeout_ms)
         )
 
     def delete_definition(self, digest: str, *, timeout_ms: int | None = None) -> None:
-        """Delete a definition. Workflows that were started with it keep it. Raises NotFoundError
-        when there is none."""
+        """Delete a definition. Workflows that were started with it are not affected. Raises
+        NotFoundError if it does not exist."""
         self._loop.run(self._inner.delete_definition(digest, timeout_ms=timeout_ms))
 
     def start(
@@ -88,19 +91,23 @@ class Workflows:
         version: AppVersion | None = None,
         timeout_ms: int | None = None,
     ) -> StartedWorkflow:
-        """Start a workflow. `definition` is the digest of a stored one, or a name, which means the
-        newest one. A definition itself is stored if it is new: a `pathlib.Path` of a file, what
-        stands in such a file as a dict, or what `coord.workflow.files.read_file` or
-        `WorkflowBuilder.build` return. It can also be a function with `@agent.workflow()`, but only
-        its own `start` checks the input, and defines its rates and budgets.
+        """Start a workflow.
 
-        Without a `workflow_id`, the cluster makes one. The same start again, under the same id,
-        returns the workflow that exists, even if the definition has changed since. With another
-        name, input or attributes it raises FailedPreconditionError (IDEMPOTENCY_CONFLICT), whose
-        metadata `field` says what differs. The workflow and its results are kept for `retention_ms`
-        after its end (0: a day). With a `parent`, which the caller must hold, the workflow becomes
-        its child. It is pinned to `version` (default: that of a function's agent), unless its
-        parent or a deployment's shares choose another."""
+        `definition` is the digest of a stored definition, or a name, which selects the latest one.
+        It can also be a definition to store first: a `pathlib.Path`, a dict with the contents of a
+        workflow file, or the result of `coord.workflow.files.read_file` or `WorkflowBuilder.build`.
+        An `@agent.workflow()` function works too, but only the function's own `start` validates the
+        input and creates its rate limits and budgets.
+
+        The cluster generates an ID unless you pass `workflow_id`. Repeating a start with the same
+        ID returns the existing workflow, even if the definition has changed since. If the name,
+        input or attributes differ, the call raises FailedPreconditionError (IDEMPOTENCY_CONFLICT),
+        and the metadata key `field` names the difference.
+
+        The workflow and its results are retained for `retention_ms` after it finishes (0 means one
+        day). With `parent`, a task that the caller holds, the workflow becomes its child. It is
+        pinned to `version`, by default the version of the function's agent, unless its parent or a
+        deployment's shares select another."""
         return self._loop.run(
             self._inner.start(
                 definition,
@@ -122,8 +129,8 @@ class Workflows:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Workflow:
-        """Return a workflow with its nodes. Raises NotFoundError when it is not known, or no
-        longer."""
+        """Return a workflow with its nodes. Raises NotFoundError if it does not exist or was
+        purged."""
         return self._loop.run(
             self._inner.get(
                 workflow_id, without_nodes=without_nodes, stale=stale, timeout_ms=timeout_ms
@@ -141,10 +148,11 @@ class Workflows:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[Workflow]:
-        """Return workflows, newest first, without their nodes and results. `name` is that of the
-        definition. Of the `attributes`, all must be equal or, with `Between(100, 500)`, in that
-        range. Empty filters mean all. `before` is the `create_revision` of the last one of the page
-        before."""
+        """Return workflows, newest first, without their nodes and results.
+
+        `name` filters by definition name. Every entry in `attributes` must match, either exactly or
+        by range, as in `Between(100, 500)`. An empty filter matches all workflows. For the next
+        page, pass the last workflow's `create_revision` as `before`."""
         return self._loop.run(
             self._inner.list(
                 name,
@@ -165,10 +173,12 @@ class Workflows:
         timeout_ms: int | None = None,
         for_handlers: bool = False,
     ) -> Workflow:
-        """Wait until a workflow has ended, and return it without its nodes. After `wait_ms`
-        (default: any time) it is returned as it is: look at `finished`. `timeout_ms` is the time in
-        which a node must answer. Raises NotFoundError when the workflow is not known. With
-        `for_handlers`, also wait until its handlers `on_failure` and `on_exit` have finished."""
+        """Wait for a workflow to finish, and return it without its nodes. With `for_handlers`, also
+        wait for its `on_failure` and `on_exit` handlers.
+
+        After `wait_ms` (default: no limit), the workflow is returned in its current state, so check
+        `finished`. `timeout_ms` limits how long a node may take to respond. Raises NotFoundError if
+        the workflow does not exist."""
         return self._loop.run(
             self._inner.wait(
                 workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms, for_handlers=for_handlers
@@ -178,10 +188,12 @@ class Workflows:
     def watch(
         self, workflow_id: str, *, interval_ms: int = 200, timeout_ms: int | None = None
     ) -> Iterator[Workflow]:
-        """Yield a workflow with its nodes as it is now, and again whenever it has changed, until it
-        has ended. Changes within `interval_ms` come together, and those of a large workflow within
-        a millisecond for each of its nodes. Raises NotFoundError when the workflow is not known. If
-        it is deleted as soon as it has ended, its end comes with the nodes as they were before."""
+        """Yield a workflow with its nodes, first in its current state and then after each change,
+        until it finishes. Raises NotFoundError if the workflow does not exist.
+
+        Changes within `interval_ms` are combined; for a large workflow, the interval grows to one
+        millisecond per node. If the workflow is deleted as soon as it finishes, the final update
+        has the last known state of its nodes."""
         yield from self._loop.iterate(
             self._inner.watch(workflow_id, interval_ms=interval_ms, timeout_ms=timeout_ms)
         )
@@ -189,10 +201,11 @@ class Workflows:
     def result(
         self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
     ) -> bytes:
-        """Wait for the result of a workflow. Raises WorkflowFailedError when it has ended otherwise
-        than completed or its output has failed or was skipped, DeadlineError when it has not ended
-        within `wait_ms` (default: any time), and ValueError when it has a list of results: see
-        `results`."""
+        """Wait for a workflow's result and return it.
+
+        Raises WorkflowFailedError if the workflow did not complete, or its output node failed or
+        was skipped. Raises DeadlineError if it has not finished within `wait_ms` (default: no
+        limit), and ValueError if it produces a list of results; use `results` for those."""
         return self._loop.run(
             self._inner.result(workflow_id, wait_ms=wait_ms, timeout_ms=timeout_ms)
         )
@@ -208,11 +221,13 @@ class Workflows:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[bytes | None]:
-        """Return the results that a node has now (default: the output of the workflow), from number
-        `first` on. A map has one for each of its tasks, in the order of its items; None stands for
-        one that has failed or has not ended. `timeout_ms` bounds each of the calls that this takes.
-        With a held `task` that works on them, the right to work is enough. Raises NotFoundError
-        when there is no such workflow or node."""
+        """Return a node's current results, starting at index `first`. The default node is the
+        workflow's output. A map has one result per task, in item order, with None for tasks that
+        failed or have not finished.
+
+        `timeout_ms` applies to each underlying request. If you pass a claimed `task` that consumes
+        the results, the work permission is sufficient. Raises NotFoundError if the workflow or node
+        does not exist."""
         return self._loop.run(
             self._inner.results(
                 workflow_id,
@@ -236,7 +251,7 @@ class Workflows:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Iterator[bytes | None]:
-        """Yield what `results` returns. Only a page of results is in memory at a time."""
+        """Like `results`, but yield the results and keep only one page in memory at a time."""
         yield from self._loop.iterate(
             self._inner.each_result(
                 workflow_id,
@@ -258,8 +273,8 @@ class Workflows:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[WorkflowEvent]:
-        """Return the events of a workflow behind the number `after`, oldest first. Of a very long
-        history, events from the middle are missing, and the numbers show the gap."""
+        """Return a workflow's events, oldest first, starting after event number `after`. A very
+        long history loses events from the middle, which shows as a gap in the numbers."""
         return self._loop.run(
             self._inner.history(
                 workflow_id, after=after, limit=limit, stale=stale, timeout_ms=timeout_ms
@@ -269,7 +284,8 @@ class Workflows:
     def explain(
         self, workflow_id: str, *, stale: Stale | None = None, timeout_ms: int | None = None
     ) -> WorkflowExplanation:
-        """Explain what nodes wait for that are not done and not running; at most 100 of them."""
+        """Explain what the nodes that are neither finished nor running are waiting for. Covers up
+        to 100 nodes."""
         return self._loop.run(self._inner.explain(workflow_id, stale=stale, timeout_ms=timeout_ms))
 
     def approvals(
@@ -280,8 +296,8 @@ class Workflows:
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[PendingDecision]:
-        """Return what waits for a person, newest workflow first: open approvals, and dead tasks
-        with `on_exhausted: ask`. `name` filters by the name of the definition."""
+        """Return pending human decisions, newest workflow first: open approvals, and dead tasks
+        with `on_exhausted: ask`. `name` filters by definition name."""
         return self._loop.run(
             self._inner.approvals(name, limit=limit, stale=stale, timeout_ms=timeout_ms)
         )
@@ -295,10 +311,10 @@ class Workflows:
         signal_id: str = "",
         timeout_ms: int | None = None,
     ) -> bool:
-        """Send a workflow a signal, which stays until a node takes it. Returns whether it is new: a
-        second signal with the same `signal_id` is ignored. Give one if you may send it again, after
-        a crash for example. Raises FailedPreconditionError (WORKFLOW_ENDED) when the workflow has
-        ended."""
+        """Send a signal to a workflow, which buffers it until a node consumes it. To make resending
+        safe, for example after a crash, pass a unique `signal_id`. Returns False if the signal was
+        ignored as a duplicate. Raises FailedPreconditionError (WORKFLOW_ENDED) if the workflow has
+        finished."""
         return self._loop.run(
             self._inner.signal(workflow_id, name, value, signal_id=signal_id, timeout_ms=timeout_ms)
         )
@@ -311,10 +327,11 @@ class Workflows:
         wait_ms: int | None = None,
         timeout_ms: int | None = None,
     ) -> WorkflowNode:
-        """Wait until an approval is open, so that `decide` is accepted, and return it with its
-        question. Raises FailedPreconditionError when it has ended or was skipped, NotFoundError
-        when there is no such node and no task can add it, and DeadlineError after `wait_ms`
-        (default: any time)."""
+        """Wait until an approval is open and can accept `decide`, then return it with its question.
+
+        Raises FailedPreconditionError if the approval has finished or was skipped, NotFoundError if
+        the node does not exist and no task can add it, and DeadlineError after `wait_ms` (default:
+        no limit)."""
         return self._loop.run(
             self._inner.wait_for_approval(workflow_id, node, wait_ms=wait_ms, timeout_ms=timeout_ms)
         )
@@ -329,13 +346,13 @@ class Workflows:
         by: str = "",
         timeout_ms: int | None = None,
     ) -> NodeState:
-        """Approve or reject what an approval asks, and return the state of its node: OPEN as long
-        as others have to decide, too. `by` names who decides; on a secured cluster it is the user.
-        A quorum counts each name once, and all who give none as one.
+        """Approve or reject an approval, and return its node's state, which stays OPEN while more
+        decisions are needed. `by` names the approver; a secured cluster uses the authenticated
+        user. Each name counts once toward the quorum, and all unnamed approvers count as one.
 
-        Raises FailedPreconditionError when the approval is not open (see `wait_for_approval`), or
-        the same user has decided otherwise, PermissionDeniedError when the user may not decide, and
-        InvalidArgumentError when the answer does not match its schema."""
+        Raises FailedPreconditionError if the approval is not open (see `wait_for_approval`) or the
+        same user already made the opposite decision. Raises PermissionDeniedError if the user may
+        not decide, and InvalidArgumentError if `answer` does not match its schema."""
         return self._loop.run(
             self._inner.decide(
                 workflow_id, node, approve=approve, answer=answer, by=by, timeout_ms=timeout_ms
@@ -345,13 +362,13 @@ class Workflows:
     def pause(
         self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> WorkflowState:
-        """Let nothing more begin until `resume`. Tasks that are held go on."""
+        """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
         return self._loop.run(self._inner.pause(workflow_id, reason, timeout_ms=timeout_ms))
 
     def resume(
         self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> WorkflowState:
-        """End the pause of a workflow."""
+        """Resume a paused workflow."""
         return self._loop.run(self._inner.resume(workflow_id, reason, timeout_ms=timeout_ms))
 
     def cancel(
@@ -362,8 +379,9 @@ class Workflows:
         grace_ms: int = 0,
         timeout_ms: int | None = None,
     ) -> WorkflowState:
-        """Cancel a workflow, and return its state. Tasks that are held may end within `grace_ms`
-        (0: 10 seconds). Then what is done is compensated. `wait` waits for the end of all that."""
+        """Cancel a workflow and return its state. Running tasks get `grace_ms` to finish (0 means
+        10 seconds), and then completed nodes are compensated. Use `wait` to wait until all of that
+        is done."""
         return self._loop.run(
             self._inner.cancel(workflow_id, reason, grace_ms=grace_ms, timeout_ms=timeout_ms)
         )
@@ -371,20 +389,23 @@ class Workflows:
     def retry(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> NodeState:
-        """Run a node again, and return its state. In a running workflow, the node must have a dead
-        task that waits for a decision (`on_exhausted: ask`). A workflow that has failed or timed
-        out is resumed, as by `redrive`. "part/build" names a node of the child workflow of node
-        "part". Raises FailedPreconditionError, which says what to do instead."""
+        """Run a node again and return its state. Use a path such as "part/build" for a node in the
+        child workflow of node "part".
+
+        In a running workflow, the node must have a dead task that is waiting for a decision
+        (`on_exhausted: ask`). A failed or timed-out workflow is resumed, as with `redrive`. In
+        other cases the call raises FailedPreconditionError, whose message suggests an
+        alternative."""
         return self._loop.run(self._inner.retry(workflow_id, node, reason, timeout_ms=timeout_ms))
 
     def redrive(self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None) -> int:
-        """Resume a workflow that has failed or timed out. What succeeded is kept. Failed and
-        cancelled nodes run again with their task ids and journals. In a running workflow, retry all
-        dead tasks that wait for a decision. Both include child workflows.
+        """Resume a failed or timed-out workflow, keeping what succeeded. Failed and cancelled nodes
+        run again with the same task IDs and journals. In a running workflow, retry all dead tasks
+        that are waiting for a decision. Child workflows are included in both cases.
 
-        Returns how many tasks, waits and approvals run again; 0 if there was nothing to do. Raises
+        Returns the number of tasks, waits and approvals that run again, which may be 0. Raises
         FailedPreconditionError (WORKFLOW_ENDED) if the workflow cannot be resumed, for example
-        because compensation has run: see `fork`."""
+        because compensation has run; use `fork` in that case."""
         return self._loop.run(self._inner.redrive(workflow_id, reason, timeout_ms=timeout_ms))
 
     def fork(
@@ -397,14 +418,16 @@ class Workflows:
         definition: AnyDefinition | None = None,
         timeout_ms: int | None = None,
     ) -> StartedWorkflow:
-        """Start a new workflow that inherits the results of this one, except those of `node` and of
-        all nodes that depend on it. Nodes that were compensated or did not succeed run again too.
-        The source can be in any state, and does not change.
+        """Start a new workflow that reuses this one's results, but reruns `node` and everything
+        that depends on it. Nodes that were compensated or did not succeed also run again. The
+        source workflow can be in any state and is not changed.
 
-        `input` replaces the whole input of the node (None: it stays; b"null" for JSON's null).
-        `definition` is a newer one of the same name, in any form that `start` takes. The same fork
-        again under the same `new_id` returns the first one. Raises NotFoundError when the source is
-        no longer kept, and FailedPreconditionError when a result that the fork needs is gone."""
+        `input` replaces the node's entire input; None keeps it, and b"null" means JSON null.
+        `definition` is a newer definition with the same name, in any form that `start` accepts.
+        Repeating a fork with the same `new_id` returns the first one.
+
+        Raises NotFoundError if the source was purged, and FailedPreconditionError if a result that
+        the fork needs is no longer available."""
         return self._loop.run(
             self._inner.fork(
                 workflow_id,
@@ -419,7 +442,7 @@ class Workflows:
     def skip(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> NodeState:
-        """Skip a node that has not ended. What comes after its success is skipped, too."""
+        """Skip an unfinished node. Nodes that depend on its success are skipped too."""
         return self._loop.run(self._inner.skip(workflow_id, node, reason, timeout_ms=timeout_ms))
 
     def complete(
@@ -433,9 +456,8 @@ class Workflows:
         reason: str = "",
         timeout_ms: int | None = None,
     ) -> NodeState:
-        """Complete a node that has not ended with this result, in the place of its worker. `items`
-        are for the maps over it (from feature level 7 on): bytes as they are, and anything else as
-        JSON."""
+        """Manually complete an unfinished node with `result`. `items` feeds the maps over the node;
+        bytes are sent unchanged, and other values as JSON."""
         return self._loop.run(
             self._inner.complete(
                 workflow_id,
@@ -451,10 +473,12 @@ class Workflows:
     def upgrade(
         self, workflow_id: str, definition: AnyDefinition, *, timeout_ms: int | None = None
     ) -> str:
-        """Give a running workflow another definition, in any form that `start` takes, and return
-        its digest. It may differ in nodes that have not opened; otherwise FailedPreconditionError
-        (NODE_NOT_OPEN) names the node. If it is a function of an agent with a version, the nodes
-        that open from now on run on that version."""
+        """Switch a running workflow to another definition, in any form that `start` accepts, and
+        return its digest.
+
+        Only nodes that have not opened yet may differ. Otherwise the call raises
+        FailedPreconditionError (NODE_NOT_OPEN), which names the node. If the definition is a
+        function of a versioned agent, nodes that open from now on run on that version."""
         return self._loop.run(self._inner.upgrade(workflow_id, definition, timeout_ms=timeout_ms))
 
     def upgrade_all(
@@ -466,10 +490,12 @@ class Workflows:
         dry_run: bool = False,
         timeout_ms: int | None = None,
     ) -> builtins.list[UpgradeResult]:
-        """Upgrade the running and paused workflows that have the definition's name, newest first.
-        `state` and `attributes` filter them as in `list`. A refusal appears in that workflow's
-        result and does not stop the others. Workflows that end first are left out. `dry_run` only
-        returns the matches. `timeout_ms` bounds each of the calls that this takes."""
+        """Upgrade all running and paused workflows with the definition's name, newest first.
+        `state` and `attributes` filter them as in `list`, and `dry_run` only returns the matches.
+
+        A rejected upgrade is reported in that workflow's result and does not stop the others.
+        Workflows that finish before their turn are omitted. `timeout_ms` applies to each underlying
+        request."""
         return self._loop.run(
             self._inner.upgrade_all(
                 definition, state, attributes=attributes, dry_run=dry_run, timeout_ms=timeout_ms
