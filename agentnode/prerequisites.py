@@ -90,9 +90,10 @@ async def _define_rate(client: Client, name: str, rate: Rate) -> None:
     except NotFoundError:
         await client.limits.set(name, rate=rate)
     else:
-        await client.limits.set(
-            name, rate=rate, slots=found.slots, budget=found.budget, breaker=found.breaker
-        )
+        if found.rate != rate:  # otherwise the right to read the limit is enough
+            await client.limits.set(
+                name, rate=rate, slots=found.slots, budget=found.budget, breaker=found.breaker
+            )
 
 
 async def _define_budget(client: Client, workflow: str, amount: int) -> None:

@@ -59,9 +59,10 @@ async def set_role(
 ) -> None:
     """Make a role, or replace all that it allows.
 
-    Verbs are read, submit, work, write, manage. Things are queue, key, lock, limit, worker,
-    session, workflow, cluster, security. Names are one name, all that begin with some text (a-*),
-    or an interval without its end (a..b); without names, the rule is for all."""
+    Verbs are read, submit, work, write, manage, start (for workflows) and use (for limits). Things
+    are queue, key, lock, limit, worker, session, workflow, cluster and security. Names are one
+    name, a prefix (a-*), or a range that excludes its end (a..b). A rule without names covers
+    all."""
     rules = [rule for text in allow for rule in Rule.parse(text)]
     async with cli.client() as client:
         await client.auth.put_role(name, rules, expected_revision=revision)

@@ -8,7 +8,7 @@ from typing import Final
 
 from coord.audit_chain import chain_hash
 
-VERBS: Final = ("read", "submit", "work", "write", "manage")
+VERBS: Final = ("read", "submit", "work", "write", "manage", "start", "use")
 THINGS: Final = (
     "queue",
     "key",
@@ -69,8 +69,8 @@ class User:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Allows a verb (read, submit, work, write, manage) on the things of one kind whose names lie
-    between `first` and `end`, which is not included. An empty `end` means that there is none."""
+    """Allows a verb (read, submit, work, write, manage, start, use) on the things of one kind whose
+    names lie from `first` up to but not including `end`. An empty `end` means no upper bound."""
 
     verb: str
     thing: str

@@ -12,7 +12,7 @@ from typing import Any, Final
 from coord.core.auth.compiling import grants_of
 from coord.core.auth.grants import Grants
 from coord.core.auth.tables import auth_tables
-from coord.core.base.access import Needs
+from coord.core.base.access import Needs, verb_at
 from coord.core.base.principal import INTERNAL, Principal
 from coord.core.base.refusal import Rejected, denied, unauthenticated
 from coord.core.state import State
@@ -60,7 +60,7 @@ def check_needs(
             return denied(grants.user, verb, thing, namespace)
         for span in spans(state, namespace, subject):
             if names is None or not names.covers(span):
-                return denied(grants.user, verb, thing, namespace)
+                return denied(grants.user, verb_at(state.level, verb), thing, namespace)
     return None
 
 

@@ -17,8 +17,8 @@ from coord.core.auth.commands import (
     UseJoinToken,
 )
 from coord.core.auth.records import ALL_NAMESPACES, Binding, Rule
-from coord.core.auth.roles import BUILT_IN
-from coord.core.base.access import Thing, Verb
+from coord.core.auth.roles import BUILT_IN, THING_OF
+from coord.core.base.access import FIRST_VERBS, RIGHTS_LEVEL, Thing, Verb
 from coord.core.base.bounds import (
     MAX_TOKEN,
     Check,
@@ -84,8 +84,11 @@ def _put_role(command: PutRole, level: int) -> Rejected | None:
 
 
 def _rule(rule: Rule, level: int) -> Rejected | None:
-    if rule.verb not in _VERBS:
-        return invalid("verb", f"verb must be one of {', '.join(_VERBS)}")
+    verbs = _VERBS if level >= RIGHTS_LEVEL else FIRST_VERBS
+    if rule.verb not in verbs:
+        return invalid("verb", f"verb must be one of {', '.join(verbs)}")
+    if THING_OF.get(rule.verb, rule.thing) != rule.thing:
+        return invalid("thing", f"the verb {rule.verb} applies only to a {THING_OF[rule.verb]}")
     things = _THINGS if level >= _WORKFLOW_LEVEL else _THINGS_BEFORE
     if rule.thing not in things:
         return invalid("thing", f"thing must be one of {', '.join(things)}")

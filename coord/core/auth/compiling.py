@@ -7,7 +7,14 @@ from typing import Final
 from coord.core.auth.grants import Allowance, Grants
 from coord.core.auth.intervals import EVERYTHING
 from coord.core.auth.records import ALL_NAMESPACES, Token, TokenKind, User, serial_in
-from coord.core.auth.roles import BUILT_IN_ALLOWED, Allowed, common, compile_rules, union
+from coord.core.auth.roles import (
+    BUILT_IN_ALLOWED,
+    USES_LIMITS,
+    Allowed,
+    common,
+    compile_rules,
+    union,
+)
 from coord.core.auth.tables import AuthTables
 from coord.core.base.access import Thing, Verb
 from coord.core.base.principal import (
@@ -80,12 +87,14 @@ def _allowance_of(tables: AuthTables, user: User, narrow: tuple[str, ...]) -> Al
     if known is not None:
         return known
     parts = [(namespace, _allowed_by(tables, role)) for role, namespace in user.bindings]
+    limits = EVERYTHING
     if narrow:
-        allowed = union([_allowed_by(tables, role) for role in narrow])
+        allowed = {USES_LIMITS: EVERYTHING, **union([_allowed_by(tables, role) for role in narrow])}
+        limits = allowed[USES_LIMITS]
         parts = [(namespace, common(part, allowed)) for namespace, part in parts]
     if len(tables.allowances) >= _MAX_COMPILED:
         tables.allowances.clear()
-    made = tables.allowances[key] = Allowance(parts)
+    made = tables.allowances[key] = Allowance(parts, limits)
     return made
 
 

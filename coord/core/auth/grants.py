@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from coord.core.auth.intervals import Intervals
+from coord.core.auth.intervals import EVERYTHING, Intervals
 from coord.core.auth.records import ALL_NAMESPACES, Token, User
-from coord.core.auth.roles import Act, Allowed, union
+from coord.core.auth.roles import USES_LIMITS, Act, Allowed, union
 from coord.core.base.access import Thing, Verb, only
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 
@@ -20,15 +20,20 @@ _IN_NO_NAMESPACE: Final = frozenset({Thing.KEY.value, Thing.CLUSTER.value, Thing
 class Allowance:
     """What roles allow together, by namespace. Callers with equal roles share it."""
 
-    __slots__ = ("_by_namespace", "_elsewhere", "_parts")
+    __slots__ = ("_by_namespace", "_elsewhere", "_everywhere", "_limits", "_parts")
 
-    def __init__(self, parts: Sequence[tuple[str, Allowed]]) -> None:
-        """`parts`: what is allowed in a namespace, or in `ALL_NAMESPACES`."""
+    def __init__(
+        self, parts: Sequence[tuple[str, Allowed]], limits: Intervals = EVERYTHING
+    ) -> None:
+        """`parts`: what is allowed in a namespace, or in `ALL_NAMESPACES`. `limits`: those that may
+        be used where no part mentions any."""
+        self._limits: Allowed = {USES_LIMITS: limits}
         everywhere = [
             allowed if namespace == ALL_NAMESPACES else _beyond(namespace, allowed)
             for namespace, allowed in parts
         ]
-        self._elsewhere = union(everywhere)
+        self._everywhere = union(everywhere)
+        self._elsewhere: Allowed = {**self._limits, **self._everywhere}
         self._parts: dict[str, list[Allowed]] = {}
         for namespace, allowed in parts:
             if namespace != ALL_NAMESPACES:
@@ -41,7 +46,7 @@ class Allowance:
             return self._elsewhere
         known = self._by_namespace.get(namespace)
         if known is None:
-            known = union([self._elsewhere, *self._parts[namespace]])
+            known = {**self._limits, **union([self._everywhere, *self._parts[namespace]])}
             self._by_namespace[namespace] = known
         return known
 

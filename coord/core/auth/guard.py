@@ -10,7 +10,7 @@ from coord.core.auth.grants import Grants
 from coord.core.auth.records import AuditNote
 from coord.core.auth.tables import DONE, AuthTables, auth_tables
 from coord.core.auth.tokens import caller_in
-from coord.core.base.access import Access
+from coord.core.base.access import RIGHTS_LEVEL, Access
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected, session_not_found, unauthenticated
 from coord.core.batch import Command, Reply, Request
@@ -76,11 +76,14 @@ class Guard:
     def check(self, command: Command) -> Rejected | None:
         """Return why the caller may not make a request, or None. A refusal is noted."""
         caller: Any = self._ctx.caller
-        needs = self._access[type(command)].needs
-        if caller is None or not needs:
+        access = self._access[type(command)]
+        if caller is None or not access.needs:
             return None
         grants: Grants = caller
-        refused = check_needs(self._state, grants, self._ctx.namespace, needs, command)
+        state, namespace = self._state, self._ctx.namespace
+        refused = check_needs(state, grants, namespace, access.needs, command)
+        if refused is None and access.rule is not None and state.level >= RIGHTS_LEVEL:
+            refused = access.rule(state, grants, namespace, command)
         if refused is not None:
             self.record(command, refused)
         return refused

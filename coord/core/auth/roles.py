@@ -1,7 +1,7 @@
 """The roles that every cluster has, and the rules of roles in the form in which they are looked up.
 
-Rules name a verb and a kind of thing. Nothing includes anything else: a role that may manage queues
-may not read them, unless it has a rule for that too."""
+Rules name a verb and a kind of thing. A role that may manage queues may not read them, unless it
+has a rule for that too. The one exception: `submit` on a workflow includes `start`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Final
 
 from coord.core.auth.intervals import EVERYTHING, Intervals
 from coord.core.auth.records import Rule
-from coord.core.base.access import ALL_NAMES, Span, Thing, Verb
+from coord.core.base.access import ALL_NAMES, FIRST_VERBS, Span, Thing, Verb
 
 Act = tuple[str, str]
 """(verb, thing)"""
@@ -20,6 +20,13 @@ Allowed = Mapping[Act, Intervals]
 
 ADMIN: Final = "admin"
 
+USES_LIMITS: Final[Act] = (Verb.USE.value, Thing.LIMIT.value)
+"""The one act that is allowed on all names as long as no role of a user mentions it."""
+
+THING_OF: Final = {Verb.START.value: Thing.WORKFLOW.value, Verb.USE.value: Thing.LIMIT.value}
+"""The verbs that apply to one kind of thing only."""
+
+_STARTS: Final[Act] = (Verb.START.value, Thing.WORKFLOW.value)
 _OPEN_THINGS: Final = tuple([thing for thing in Thing if thing is not Thing.SECURITY])
 
 
@@ -28,6 +35,7 @@ def _all(*acts: tuple[Verb, Thing]) -> tuple[Rule, ...]:
 
 
 _READ: Final = _all(*[(Verb.READ, thing) for thing in _OPEN_THINGS])
+_USE: Final = _all((Verb.USE, Thing.LIMIT))
 
 BUILT_IN: Final[Mapping[str, tuple[Rule, ...]]] = {
     "reader": _READ,
@@ -36,8 +44,8 @@ BUILT_IN: Final[Mapping[str, tuple[Rule, ...]]] = {
         *_all((Verb.WORK, Thing.QUEUE), (Verb.WRITE, Thing.KEY), (Verb.WRITE, Thing.LOCK)),
     ),
     "submitter": (*_READ, *_all((Verb.SUBMIT, Thing.QUEUE), (Verb.SUBMIT, Thing.WORKFLOW))),
-    "operator": _all(*[(verb, thing) for verb in Verb for thing in _OPEN_THINGS]),
-    ADMIN: _all(*[(verb, thing) for verb in Verb for thing in Thing]),
+    "operator": _all(*[(verb, thing) for verb in FIRST_VERBS for thing in _OPEN_THINGS]) + _USE,
+    ADMIN: _all(*[(verb, thing) for verb in FIRST_VERBS for thing in Thing]) + _USE,
 }
 """The rules of the roles that nobody can change."""
 
@@ -47,6 +55,8 @@ def compile_rules(rules: Iterable[Rule]) -> Allowed:
     spans: dict[Act, list[Span]] = {}
     for verb, thing, span in rules:
         spans.setdefault((verb, thing), []).append(span)
+        if verb == Verb.SUBMIT.value and thing == Thing.WORKFLOW.value:
+            spans.setdefault(_STARTS, []).append(span)
     return {act: Intervals(of_act) for act, of_act in spans.items()}
 
 
@@ -63,9 +73,9 @@ def union(parts: Iterable[Allowed]) -> Allowed:
 
 
 def common(one: Allowed, other: Allowed) -> Allowed:
-    """Return what is allowed by both."""
+    """Return what is allowed by both. A restriction of limits stays even if no limit is left."""
     shared = {act: names.common(other[act]) for act, names in one.items() if act in other}
-    return {act: names for act, names in shared.items() if names.spans}
+    return {act: names for act, names in shared.items() if names.spans or act == USES_LIMITS}
 
 
 def _together(names: list[Intervals]) -> Intervals:

@@ -11,13 +11,27 @@ from typing import Any, Final, NamedTuple
 
 
 class Verb(StrEnum):
-    """What is done. No verb includes another."""
+    """What is done. `submit` on a workflow includes `start`; no other verb includes another."""
 
     READ = "read"
     SUBMIT = "submit"  # tasks and their signals
     WORK = "work"  # claim tasks, and do all that the holder of a lease does
     WRITE = "write"  # keys, locks
     MANAGE = "manage"  # settings, and what belongs to others
+    START = "start"  # start and signal workflows, without storing definitions
+    USE = "use"  # put a limit on a task, take it or charge it
+
+
+RIGHTS_LEVEL: Final = 8
+"""The level of the verbs `start` and `use`, of `Access.rule`, and of the check on effects."""
+
+FIRST_VERBS: Final = (Verb.READ, Verb.SUBMIT, Verb.WORK, Verb.WRITE, Verb.MANAGE)
+"""The verbs below that level. They apply to every kind of thing."""
+
+
+def verb_at(level: int, verb: Verb) -> Verb:
+    """Return the verb that a refusal names at a feature level."""
+    return Verb.SUBMIT if verb is Verb.START and level < RIGHTS_LEVEL else verb
 
 
 class Thing(StrEnum):
@@ -86,15 +100,22 @@ Subject = Callable[[Any], str]
 a secret or a payload."""
 
 
+CommandRule = Callable[[Any, Any, str, Any], Any]
+"""A function that returns the refusal of a command or None, given the state, the `Caller`, the
+namespace and the command. It decides what a list of names cannot express."""
+
+
 class Access(NamedTuple):
     """How the rules see one command. `action` is its name in the audit log, which never changes:
     that of the method that sends it. `subject` says what it is about. `audited` says whether it is
-    in the audit log even if nothing refuses it; None: if it manages something."""
+    in the audit log even if nothing refuses it; None: if it manages something. `rule` is asked
+    after the needs: before a command is proposed, and from `RIGHTS_LEVEL` on when it is applied."""
 
     action: str
     needs: Needs = ()
     subject: Subject | None = None
     audited: Callable[[Any], bool] | None = None
+    rule: CommandRule | None = None
 
     @property
     def may_be_audited(self) -> bool:

@@ -37,7 +37,9 @@ new level. The level never goes down.
               runs are pinned to versions of applications; workers can reject a task's payload;
               failed workflows are resumed, and workflows and tasks forked; a completed task with a
               journal keeps its payload; signals reach child workflows; histories record retries;
-              a waiting claim is refused for its caller before its session
+              a waiting claim is refused for its caller before its session;
+              the verbs start and use; only workers of its queue end an effect; operators cannot
+              get around an approval that names roles
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 beside it, because old logs are replayed with it.

@@ -10,8 +10,9 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from coord.core.base.access import RIGHTS_LEVEL, Thing, Verb
 from coord.core.base.bounds import invalid
-from coord.core.base.context import Context
+from coord.core.base.context import Caller, Context
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.journal.commands import (
     EntryState,
@@ -24,7 +25,7 @@ from coord.core.journal.entries import add_entry, check_room
 from coord.core.journal.records import Entry, Journal
 from coord.core.journal.sizes import entry_size
 from coord.core.journal.tables import JournalTables
-from coord.core.tasks.attempts import held_under, note_progress
+from coord.core.tasks.attempts import check_holder, held_under, note_progress
 from coord.core.tasks.charging import count_charges
 from coord.core.tasks.commands import ItemOutcome
 from coord.core.tasks.expiry import settle_task
@@ -32,12 +33,13 @@ from coord.core.tasks.journals import grow_journal
 from coord.core.tasks.parents import is_hedged
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.refusals import task_not_found
+from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm
 
 _STEP: Final = int(EntryState.STEP)
 _BEGUN: Final = int(EntryState.BEGUN)
 _NOT_DONE: Final = int(EntryState.NOT_DONE)
-_ENDS: Final = frozenset({int(EntryState.DONE), _NOT_DONE})
+ENDS: Final = frozenset({int(EntryState.DONE), _NOT_DONE})
 _ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
 _HEDGED_EFFECT: Final = (
     "a hedged task cannot use ctx.once, because its second copy would repeat the effect: remove"
@@ -53,7 +55,7 @@ def write_journal(ctx: Context, tables: JournalTables, command: WriteJournal) ->
 def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
     if item.report is not None:
         count_charges(ctx, tables.tasks, item.task_id, item.fencing_token, item.report)
-    if item.state in _ENDS:
+    if item.state in ENDS:
         return _end_effect(ctx, tables, item)
     held = held_under(ctx, tables.tasks, item.task_id, item.fencing_token)
     if isinstance(held, ItemOutcome):
@@ -98,13 +100,16 @@ def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Writt
     task = tables.tasks.task_here(ctx, item.task_id)
     if task is None:
         return Written(0, False, task_not_found(item.task_id))
+    caller = ctx.caller if ctx.level >= RIGHTS_LEVEL else None
+    if caller is not None and (refused := check_ender(caller, tables.tasks, task, item)):
+        return Written(0, False, refused)
     serial, journal = task.serial, tables.journals.get(task.serial)
     number = 0 if journal is None else journal.effects.get(item.key, 0)
     if journal is None or not number:
         return Written(0, False, _not_begun(task, item, 0))
     entry = tables.entries[serial, number]
     if entry.token != item.fencing_token:
-        return Written(0, False, _not_begun(task, item, entry.token))
+        return Written(0, False, _not_begun(task, item, entry.token if caller is None else 0))
     if entry.state != _BEGUN:
         return Written(number, True)
     limit = 2 * ctx.limits.max_journal_bytes
@@ -116,6 +121,18 @@ def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Writt
     grow_journal(tables.tasks, task, len(item.outcome))
     ctx.next_revision()
     return Written(number)
+
+
+def check_ender(
+    caller: Caller, tasks: TaskTables, task: Task, item: JournalItem
+) -> Rejected | None:
+    """Return why a caller may not end an effect, or None. Under the present lease only its holder
+    may. Earlier holders are not on record, so under their leases any worker of the queue may."""
+    if not caller.may(Verb.WORK, Thing.QUEUE, task.queue):
+        return task_not_found(item.task_id)
+    if item.fencing_token < task.token:
+        return None
+    return check_holder(caller, tasks, task, item.fencing_token)
 
 
 def _not_begun(task: Task, item: JournalItem, by: int) -> Rejected:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import Step
 from coord.core.base.refusal import Rejected, stale_token
 from coord.core.journal.records import Entry
 from coord.core.journal.tables import JournalTables
 from coord.core.state import State
+from coord.core.tasks.attempts import check_holder
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.refusals import task_not_found
@@ -65,7 +67,11 @@ def _newest(
 
 
 def read_journal(
-    state: State, task_id: str, token: int = 0, namespace: str = DEFAULT_NAMESPACE
+    state: State,
+    task_id: str,
+    token: int = 0,
+    namespace: str = DEFAULT_NAMESPACE,
+    caller: Caller | None = None,
 ) -> Task | Rejected:
     """Return the task whose journal somebody wants to read. With a token, only its present holder
     may."""
@@ -74,6 +80,8 @@ def read_journal(
         return task_not_found(task_id)
     held_under = 0 if task.lease is None else task.token
     if token and token != held_under:
+        if caller is not None and check_holder(caller, state.task_tables, task, token) is not None:
+            held_under = 0  # only the holder is told the right token
         return stale_token(("task_id", task_id), token, held_under)
     return task
 

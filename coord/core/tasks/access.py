@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
+from coord.core.scheduling.needs import Needs
 from coord.core.state import State
 from coord.core.tasks.commands import (
     CancelTask,
@@ -69,6 +70,27 @@ def _submitted(state: State, namespace: str, command: SubmitTasks) -> Iterable[S
     return [only(queue) for queue in {spec.queue for spec in command.tasks}]
 
 
+def limits_in(needs: Needs | None) -> list[str]:
+    """Return the names of the limits that a task needs."""
+    demands = None if needs is None else needs.demands
+    return [] if demands is None else [name for name, _ in demands.limits]
+
+
+def limits_of_task(state: State, namespace: str, task_id: str) -> list[str]:
+    """Return the names of the limits that a task was submitted with."""
+    task = state.tasks.get(serial_of(task_id))
+    return [] if task is None or task.queue[0] != namespace else limits_in(task.needs)
+
+
+def _limits(state: State, namespace: str, command: SubmitTasks) -> Iterable[Span]:
+    return {only(name) for spec in command.tasks for name in limits_in(spec.needs)}
+
+
+def _taken(state: State, namespace: str, command: TakeLimit) -> Iterable[Span]:
+    is_own = command.name in limits_of_task(state, namespace, command.task_id)
+    return () if is_own else (only(command.name),)
+
+
 def _task_id(command: Any) -> str:
     task_id: str = command.task_id
     return task_id
@@ -99,7 +121,9 @@ _SUBMITS: Final = (Need(Verb.SUBMIT, Thing.QUEUE, _task),)
 
 ACCESS: Final[dict[type, Access]] = {
     SubmitTasks: Access(
-        "coord.v1.Tasks/Submit", (Need(Verb.SUBMIT, Thing.QUEUE, _submitted),), _first_queue
+        "coord.v1.Tasks/Submit",
+        (Need(Verb.SUBMIT, Thing.QUEUE, _submitted), Need(Verb.USE, Thing.LIMIT, _limits)),
+        _first_queue,
     ),
     ClaimTasks: Access(
         "coord.v1.Tasks/Claim", (Need(Verb.WORK, Thing.QUEUE, _queues),), _queue_names
@@ -109,7 +133,9 @@ ACCESS: Final[dict[type, Access]] = {
     CompleteTasks: Access("coord.v1.Tasks/Complete", HOLDS),
     FailTasks: Access("coord.v1.Tasks/Fail", HOLDS),
     ReleaseTasks: Access("coord.v1.Tasks/Release", HOLDS),
-    TakeLimit: Access("coord.v1.Scheduling/TakeLimit", HOLDS, _task_id),
+    TakeLimit: Access(
+        "coord.v1.Scheduling/TakeLimit", (*HOLDS, Need(Verb.USE, Thing.LIMIT, _taken)), _task_id
+    ),
     ReturnLimit: Access("coord.v1.Scheduling/ReturnLimit", HOLDS, _task_id),
     ChargeTask: Access("coord.v1.Scheduling/Charge", HOLDS, _task_id),
     CancelTask: Access("coord.v1.Tasks/Cancel", _SUBMITS, _task_id),

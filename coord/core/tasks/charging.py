@@ -104,10 +104,12 @@ def _charge_budget(
     *,
     is_late: bool,
 ) -> bool:
-    """Charge the budget of this name. Return whether the task has one."""
+    """Charge the budget of this name. Return whether the task has one that its worker may use."""
     at = (task.queue[0], name)
     limit, reserved = tables.scheduling.limits.get(at), dict(reserved_limits(task)).get(name, 0)
     if limit is None or limit.budget is None or (not reserved and _is_foreign(limit, task)):
+        return False
+    if not reserved and ctx.caller is not None and not ctx.caller.may(Verb.USE, Thing.LIMIT, at):
         return False
     assumed, period_ms = lease.assumed.pop(name, 0), limit.budget.period_ms
     if not period_ms or lease.ended_wall_ms // period_ms == ctx.wall_ms // period_ms:

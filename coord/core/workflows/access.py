@@ -1,8 +1,9 @@
 """What the commands about workflows need. Workflows are named by their definitions.
 
-Whoever stores a definition needs the right to submit to the queues of its tasks, and to start the
-workflows in it. From then on, the right to start workflows of this name is enough. Who may answer
-an approval, its node says, so the handler decides (`coord.core.workflows.approvals`)."""
+Whoever stores a definition needs the right to submit to the queues of its tasks, to use their
+limits, and to start the workflows in it. From then on, the right to start workflows of this name is
+enough. An approval says who may answer it, so its handler decides
+(`coord.core.workflows.approvals`)."""
 
 from __future__ import annotations
 
@@ -11,7 +12,9 @@ from typing import Any, Final
 
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
 from coord.core.state import State
+from coord.core.tasks.access import limits_in
 from coord.core.tasks.records import serial_of
+from coord.core.workflows.approval_gates import check_control, check_fork, check_upgrade
 from coord.core.workflows.cleanup import is_handler
 from coord.core.workflows.commands import (
     ControlNode,
@@ -26,7 +29,7 @@ from coord.core.workflows.commands import (
     StartWorkflow,
     UpgradeWorkflow,
 )
-from coord.core.workflows.commits import queues_of
+from coord.core.workflows.commits import limits_used_by, queues_of
 from coord.core.workflows.definitions import ArgumentKind, digests_of
 from coord.core.workflows.graph import NO_NODE
 from coord.core.workflows.lookup import find_definition, find_workflow
@@ -73,10 +76,23 @@ def _tables(state: State) -> FlowTables:
     return tables
 
 
+def _stored(state: State, namespace: str, command: PutDefinition) -> Iterable[Span]:
+    return (only(command.definition.name),)
+
+
 def _started(state: State, namespace: str, command: PutDefinition) -> Iterable[Span]:
     inner = sorted(digests_of(command.definition.nodes))
-    names = [span_of_definition(state, namespace, digest) for digest in inner]
-    return [only(command.definition.name), *names]
+    return [span_of_definition(state, namespace, digest) for digest in inner]
+
+
+def _limits(state: State, namespace: str, command: PutDefinition) -> Iterable[Span]:
+    handlers = command.definition.cleanup.handlers()
+    of_handlers = {name for spec in handlers for name in limits_in(spec.needs)}
+    return [only(name) for name in limits_used_by(command.definition.nodes) | of_handlers]
+
+
+def _limits_of_items(state: State, namespace: str, command: ControlNode) -> Iterable[Span]:
+    return {only(name) for item in command.items for name, _ in item.limits}
 
 
 def _queues(state: State, namespace: str, command: PutDefinition) -> Iterable[Span]:
@@ -141,20 +157,35 @@ _PATH: Final = "coord.v1.Workflows/"
 ACCESS: Final[dict[type, Access]] = {
     PutDefinition: Access(
         f"{_PATH}PutDefinition",
-        (Need(Verb.SUBMIT, Thing.WORKFLOW, _started), Need(Verb.SUBMIT, Thing.QUEUE, _queues)),
+        (
+            Need(Verb.SUBMIT, Thing.WORKFLOW, _stored),
+            Need(Verb.START, Thing.WORKFLOW, _started),
+            Need(Verb.SUBMIT, Thing.QUEUE, _queues),
+            Need(Verb.USE, Thing.LIMIT, _limits),
+        ),
         _name,
     ),
     DeleteDefinition: Access(
         f"{_PATH}DeleteDefinition", (Need(Verb.MANAGE, Thing.WORKFLOW, _digest),), _of_digest
     ),
-    StartWorkflow: Access(f"{_PATH}Start", (Need(Verb.SUBMIT, Thing.WORKFLOW, _definition),), _id),
-    SignalWorkflow: Access(f"{_PATH}Signal", (Need(Verb.SUBMIT, Thing.WORKFLOW, _workflow),), _id),
+    StartWorkflow: Access(f"{_PATH}Start", (Need(Verb.START, Thing.WORKFLOW, _definition),), _id),
+    SignalWorkflow: Access(f"{_PATH}Signal", (Need(Verb.START, Thing.WORKFLOW, _workflow),), _id),
     Decide: Access(f"{_PATH}Decide", (), _node, _always),
     ControlWorkflow: Access(f"{_PATH}Control", _MANAGES, _id),
-    ControlNode: Access(f"{_PATH}ControlNode", _RESUMES, _node),
+    ControlNode: Access(
+        f"{_PATH}ControlNode",
+        (*_RESUMES, Need(Verb.USE, Thing.LIMIT, _limits_of_items)),
+        _node,
+        rule=check_control,
+    ),
     RedriveWorkflow: Access(f"{_PATH}Redrive", _RESUMES, _id),
     ForkWorkflow: Access(
-        f"{_PATH}Fork", (*_MANAGES, Need(Verb.SUBMIT, Thing.WORKFLOW, _workflow)), _node
+        f"{_PATH}Fork",
+        (*_MANAGES, Need(Verb.START, Thing.WORKFLOW, _workflow)),
+        _node,
+        rule=check_fork,
     ),
-    UpgradeWorkflow: Access(f"{_PATH}Upgrade", (Need(Verb.MANAGE, Thing.WORKFLOW, _both),), _id),
+    UpgradeWorkflow: Access(
+        f"{_PATH}Upgrade", (Need(Verb.MANAGE, Thing.WORKFLOW, _both),), _id, rule=check_upgrade
+    ),
 }

@@ -9,12 +9,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from coord.core.base.access import Thing, Verb
+from coord.core.base.access import Thing, Verb, verb_at
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, denied, limit_exceeded
 from coord.core.locks.handlers import check_held, pass_on
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.needs import Demands, Needs
+from coord.core.tasks.access import limits_in
 from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.commits import Commit, CommittedItem
 from coord.core.tasks.records import FlowPlace, Task
@@ -63,6 +64,7 @@ def check_commit(ctx: Context, tables: FlowTables, task: Task, commit: Commit) -
         _check_kind(tables, workflow, task.flow, commit)
         or _check_guards(tables, workflow, task.flow.node, commit)
         or _check_children(ctx, tables, workflow, task, commit)
+        or _check_use(ctx, task, commit)
         or _check_others(ctx, tables, workflow, commit)
     )
 
@@ -141,8 +143,8 @@ def _check_workflows(
         if stored is None:
             return definition_not_found(digest)
         name = (namespace, stored.definition.name)
-        if caller is not None and not caller.may(Verb.SUBMIT, Thing.WORKFLOW, name):
-            return denied(caller.user, Verb.SUBMIT, Thing.WORKFLOW, namespace)
+        if caller is not None and not caller.may(Verb.START, Thing.WORKFLOW, name):
+            return denied(caller.user, verb_at(ctx.level, Verb.START), Thing.WORKFLOW, namespace)
     return None
 
 
@@ -162,6 +164,29 @@ def queues_of(nodes: tuple[Node, ...]) -> set[str]:
     """Return the queues that nodes use."""
     specs = [spec for node in nodes for spec in (node.does, node.compensate)]
     return {spec.queue for spec in specs if isinstance(spec, TaskSpec)}
+
+
+def limits_used_by(nodes: tuple[Node, ...]) -> set[str]:
+    """Return the limits that nodes use."""
+    found: set[str] = set()
+    for spec in [one for node in nodes for one in (node.does, node.compensate)]:
+        if isinstance(spec, TaskSpec):
+            found.update(limits_in(spec.needs))
+        elif isinstance(spec, Child):
+            found.update([name for name, _ in spec.limits])
+    return found
+
+
+def _check_use(ctx: Context, task: Task, commit: Commit) -> Rejected | None:
+    """The caller may use the limits of what it adds. Those of its own task are always allowed."""
+    caller = ctx.caller
+    if caller is None:
+        return None
+    of_items = {name for item in commit.items for name, _ in item.limits}
+    for name in (limits_used_by(commit.children) | of_items).difference(limits_in(task.needs)):
+        if not caller.may(Verb.USE, Thing.LIMIT, ctx.name(name)):
+            return denied(caller.user, Verb.USE, Thing.LIMIT, ctx.namespace)
+    return None
 
 
 def _check_others(

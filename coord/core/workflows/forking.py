@@ -91,7 +91,7 @@ def fork_workflow(
     if refused is not None:
         return refused
     graph = graph_of(wanted)
-    later = _downstream({command.node}, tables.graph(source), graph)
+    later = downstream({command.node}, tables.graph(source), graph)
     inherited = _inherit(tables, source, graph, later)
     if isinstance(inherited, Rejected):
         return inherited
@@ -167,7 +167,7 @@ def takes_input(spec: Node) -> bool:
     return isinstance(spec.does, Child) or spec.does.payload_form != PayloadForm.NONE
 
 
-def _downstream(names: set[str], *graphs: Graph) -> set[str]:
+def downstream(names: set[str], *graphs: Graph) -> set[str]:
     """Return these nodes and all that depend on them in any of the graphs."""
     found, left = set(names), list(names)
     while left:
@@ -184,7 +184,7 @@ def _inherit(
 ) -> dict[str, _Inherited] | Rejected:
     """Return the outcomes that a fork keeps, by name, in the order in which their nodes ended."""
     old, rows = tables.graph(source), rows_of(tables, source)
-    void = _downstream(_void(tables, source, graph, rows), old, graph) | later
+    void = downstream(_void(tables, source, graph, rows), old, graph) | later
     unsettled = set(places_to_reopen(tables, source, rows))
     places = [
         place

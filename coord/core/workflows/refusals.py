@@ -16,6 +16,7 @@ EARLY: Final = "early"
 BUSY: Final = "busy"
 RENAMED: Final = "renamed"
 OTHERS: Final = "others"
+BYPASS: Final = "bypass"
 OPTION: Final = "option"
 _OF_PROBLEMS: Final = {"missing": Why.NO_VALUE, "key": Why.BAD_KEY, "delay": Why.BAD_DELAY}
 RESUME: Final = "resume"
@@ -158,6 +159,18 @@ def others_decide(workflow: Workflow, node: str, user: str, roles: Iterable[str]
         Reason.PERMISSION_DENIED,
         ("node", node),
         ("of", OTHERS),
+        ("roles", " or ".join(roles)),
+        ("user", user),
+        ("workflow", workflow.name[1]),
+    )
+
+
+def bypasses_approval(workflow: Workflow, node: str, user: str, roles: Iterable[str]) -> Rejected:
+    """The refusal of an operator's command that would get around an approval."""
+    return refuse(
+        Reason.PERMISSION_DENIED,
+        ("node", node),
+        ("of", BYPASS),
         ("roles", " or ".join(roles)),
         ("user", user),
         ("workflow", workflow.name[1]),

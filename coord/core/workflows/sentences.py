@@ -9,6 +9,7 @@ from coord.core.base.refusal import Reason
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.workflows.refusals import (
     BUSY,
+    BYPASS,
     COMMIT,
     EARLY,
     FORK,
@@ -173,6 +174,14 @@ def _others_decide(values: Values) -> str:
     )
 
 
+def _bypass(values: Values) -> str:
+    return (
+        f"this would bypass the approval {values['node']!a} in workflow {values['workflow']!a},"
+        f" which user {values['user']!a} may not grant alone: ask a user with the role"
+        f" {values['roles']} to run `coord workflow decide`, or cancel the workflow"
+    )
+
+
 def _conflict(values: Values) -> str:
     name, field = values["workflow"], values["field"]
     these = f"these {field}" if field.endswith("s") else f"this {field}"
@@ -222,6 +231,7 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.ALREADY_DECIDED: _already_decided,
     (Reason.IDEMPOTENCY_CONFLICT, "workflow"): _conflict,
     (Reason.PERMISSION_DENIED, OTHERS): _others_decide,
+    (Reason.PERMISSION_DENIED, BYPASS): _bypass,
     (Reason.INVALID_ARGUMENT, COMMIT): _bad_commit,
     (Reason.INVALID_ARGUMENT, RENAMED): _renamed,
     (Reason.INVALID_ARGUMENT, OPTION): _bad_option,

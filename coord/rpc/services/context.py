@@ -183,6 +183,12 @@ class Backend:
         """Raise CallError if the caller may not submit a command."""
         access = REGISTRY.access[type(command)]
         self.rules.check(call, access.needs, command, access.subject)
+        if access.rule is not None and (caller := self.rules.caller(call)) is not None:
+            refused = access.rule(self.state, caller, call.namespace, command)
+            if refused is not None:
+                error = refusal(refused)
+                self.rules.refused(call, error, access.subject(command) if access.subject else "")
+                raise error
 
     def _check_level(self, kind: Kind, call: Call, command: Command) -> None:
         """Refuse what the cluster does not know yet: it would be left out without a word."""
