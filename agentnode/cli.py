@@ -30,6 +30,7 @@ from agentnode.sources import changes
 from agentnode.subprocess_runner import ExecRunner
 from agentnode.supervisor import Supervisor
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS, endpoints_of
+from coord.escapes import escape_text
 from coord.security.credentials import TOKEN_VARIABLE, CredentialsError, Origin, origin_of
 from coord.terminal.interrupts import take_interrupts
 from coord.terminal.options import version_of
@@ -416,7 +417,7 @@ def with_options(arguments: Sequence[str], options: Sequence[str]) -> list[str]:
 
 
 def _stop(code: int, message: str) -> NoReturn:
-    typer.echo(f"agentnode: {message}", err=True)
+    typer.echo(f"agentnode: {escape_text(message)}", err=True)
     raise typer.Exit(code)
 
 

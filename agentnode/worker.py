@@ -30,6 +30,7 @@ from agentnode.heartbeat import Heartbeats
 from agentnode.held import CancelReason, HeldTask, margin_s
 from agentnode.keeping import KeeperProcess
 from agentnode.lending import Lender
+from agentnode.logs import escape_by_default
 from agentnode.offer import Offer
 from agentnode.outage import Outage
 from agentnode.outcome import Failed, Outcome, Stopped, describe
@@ -84,6 +85,7 @@ class Worker:
         *,
         keeper: KeeperProcess | None = None,
     ) -> None:
+        escape_by_default()
         self._client = client
         self._runner = runner
         self._config = config

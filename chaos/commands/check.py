@@ -25,6 +25,7 @@ from chaos.histories.history import (
 )
 from chaos.histories.verdicts import EXIT_CODE, STYLES, Verdict, word
 from chaos.workloads import WORKLOADS
+from coord.escapes import escape_text
 from coord.terminal.help import PlainCommand
 from coord.terminal.layout import Column, Printer
 from coord.terminal.options import decimal
@@ -102,9 +103,11 @@ def show_result(result: CheckResult) -> None:
     """Print the figures, the broken promises and the verdict."""
     console = Console()
     for name, value in result.facts.items():
-        console.print(f"{name.replace('_', ' ')}: {value}", highlight=False)
+        console.print(
+            escape_text(f"{name.replace('_', ' ')}: {value}"), markup=False, highlight=False
+        )
     for anomaly in result.anomalies:
-        console.print(anomaly, style="red", markup=False, highlight=False)
+        console.print(escape_text(anomaly), style="red", markup=False, highlight=False)
     console.print(f"verdict: {word(result.valid)}")
 
 

@@ -18,6 +18,7 @@ from chaos.run.matrix import Cell, CellResult, load, order, run_cells, worst_per
 from chaos.run.schedule import ScheduleError, parse_specs
 from chaos.testbed.cluster import NETWORKS
 from chaos.workloads import WORKLOADS
+from coord.escapes import escape_text
 from coord.terminal.help import PlainCommand
 from coord.terminal.options import decimal, whole
 
@@ -159,6 +160,8 @@ def _show(console: Console, count: str, result: CellResult) -> None:
         f"nodes, {cell.network}, seed {result.seed}, {result.took_s:.0f} s"
     )
     style = VERDICT_STYLE[result.valid]
-    console.print(line, style=style, highlight=False, markup=False, soft_wrap=True)
+    console.print(escape_text(line), style=style, highlight=False, markup=False, soft_wrap=True)
     for anomaly in (*result.anomalies[:3], *filter(None, [result.trouble])):
-        console.print(f"           {anomaly}", style=style, highlight=False, markup=False)
+        console.print(
+            escape_text(f"           {anomaly}"), style=style, highlight=False, markup=False
+        )

@@ -12,6 +12,7 @@ from rich.text import Text
 from chaos.histories.verdicts import STYLES, VERDICT_STYLE, word
 from chaos.run.judge import Judgement, count
 from chaos.run.runner import Run, RunOptions, RunRecord
+from coord.escapes import escape_text
 from coord.terminal.layout import Printer
 
 ROLE_STYLE = {"leader": "bold green", "follower": "green", "down": "red", "paused": "yellow"}
@@ -95,7 +96,9 @@ def show_summary(console: Console, record: RunRecord, judgement: Judgement, repl
     )
     for name, result in (*judgement.workloads.items(), *judgement.promises.items()):
         for anomaly in result.anomalies[:5]:
-            console.print(f"  {name}: {anomaly}", style="red", highlight=False, markup=False)
+            console.print(
+                escape_text(f"  {name}: {anomaly}"), style="red", highlight=False, markup=False
+            )
     found = judgement.availability
     hit = sum(effect.unavailable_ms > 0 for effect in judgement.effects)
     console.print(

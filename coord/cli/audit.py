@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from pathlib import Path
@@ -82,7 +81,7 @@ async def export(cli: Remote, after: After = 0) -> None:
             line = _json(record)
             if previous_hash is not None:
                 line["previous_hash"] = previous_hash.hex()
-            sys.stdout.write(json.dumps(line, ensure_ascii=False) + "\n")
+            cli.out.json_line(line)
 
 
 @remote(app, "verify")

@@ -7,7 +7,6 @@ colours. Colour appears only on a terminal, and never with NO_COLOR set.
 from __future__ import annotations
 
 import base64
-import json
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
@@ -16,6 +15,7 @@ from typing import Any
 from rich.text import Text
 
 from coord.cli.exits import USAGE, CommandError
+from coord.escapes import escape_text, json_text
 from coord.terminal.layout import Column, Lines, Printer
 from coord.terminal.text import duration, printable
 
@@ -54,7 +54,11 @@ class Output:
         return self.form is Format.JSON
 
     def json(self, value: Mapping[str, Any]) -> None:
-        sys.stdout.write(json.dumps(value, indent=2, ensure_ascii=False) + "\n")
+        sys.stdout.write(json_text(value, indent=2) + "\n")
+
+    def json_line(self, value: Mapping[str, Any]) -> None:
+        """Print an object as one line of JSON Lines."""
+        sys.stdout.write(json_text(value) + "\n")
 
     def json_list(self, key: str) -> JsonList:
         """Return an object with one list under this key, which is printed item by item."""
@@ -86,7 +90,7 @@ class JsonList:
 
     def add(self, value: Mapping[str, Any]) -> None:
         """Print the next item."""
-        text = json.dumps(value, indent=2, ensure_ascii=False).replace("\n", "\n    ")
+        text = json_text(value, indent=2).replace("\n", "\n    ")
         sys.stdout.write(f"{self._before}\n    {text}")
         self._before, self._is_empty = ",", False
 
@@ -102,7 +106,9 @@ def note(message: str) -> None:
 
 
 def raw(value: bytes) -> None:
-    """Write exactly these bytes to standard output."""
+    """Write exactly these bytes to a pipe or a file. On a terminal, escape control characters."""
+    if sys.stdout.isatty():
+        value = escape_text(value.decode(errors="backslashreplace")).encode()
     sys.stdout.flush()
     sys.stdout.buffer.write(value)
     sys.stdout.buffer.flush()

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import sys
 from typing import Annotated, Any, assert_never
 
 import typer
@@ -13,7 +11,8 @@ from coord.cli.output import bytes_json, note, raw
 from coord.cli.remote import Remote
 from coord.cli.task_views import state_name
 from coord.client import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset, TaskState
-from coord.terminal.text import counted, gist, printable
+from coord.escapes import json_text
+from coord.terminal.text import counted, gist
 
 
 async def follow(
@@ -79,10 +78,7 @@ class _Screen:
     def _write(self, value: Any) -> None:
         if not isinstance(value, str | bytes):
             self._end_line()
-            value = json.dumps(value, ensure_ascii=False) + "\n"
-        if sys.stdout.isatty():  # nothing from a handler may steer the terminal
-            text = value if isinstance(value, str) else value.decode(errors="replace")
-            value = "".join(one if one in "\n\t" else printable(one) for one in text)
+            value = json_text(value) + "\n"
         data = value if isinstance(value, bytes) else value.encode(errors="replace")
         if data:
             raw(data)
@@ -99,7 +95,7 @@ def _are(count: int) -> str:
 
 
 def _show_json(event: OutputEvent) -> None:
-    line = json.dumps(_event_json(event), ensure_ascii=False) + "\n"
+    line = json_text(_event_json(event)) + "\n"
     raw(line.encode(errors="replace"))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import sys
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
@@ -45,7 +44,7 @@ async def _show(cli: Remote, changes: AsyncGenerator[Workflow]) -> Workflow:
         known = _Known()
         async for workflow in changes:
             if cli.out.is_json:
-                cli.out.line(json.dumps(whole_json(workflow), ensure_ascii=False))
+                cli.out.json_line(whole_json(workflow))
             else:
                 for line in known.news(workflow):
                     cli.out.line(line)

@@ -6,6 +6,7 @@ import asyncio
 import sys
 from collections.abc import Callable
 
+from coord.escapes import escape_text
 from coord.node.config import ServerConfig
 from coord.node.connections import allow_many_files
 from coord.node.node import CannotStartError, Hardware, Node
@@ -26,7 +27,7 @@ def run(
         with asyncio.Runner(loop_factory=loop_factory or _loop_factory()) as runner:
             return runner.run(_run(config, machine))
     except CannotStartError as error:
-        sys.stderr.write(f"coord: node {config.node_id} cannot start: {error}\n")
+        sys.stderr.write(f"coord: node {config.node_id} cannot start: {escape_text(str(error))}\n")
         return EXIT_CANNOT_START
 
 

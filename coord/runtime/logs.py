@@ -9,6 +9,7 @@ from typing import Any, Literal
 
 import structlog
 
+from coord.log_lines import ConsoleLines
 from coord.ratelimit import LogLimiter
 
 Format = Literal["console", "json"]
@@ -44,12 +45,7 @@ def set_up_logs(level: str, style: Format, **bound: Any) -> None:
     ending: list[Any] = (
         [structlog.processors.format_exc_info, structlog.processors.JSONRenderer()]
         if style == "json"
-        # Plain tracebacks: richer ones show local variables, which contain what clients sent.
-        else [
-            structlog.dev.ConsoleRenderer(
-                colors=sys.stderr.isatty(), exception_formatter=structlog.dev.plain_traceback
-            )
-        ]
+        else [ConsoleLines(colors=sys.stderr.isatty())]
     )
     structlog.configure(
         processors=[*shared, *ending],

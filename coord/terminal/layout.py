@@ -12,6 +12,7 @@ from rich.cells import cell_len
 from rich.console import Console
 from rich.text import Text
 
+from coord.escapes import escape_text
 from coord.terminal.text import printable, printable_lines
 
 GAP = "  "
@@ -51,6 +52,8 @@ class Printer:
     def line(self, text: str | Text) -> None:
         """Print one line, however long it is."""
         shown = Text(printable(text)) if isinstance(text, str) else text
+        if escape_text(shown.plain) != shown.plain:
+            shown = Text(escape_text(shown.plain), style=shown.style)
         if self.console.is_terminal:
             self.console.print(shown, soft_wrap=True)
         else:

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Protocol
 
+from coord.escapes import escape_line
+
 
 class Show(Protocol):
     """What moves a bar. A `total` replaces the one that it has."""
@@ -26,9 +28,9 @@ def progress_bar(text: str, total: int | None) -> Iterator[Show]:
 
     columns = (TextColumn("{task.description}", markup=False), BarColumn(), TimeRemainingColumn())
     with Progress(*columns, console=Console(stderr=True), transient=True) as shown:
-        bar = shown.add_task(text, total=total)
+        bar = shown.add_task(escape_line(text), total=total)
 
         def show(completed: int, text: str, total: int | None = None) -> None:
-            shown.update(bar, completed=completed, description=text, total=total)
+            shown.update(bar, completed=completed, description=escape_line(text), total=total)
 
         yield show
