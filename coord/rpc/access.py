@@ -5,6 +5,7 @@ more when they are applied, so a change of the rules takes effect in the order o
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final
 
 from coord.core.auth.authorize import authorize, valid_grants
@@ -17,7 +18,7 @@ from coord.core.state import State
 from coord.rpc.audit import MAX_SUBJECT, EdgeAudit
 from coord.rpc.call import Call
 from coord.rpc.status import refusal
-from coord.runtime.errors import CallError
+from coord.runtime.errors import CallError, catching_up
 from coord.runtime.state_machine import ReplicatedStateMachine
 
 _NAME_IT: Final = "; this request names nothing, so it asks for all: name what it may see"
@@ -26,7 +27,14 @@ _NAME_IT: Final = "; this request names nothing, so it asks for all: name what i
 class Rules:
     """The rules on one node."""
 
-    def __init__(self, host: ReplicatedStateMachine, audit: EdgeAudit) -> None:
+    def __init__(
+        self,
+        host: ReplicatedStateMachine,
+        audit: EdgeAudit,
+        age_ms: Callable[[], int | None] = lambda: 0,
+    ) -> None:
+        """`age_ms`: see `Replicator.age_ms`."""
+        self._age_ms = age_ms
         self._host = host
         self._audit = audit
 
@@ -52,6 +60,8 @@ class Rules:
         refused = authorize(state, call.principal, call.namespace, needs, request)
         if refused is None:
             return state.revision
+        if self._age_ms() is None:  # since its start, the node may not have applied a role yet
+            raise catching_up()
         error = refusal(refused)
         hidden = _hidden_names(state, call, needs, request)
         if ALL_NAMES in hidden:

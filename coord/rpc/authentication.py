@@ -12,7 +12,8 @@ import asyncio
 import hashlib
 import time
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 from urllib.parse import unquote
@@ -46,7 +47,7 @@ from coord.runtime.errors import CallError, ServiceReason
 from coord.runtime.shares import Shares
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.security.identity import Holder, identity_in
-from coord.security.jwts import JwtChecker, JwtError, JwtUser
+from coord.security.jwts import JwtChecker, JwtError, JwtUser, KeysPendingError
 from coord.security.node_files import is_node
 
 UNKNOWN_TOKEN: Final = (
@@ -54,7 +55,8 @@ UNKNOWN_TOKEN: Final = (
     "a new one (coord token create), or log in again"
 )
 REVOKED: Final = "the certificate of this connection was revoked"
-_LOOK_FOR_S: Final = 0.5  # how far a node may be behind the one that has made a token
+_LOOK_FOR_S: Final = 0.5  # the least time that a node waits for an unknown token
+_MAX_USUAL_AGE_MS: Final = 3_000  # of the state of a node that hears from a leader
 _LOOK_AGAIN_S: Final = 0.02
 _MAX_WAITING: Final = 256  # callers with unknown tokens
 _MAX_REMEMBERED: Final = 4_096
@@ -74,7 +76,7 @@ class Secrets(NamedTuple):
 
 class Authenticator:
     """The authenticator of a node. A call of it is a `coord.rpc.dispatcher.Authenticate`. `note`
-    records refusals for the audit log."""
+    records refusals for the audit log. For `age_ms`, see `Replicator.age_ms`."""
 
     def __init__(
         self,
@@ -82,7 +84,10 @@ class Authenticator:
         host: ReplicatedStateMachine,
         note: Callable[[Call, CallError], None],
         wall_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000,
+        age_ms: Callable[[], int | None] = lambda: 0,
     ) -> None:
+        self._age_ms = age_ms
+        self._loading: asyncio.Future[None] | None = None  # of the keys for JWTs
         self._secrets = secrets
         self._secured = secrets.secured
         self._host = host
@@ -179,21 +184,44 @@ class Authenticator:
         self, call: Call, find: Callable[[], Caller | None], why: str = UNKNOWN_TOKEN
     ) -> Caller:
         """Return the caller once this node knows it. A follower is a moment behind the leader,
-        which may have made a user or a token just now. If nobody is found, the refusal says
-        `why`."""
+        which may have made a user or a token just now, and a restarted node can be far behind.
+
+        The caller is rejected, with `why`, only by a state that has everything that was
+        acknowledged before the call came. Otherwise the error is retryable."""
         self._check_failures(call)
-        connection = call.connection
-        if not self._waiting.try_take(connection, 1):
-            raise errors.busy(int(_LOOK_FOR_S * 1_000))
-        try:
-            for _ in range(int(_LOOK_FOR_S / _LOOK_AGAIN_S)):
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        give_up_at = min(began + self._patience_s(), call.last_word_at(began))
+        with self._waiting_place(call):
+            while True:
                 await asyncio.sleep(_LOOK_AGAIN_S)
                 found = find()
                 if found is not None:
                     return found
+                now, age_ms = loop.time(), self._age_ms()
+                is_current = age_ms is not None and age_ms <= (now - began) * 1_000
+                if is_current and now >= min(began + _LOOK_FOR_S, give_up_at):
+                    raise self._refused(call, errors.unauthenticated(why))
+                if now >= give_up_at:
+                    raise errors.catching_up()
+
+    def _patience_s(self) -> float:
+        """Return how long to wait for a leader to confirm the state. That takes a few heartbeats,
+        as the present age does. A node without contact sends its callers elsewhere soon."""
+        age_ms = self._age_ms()
+        if age_ms is None or age_ms > _MAX_USUAL_AGE_MS:
+            return _LOOK_FOR_S
+        return _LOOK_FOR_S + 2 * age_ms / 1_000
+
+    @contextmanager
+    def _waiting_place(self, call: Call) -> Iterator[None]:
+        connection = call.connection
+        if not self._waiting.try_take(connection, 1):
+            raise errors.busy(int(_LOOK_FOR_S * 1_000))
+        try:
+            yield
         finally:
             self._waiting.give_back(connection, 1)
-        raise self._refused(call, errors.unauthenticated(why))
 
     def _of_certificate(self, call: Call) -> Caller | Awaitable[Caller]:
         pem = call.certificate
@@ -251,17 +279,28 @@ class Authenticator:
         known = self._jwts.get(_key(text)) if jwts.is_fresh else None
         if known is None:
             self._check_failures(call)
-            if jwts.is_due(text):
-                return self._after_loading(call, jwts, text)
+            if self._loading is None and jwts.is_due(text):
+                self._loading = asyncio.ensure_future(self._load(jwts, text))
+            if self._loading is not None and jwts.lacks_key(text):
+                return self._after_loading(call, jwts, text, self._loading)
             known = self._checked(jwts, text)
         return self._user(call, text, known)
 
-    async def _after_loading(self, call: Call, jwts: JwtChecker, text: str) -> Caller:
+    async def _load(self, jwts: JwtChecker, text: str) -> None:
         try:
-            await asyncio.to_thread(jwts.load)
+            await asyncio.to_thread(jwts.load, text)
             self._jwts.clear()  # the keys that signed them may be gone
         except JwtError as error:
             self._limiter.log(self._log.error, "jwt.no_keys", why=str(error))
+        finally:
+            self._loading = None
+
+    async def _after_loading(
+        self, call: Call, jwts: JwtChecker, text: str, loading: asyncio.Future[None]
+    ) -> Caller:
+        """Return the caller of a JWT once the keys are loaded. All such calls share one load."""
+        with self._waiting_place(call):
+            await asyncio.shield(loading)
         try:
             found = self._user(call, text, self._checked(jwts, text))
         except CallError as error:
@@ -271,6 +310,8 @@ class Authenticator:
     def _checked(self, jwts: JwtChecker, text: str) -> JwtUser:
         try:
             return jwts.check(text)
+        except KeysPendingError as error:
+            raise errors.too_fast(str(error), error.wait_s) from None
         except JwtError as error:
             raise errors.unauthenticated(str(error)) from None
 

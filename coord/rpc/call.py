@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from urllib.parse import unquote
 
 from google.protobuf.message import DecodeError, Message
 
@@ -32,7 +33,7 @@ ORIGIN_KEY: Final = "coord-origin"
 # the call is made.
 FORWARD_KEY_KEY: Final = "coord-forward-key"
 PRINCIPAL_KEY: Final = "coord-principal"
-# Metadata that names the namespace of a call.
+# Metadata that names the namespace of a call: the name, or a slash and the percent-encoded name.
 NAMESPACE_KEY: Final = "coord-namespace"
 # Metadata that requests a stale read: the node answers from its applied state, which may be at most
 # this many ms old, or of any age. The trailing metadata of the response contains the maximum age
@@ -370,6 +371,8 @@ def _namespace_in(metadata: Metadata) -> str:
     name = metadata.get(NAMESPACE_KEY, DEFAULT_NAMESPACE)
     if isinstance(name, bytes):
         name = name.decode(errors="surrogateescape")
+    if name.startswith("/") and "%" in name:
+        name = unquote(name[1:], errors="surrogateescape")
     refused = check_namespace(name, NAMESPACE_KEY)
     if refused is not None:
         raise refusal(refused)

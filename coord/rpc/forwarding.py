@@ -28,6 +28,7 @@ from coord.rpc.call import (
 )
 from coord.rpc.credentials import AUTHORIZATION_KEY, ETCD_TOKEN_KEY
 from coord.rpc.dispatcher import RerouteError
+from coord.rpc.metadata import check_forwardable
 from coord.rpc.status import DETAILS_KEY, code_in, reason_in
 from coord.runtime import errors
 from coord.runtime.errors import CallError, ServiceReason
@@ -278,6 +279,8 @@ class Forwarder:
 
     def _metadata_for(self, call: Call, address: str) -> _Metadata:
         own = [(k, v) for k, v in call.metadata.items() if not k.startswith(_OWN_KEYS)]
+        if call.on_stream:
+            check_forwardable(own)
         proof = self._proof_for(address, call.principal)
         return (*own, *proof, (ORIGIN_KEY, call.connection))
 

@@ -160,8 +160,10 @@ class RpcServer:
         self._forwarder = Forwarder(settings.node_id, self.leadership, security=settings.security)
         self._own = OwnCommands(self.proposer, self.leadership, self._forwarder.ask)
         self._audit = EdgeAudit(self._send_notes, self._state)
-        self._rules = Rules(self.state_machine, self._audit)
-        self.authenticator = Authenticator(self._secrets(), self.state_machine, self._audit.refused)
+        self._rules = Rules(self.state_machine, self._audit, self.replicator.age_ms)
+        self.authenticator = Authenticator(
+            self._secrets(), self.state_machine, self._audit.refused, age_ms=self.replicator.age_ms
+        )
         self._callers = StreamCallers(self.authenticator.problem, asyncio.get_running_loop())
         self._dispatcher = Dispatcher(
             settings.node_id,

@@ -95,6 +95,16 @@ def no_leader() -> CallError:
     )
 
 
+def catching_up() -> CallError:
+    """The error if a node cannot tell yet who a caller is or what it may do. Nothing was done.
+    Clients of every release retry this reason on another node."""
+    return CallError(
+        Code.UNAVAILABLE,
+        ServiceReason.NO_LEADER,
+        "this node cannot check the credentials until it has caught up with a leader; try again",
+    )
+
+
 def not_leader(leader_id: str | None, address: str) -> CallError:
     """The error if this node does not lead and must not forward the call. Nothing was done."""
     if leader_id is None:

@@ -6,6 +6,7 @@ the blocking part. It belongs in a thread."""
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -25,12 +26,20 @@ _MAX_KEYS: Final = 32
 _MAX_KEYS_BYTES: Final = 256 * 1024
 _TIMEOUT_S: Final = 5.0
 _FRESH_S: Final = 600.0  # keys of an issuer are loaded anew after this time
-_PAUSE_S: Final = 30.0  # between two attempts to load them
+_PAUSE_S: Final = 5.0  # between two attempts to load them
 _LOOPBACK: Final = ("http://127.0.0.1:", "http://localhost:", "http://[::1]:")
 
 
 class JwtError(Exception):
     """A token that is refused. The text says why, and does not show the token."""
+
+
+class KeysPendingError(JwtError):
+    """A token that may be valid: its key is not loaded, and the next load is due in `wait_s`."""
+
+    def __init__(self, wait_s: float) -> None:
+        super().__init__("the key of this JWT is not loaded yet; the node's log has any errors")
+        self.wait_s = wait_s
 
 
 class JwtRules(NamedTuple):
@@ -66,6 +75,7 @@ class JwtChecker:
         self._keys: tuple[_Key, ...] = ()
         self._loaded_at: float | None = None
         self._tried_at: float | None = None
+        self._looked_for: str | None = None  # the key id for which the last load was, if it worked
 
     @property
     def is_fresh(self) -> bool:
@@ -80,6 +90,10 @@ class JwtChecker:
         now = self._clock()
         if self._tried_at is not None and now - self._tried_at < _PAUSE_S:
             return False
+        return self.lacks_key(text)
+
+    def lacks_key(self, text: str) -> bool:
+        """Return whether no fresh key can have signed this token."""
         if not self.is_fresh:
             return True
         try:
@@ -87,10 +101,10 @@ class JwtChecker:
         except JwtError:
             return False
 
-    def load(self) -> None:
-        """Load the keys, from the file or from the issuer. Blocks for some seconds at most. Raises
-        JwtError."""
-        self._tried_at = self._clock()
+    def load(self, text: str = "") -> None:
+        """Load the keys, from the file or from the issuer, for the token `text`. Blocks for some
+        seconds at most. Raises JwtError."""
+        self._tried_at, self._looked_for = self._clock(), None
         file = self._rules.keys
         try:
             data = _ask_issuer(self._rules.issuer) if file is None else read_text(file).encode()
@@ -99,12 +113,18 @@ class JwtChecker:
             where = self._rules.issuer if file is None else file
             raise JwtError(f"the keys for JWTs cannot be read from {where}: {error}") from error
         self._keys, self._loaded_at = keys, self._clock()
+        with contextlib.suppress(JwtError):
+            self._looked_for = self._key_id(text)
 
     def check(self, text: str) -> JwtUser:
-        """Return the user that a token names. Raises JwtError."""
-        rules = self._rules
+        """Return the user that a token names. Raises JwtError. An unknown key is final only if a
+        load has looked for it, because the issuer may have added it since the last one."""
+        rules, candidates = self._rules, self._candidates(text)
+        if not candidates and self._key_id(text) != self._looked_for:
+            waited_s = _PAUSE_S if self._tried_at is None else self._clock() - self._tried_at
+            raise KeysPendingError(max(0.0, _PAUSE_S - waited_s))
         refused: Exception = jwt.InvalidSignatureError("no known key has signed it")
-        for one in self._candidates(text):
+        for one in candidates:
             try:
                 claims = jwt.decode(
                     text,
@@ -127,8 +147,13 @@ class JwtChecker:
         raise JwtError(f"the JWT is refused: {str(refused)[:200]}")
 
     def _candidates(self, text: str) -> list[_Key]:
-        """Return the keys that may have signed a token. Raises JwtError if it is none, or is signed
-        with an algorithm that is not allowed."""
+        """Return the keys that may have signed a token. Raises JwtError like `_key_id`."""
+        key_id = self._key_id(text)
+        return [one for one in self._keys if not key_id or one.key_id in (None, key_id)]
+
+    def _key_id(self, text: str) -> str:
+        """Return the id of a token's key, if it has one. Raises JwtError if the text is no JWT, or
+        is signed with an algorithm that is not allowed."""
         if len(text) > MAX_CHARS:
             raise JwtError(f"the JWT has {len(text)} characters; allowed are {MAX_CHARS}")
         try:
@@ -140,8 +165,7 @@ class JwtChecker:
         if header.get("alg") not in self._rules.algorithms:
             allowed = ", ".join(self._rules.algorithms)
             raise JwtError(f"the JWT is signed with another algorithm; allowed: {allowed}")
-        key_id = header.get("kid")
-        return [one for one in self._keys if not key_id or one.key_id in (None, key_id)]
+        return str(header.get("kid") or "")
 
 
 def _ask_issuer(issuer: str) -> bytes:

@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from coord.core.auth.queries import guarded
-from coord.pb import auth_pb2
+from coord.pb import auth_pb2, cluster_pb2
 from coord.security.tokens import Token, TokenKind, new_token
 from tests.support.rpc import LocalNode, local_node
 from tests.support.waiting import eventually
@@ -52,9 +52,8 @@ class Person:
         answer = GetMessageClass(method.output_type)
         sent = request or GetMessageClass(method.input_type)()
         more = tuple((name.replace("_", "-"), value) for name, value in metadata.items())
-        stub = self.channel.unary_unary(path)
-        raw = await stub(sent.SerializeToString(), metadata=(*self.metadata, *more), timeout=10)
-        return answer.FromString(raw)
+        stub = self.channel.unary_unary(path, type(sent).SerializeToString, answer.FromString)
+        return await stub(sent, metadata=(*self.metadata, *more), timeout=10)
 
     async def open_session(self, ttl_ms: int = 10_000) -> int:
         """The id of a new session."""
@@ -108,5 +107,8 @@ class Secured:
 async def secured_node(**settings: Any) -> AsyncIterator[Secured]:
     """A node that leads a cluster of one, whose rules hold."""
     async with local_node(admin_token_hash=ADMIN.secret_hash, **settings) as node:
+        if "level" in settings:  # only the highest level is raised by itself
+            request = cluster_pb2.RaiseLevelRequest(level=settings["level"])
+            await Person(node.stubs.channel).call("/coord.v1.Cluster/RaiseLevel", request)
         await eventually(lambda: guarded(node.server.state_machine.state))
         yield Secured(node)

@@ -10,6 +10,7 @@ import contextlib
 import datetime as dt
 from collections.abc import Iterable
 from typing import Final
+from urllib.parse import quote
 
 from coord import clock
 from coord.channels import INSECURE, Pem, Security
@@ -49,6 +50,11 @@ class Access:
         self._fingerprint = ""  # of the authority to learn; empty = the authorities are given
         self._learned = b""
         self._look_at_s = self._ask_at_s = 0.0
+        if not _fits_metadata(self._source.current.token):
+            raise ValueError(
+                "the token contains a character that no token has, such as a typographic quote or"
+                " a line break: copy it again"
+            )
         self._adopt()
 
     @property
@@ -128,8 +134,8 @@ class Access:
     def _adopt(self) -> None:
         given = self._source.current
         shown = {
-            _TOKEN_KEY: f"Bearer {given.token}" if given.token else "",
-            _NAMESPACE_KEY: given.namespace,
+            _TOKEN_KEY: f"Bearer {_encoded(given.token)}" if given.token else "",
+            _NAMESPACE_KEY: _encoded(given.namespace),
         }
         self.metadata = tuple((key, value) for key, value in shown.items() if value)
         fingerprint = "" if given.roots else fingerprint_in(given.token)
@@ -169,6 +175,16 @@ class Access:
         self._learned = learned
         self._ask_at_s = clock.now_s() + ASK_PERIOD_S
         self._secure()
+
+
+def _fits_metadata(text: str) -> bool:
+    return text.isascii() and text.isprintable()
+
+
+def _encoded(text: str) -> str:
+    """Return text in printable ASCII, which is all that gRPC metadata can carry. The encoded form
+    starts with a slash, which no namespace has: a node that cannot decode it rejects it."""
+    return text if _fits_metadata(text) else "/" + quote(text, safe="", errors="surrogatepass")
 
 
 def reach(

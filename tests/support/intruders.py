@@ -1,0 +1,280 @@
+"""A cluster with something of every kind, and one request against it for every method."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
+
+import grpc
+from google.protobuf.message_factory import GetMessageClass
+
+from coord.core.journal.commands import EntryState
+from tests.support.rpc import refused
+from tests.support.secured import Person, Secured, method_of, secured_node
+
+SECRET = b'"classified"'
+"""Every payload, value and result of the victim."""
+
+Fields = dict[str, Any]
+
+
+def path_of(method: str) -> str:
+    return f"/etcdserverpb.{method}" if method.startswith("KV/") else f"/coord.v1.{method}"
+
+
+def request_for(method: str, fields: Fields, session_id: int = 0) -> Any:
+    request = GetMessageClass(method_of(path_of(method)).input_type)(**fields)
+    if session_id and "header" in request.DESCRIPTOR.fields_by_name:
+        request.header.session_id = session_id
+    return request
+
+
+async def ask(person: Person, method: str, session: int = 0, /, **fields: Any) -> Any:
+    return await person.call(path_of(method), request_for(method, fields, session))
+
+
+class Outcome(NamedTuple):
+    """`reason`: of the refusal of the call or of its only item. `text`: all that the caller got,
+    without the header."""
+
+    reason: str
+    text: str
+
+
+async def attempt(person: Person, method: str, session: int = 0, /, **fields: Any) -> Outcome:
+    try:
+        response = await ask(person, method, session, **fields)
+    except grpc.aio.AioRpcError as error:
+        _, reason, metadata, message = await refused(_raise(error))
+        return Outcome(reason, f"{message} {metadata}")
+    reason = ""
+    for field, value in response.ListFields():
+        if field.name == "header":
+            response.ClearField("header")
+        elif field.name in ("results", "items") and hasattr(value[0], "error"):
+            reason = value[0].error.reason
+    return Outcome(reason, str(response))
+
+
+async def _raise(error: Exception) -> None:
+    raise error
+
+
+@dataclass(frozen=True)
+class Known:
+    """The ids and tokens of the victim, which an intruder knows."""
+
+    session: int
+    task: str  # held, with an effect that has begun
+    token: int
+    dead: str
+    flow_task: str  # held, in the workflow "run"
+    flow_token: int
+    lock_token: int
+    api_token: str
+    digest: str
+    term: int
+
+    def with_tokens_off_by(self, step: int) -> Known:
+        return replace(
+            self,
+            token=self.token + step,
+            flow_token=self.flow_token + step,
+            lock_token=self.lock_token + step,
+        )
+
+
+def _task(queue: str) -> Fields:
+    return {"task": {"queue": queue}}
+
+
+@asynccontextmanager
+async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
+    """A node on which the administrator owns something of every kind."""
+    async with secured_node(**settings) as node:
+        admin = node.admin
+        opened = await ask(
+            admin,
+            "Sessions/Open",
+            ttl_ms=600_000,
+            nonce=b"n",
+            kind="worker",
+            name="w",
+            queues=["q"],
+        )
+        session = opened.session_id
+
+        async def claim(queue: str) -> Fields:
+            fields = {"queues": [queue], "max_tasks": 1, "lease_ttl_ms": 600_000}
+            (task,) = (await ask(admin, "Tasks/Claim", session, **fields)).tasks
+            return {"task_id": task.task_id, "fencing_token": task.fencing_token}
+
+        await ask(admin, "Scheduling/SetLimit", name="money", budget={"amount": 1_000})
+        await ask(admin, "Scheduling/SetLimit", name="each", slots=1, by="tenant")
+        await ask(admin, "Tasks/Submit", tasks=[{"queue": "q", "payload": SECRET}] * 3)
+        held, dead = await claim("q"), await claim("q")
+        await ask(admin, "Tasks/Fail", items=[{**dead, "error": SECRET.decode()}])
+        begun = {**held, "key": "pay", "state": EntryState.BEGUN}
+        await ask(admin, "Journal/Write", items=[begun])
+        await ask(admin, "Scheduling/TakeLimit", **held, name="money", use=1, cost=1)
+        nodes = [
+            {"name": "first", "task": _task("flow")},
+            {"name": "second", "task": _task("flow"), "after": [{"node": "first"}]},
+            {"name": "ok", "approve": {"roles": ["admin"], "starter_may_decide": True}},
+        ]
+        definition = {"name": "pay", "nodes": nodes, "output": "second"}
+        digest = (await ask(admin, "Workflows/PutDefinition", definition=definition)).digest
+        await ask(admin, "Workflows/Start", id="run", definition="pay", input=SECRET)
+        await ask(admin, "Tasks/Complete", items=[{**await claim("flow"), "result": SECRET}])
+        flow = await claim("flow")
+        lock = await ask(admin, "Locks/Acquire", session, name="lock")
+        await ask(admin, "KV/Put", key=b"key", value=SECRET)
+        await node.put_role("spare")
+        await node.put_user("ann")
+        _, api_token = await admin.create_token(user="ann")
+        if node.node.server.state_machine.state.level >= 8:
+            await ask(admin, "Scheduling/SetWorker", session, slots=9, types=["t"], version="1")
+        term = node.node.server.leadership.term
+        tokens = (held["fencing_token"], dead["task_id"], *flow.values(), lock.fencing_token)
+        yield node, Known(session, held["task_id"], *tokens, api_token, digest, term)
+
+
+def holder_cases(k: Known) -> list[tuple[str, Fields]]:
+    """What only the holder of a lease or a session may do, whatever rights others have to work."""
+    held = {"task_id": k.task, "fencing_token": k.token}
+    flow = {"task_id": k.flow_task, "fencing_token": k.flow_token}
+    spent = {"new": {"money": 500}}
+    done, not_done = EntryState.DONE, EntryState.NOT_DONE
+    return [
+        ("Sessions/KeepAlive", {"session_id": k.session}),
+        ("Sessions/Close", {"session_id": k.session}),
+        ("Tasks/Submit", {"tasks": [{"queue": "mine"}], "parent": {**held, "called": True}}),
+        ("Workflows/Start", {"definition": "mine", "parent": held}),
+        ("Tasks/Heartbeat", {"items": [{**held, "checkpoint": b"x"}]}),
+        ("Tasks/Complete", {"items": [{**held, "charges": {"money": 500}}]}),
+        ("Tasks/Complete", {"items": [{**flow, "commit": {"facts": {}}}]}),
+        ("Tasks/Fail", {"items": [held]}),
+        ("Tasks/Release", {"items": [held]}),
+        ("Locks/Release", {"name": "lock", "fencing_token": k.lock_token}),
+        ("Locks/Refresh", {"name": "lock", "fencing_token": k.lock_token}),
+        (
+            "Journal/Write",
+            {"items": [{**held, "key": "new", "state": EntryState.STEP, "charges": spent}]},
+        ),
+        ("Journal/Write", {"items": [{**held, "key": "new", "state": EntryState.BEGUN}]}),
+        ("Journal/Write", {"items": [{**held, "key": "pay", "state": done, "outcome": b"1"}]}),
+        ("Journal/Write", {"items": [{**held, "key": "pay", "state": not_done}]}),
+        ("Waits/Suspend", {**held, "key": "k", "timeout_ms": 10_000}),
+        ("Scheduling/TakeLimit", {**held, "name": "money", "use": 2, "cost": 1}),
+        ("Scheduling/TakeLimit", {**held, "name": "money", "use": 1, "cost": 1}),
+        ("Scheduling/ReturnLimit", {**held, "name": "money", "use": 1, "charge": 500}),
+        ("Scheduling/Charge", {**held, "charges": spent}),
+        ("Workflows/Results", {"id": "run", "node": "first", **flow}),
+        ("Output/Emit", {"items": [held], "term": k.term}),
+        ("Auth/CreateToken", {"secret_hash": b"h" * 32, **held}),
+    ]
+
+
+def other_cases(k: Known) -> list[tuple[str, Fields]]:
+    """What needs a right on a name of the victim, or on the cluster."""
+    task, run, new = {"task_id": k.task}, {"id": "run"}, {"secret_hash": b"h" * 32}
+    limited = {"queue": "mine", "needs": {"limits": {"money": 1}}}
+
+    def definition(name: str, **node: Any) -> Fields:
+        return {"definition": {"name": name, "nodes": [{"name": "n", **node}]}}
+
+    return [
+        ("Sessions/Open", {"ttl_ms": 9_000, "nonce": b"x", "kind": "worker", "queues": ["q"]}),
+        ("Sessions/List", {}),
+        ("Tasks/Submit", {"tasks": [{"queue": "mine"}, {"queue": "q"}]}),
+        ("Tasks/Submit", {"tasks": [limited]}),
+        ("Tasks/Claim", {"queues": ["mine", "q"], "max_tasks": 1, "lease_ttl_ms": 5_000}),
+        ("Tasks/Get", task),
+        ("Tasks/Wait", {"task_ids": [k.dead]}),
+        ("Tasks/List", {"queue": "q"}),
+        ("Tasks/List", {}),
+        ("Tasks/Cancel", task),
+        ("Tasks/Retry", {"task_id": k.dead}),
+        ("Tasks/Redrive", {"queue": "q", "limit": 1}),
+        ("Tasks/Explain", task),
+        ("Tasks/ListQueues", {}),
+        ("Tasks/QueueStats", {"queue": "q"}),
+        ("Tasks/PauseQueue", {"queue": "q", "paused": True}),
+        ("Tasks/SetQueue", {"queue": "q", "quota_tasks": 9}),
+        ("Tasks/DeleteQueue", {"queue": "q", "force": True}),
+        ("Locks/Acquire", {"name": "lock"}),
+        ("Locks/Get", {"name": "lock"}),
+        ("Locks/List", {}),
+        ("Journal/Fork", {**task, "after": 1}),
+        ("Journal/Read", {**task, "fencing_token": k.token}),
+        ("Waits/Signal", {**task, "name": "s", "signal_id": "1"}),
+        ("Scheduling/SetLimit", {"name": "money", "slots": 1}),
+        ("Scheduling/DeleteLimit", {"name": "money"}),
+        ("Scheduling/PauseLimit", {"name": "money", "for_ms": 1_000}),
+        ("Scheduling/ListLimits", {"name": "money"}),
+        ("Scheduling/ListLimitKeys", {"name": "each"}),
+        ("Scheduling/SetWorker", {"header": {"session_id": k.session}, "slots": 1}),
+        ("Scheduling/DrainWorker", {"session_id": k.session, "draining": True}),
+        ("Scheduling/ListWorkers", {}),
+        ("Scheduling/ExplainWorker", {"session_id": k.session}),
+        ("Deployments/List", {}),
+        ("Deployments/Set", {"version": "1"}),
+        ("Deployments/Move", {"source": "1"}),
+        ("Workflows/PutDefinition", definition("pay", task=_task("mine"))),
+        ("Workflows/PutDefinition", definition("mine", task=_task("q"))),
+        ("Workflows/PutDefinition", definition("mine", task={"task": limited})),
+        ("Workflows/PutDefinition", definition("mine", workflow={"digest": k.digest})),
+        ("Workflows/GetDefinition", {"definition": k.digest}),
+        ("Workflows/ListDefinitions", {}),
+        ("Workflows/DeleteDefinition", {"digest": k.digest}),
+        ("Workflows/Start", {"definition": k.digest}),
+        ("Workflows/Get", run),
+        ("Workflows/List", {"name": "pay"}),
+        ("Workflows/Wait", run),
+        ("Workflows/Results", {**run, "node": "first"}),
+        ("Workflows/History", run),
+        ("Workflows/Explain", run),
+        ("Workflows/Signal", {**run, "signal": {"name": "s", "id": "1"}}),
+        ("Workflows/Decide", {**run, "node": "ok", "approve": True}),
+        ("Workflows/Control", {**run, "control": 3}),
+        ("Workflows/ControlNode", {**run, "node": "second", "control": 3}),
+        ("Workflows/Redrive", run),
+        ("Workflows/Fork", {**run, "node": "second"}),
+        ("Workflows/ListApprovals", {"name": "pay"}),
+        ("Workflows/Upgrade", {**run, "definition": "pay"}),
+        ("Cluster/NodeDigest", {}),
+        ("Cluster/TransferLeader", {"target": "n1"}),
+        ("Cluster/ListMembers", {}),
+        (
+            "Cluster/AddMember",
+            {"id": "n2", "address": "127.0.0.1:1", "peer_address": "127.0.0.1:2"},
+        ),
+        ("Cluster/PromoteMember", {"id": "n1"}),
+        ("Cluster/RemoveMember", {"id": "n9"}),
+        ("Cluster/GetLevel", {}),
+        ("Cluster/RaiseLevel", {}),
+        ("Cluster/GetQuota", {}),
+        ("Cluster/SetQuota", {"limit_bytes": 1 << 30}),
+        ("Cluster/GetNamespaceQuota", {}),
+        ("Cluster/SetNamespaceQuota", {"namespace": "team", "limit_tasks": 1_000}),
+        ("Auth/PutUser", {"name": "ann", "bindings": [{"role": "admin"}]}),
+        ("Auth/DeleteUser", {"name": "ann"}),
+        ("Auth/ListUsers", {}),
+        ("Auth/PutRole", {"name": "spare"}),
+        ("Auth/DeleteRole", {"name": "spare"}),
+        ("Auth/ListRoles", {}),
+        ("Auth/CreateToken", {**new, "user": "ann"}),
+        ("Auth/CreateToken", {**new, "node_id": "n4"}),
+        ("Auth/RevokeToken", {"id": k.api_token}),
+        ("Auth/ListTokens", {"user": "ann"}),
+        ("Auth/RevokeCertificate", {"serial": "ff"}),
+        ("Auth/RecordAudit", {}),
+        ("Auth/ListAudit", {}),
+        ("KV/Range", {"key": b"key"}),
+        ("KV/Put", {"key": b"key"}),
+        ("KV/DeleteRange", {"key": b"key", "prev_kv": True}),
+        ("KV/Txn", {"failure": [{"request_range": {"key": b"key"}}]}),
+        ("KV/Compact", {"revision": 1}),
+    ]
