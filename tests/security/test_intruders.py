@@ -1,0 +1,271 @@
+"""Every command, read and stream is tried by users who lack the right but know every id and token.
+
+The lists of commands and methods come from the registry and the protobuf descriptors, so a new one
+fails here until `tests/support/intruders.py` has a case for it."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import Any, Final
+
+import pytest
+
+from coord.core.domains import REGISTRY
+from coord.core.journal import handlers as journal_handlers
+from coord.pb import output_pb2, stream_pb2, work_pb2
+from tests.security.test_every_method import served
+from tests.support.intruders import (
+    Fields,
+    Known,
+    ask,
+    attempt,
+    holder_cases,
+    other_cases,
+    path_of,
+    request_for,
+    victim,
+)
+from tests.support.rpc import refused
+from tests.support.secured import Person, Secured
+from tests.support.virtual_time import on_virtual_time
+
+pytestmark = on_virtual_time
+
+NO_RIGHT_NEEDED: Final = {
+    "/coord.v1.Cluster/Status",
+    "/coord.v1.Cluster/NodeStatus",
+    "/coord.v1.Auth/WhoAmI",
+    "/coord.v1.Auth/GetRoots",
+    "/coord.v1.Auth/Login",
+    "/coord.v1.Auth/Join",  # takes a secret: see test_join.py
+    "/etcdserverpb.Auth/Authenticate",
+}
+NO_METHOD: Final = {"MatchTasks", "CancelLockWait", "UseJoinToken", "Bootstrap", "RecordAudit"}
+"""Commands that nodes make themselves, from calls that have cases or from their settings."""
+STREAMS: Final = {"/coord.v1.Stream/Calls", "/coord.v1.Work/Work", "/coord.v1.Output/Follow"}
+REFUSALS: Final = {
+    "PERMISSION_DENIED",
+    "UNAUTHENTICATED",
+    "SESSION_NOT_FOUND",
+    "TASK_NOT_FOUND",
+    "WORKFLOW_NOT_FOUND",
+    "TOKEN_NOT_FOUND",
+    "LOCK_NOT_HELD",
+    "STALE_FENCING_TOKEN",
+}
+BEYOND_ONE_NODE: Final = {
+    "Auth/RecordAudit",
+    "Cluster/AddMember",
+    "Cluster/PromoteMember",
+    "Cluster/RemoveMember",
+    "Cluster/TransferLeader",
+}
+THINGS: Final = ("queue", "key", "lock", "limit", "worker", "session", "workflow")
+SAMPLE: Final = Known(1, "t1", 1, "t2", "t3", 1, 1, "k1", "d", 1)
+
+Cases = list[tuple[str, Fields]]
+
+
+def all_cases(known: Known) -> Cases:
+    return holder_cases(known) + other_cases(known)
+
+
+def beyond_status(known: Known) -> Cases:
+    """A role in any namespace may read the status of the cluster."""
+    status = re.compile(r"Cluster/(NodeDigest|ListMembers|GetLevel|GetQuota|GetNamespaceQuota)$")
+    return [one for one in all_cases(known) if not status.match(one[0])]
+
+
+def test_every_command_and_method_has_a_case() -> None:
+    tried = {path_of(method) for method, _ in all_cases(SAMPLE)}
+    assert {f"/{path}" for path, _ in served()} == tried | NO_RIGHT_NEEDED | STREAMS
+    untried = {kind for kind, access in REGISTRY.access.items() if f"/{access.action}" not in tried}
+    assert {kind.__name__ for kind in untried} == NO_METHOD
+
+
+async def define_mine(node: Secured) -> None:
+    nodes = [{"name": "n", "task": {"task": {"queue": "mine"}}}]
+    await ask(node.admin, "Workflows/PutDefinition", definition={"name": "mine", "nodes": nodes})
+
+
+async def outsider(node: Secured) -> Person:
+    """A user with every right, but only on things named "mine"."""
+    verbs = ("read", "submit", "work", "write", "manage")
+    acts = [(verb, thing) for verb in verbs for thing in THINGS]
+    if node.node.server.state_machine.state.level >= 8:
+        acts.append(("use", "limit"))
+    await node.put_role("mine", *[(*act, b"mine", b"minf") for act in acts])
+    await define_mine(node)
+    return await node.person("eve", "mine")
+
+
+async def colleague(node: Secured) -> Person:
+    """A user who may work on the same queues and take the same locks as the victim."""
+    acts = [("work", "queue"), ("submit", "queue"), ("submit", "workflow"), ("write", "lock")]
+    await node.put_role("same", *[(*act, b"", b"") for act in acts])
+    await define_mine(node)
+    return await node.person("eve", "same")
+
+
+async def neighbour(node: Secured) -> Person:
+    """The administrator of another namespace, who calls into that of the victim."""
+    return await node.person("eve", ("admin", "team"))
+
+
+def rows(node: Secured, own_session: int) -> list[Any]:
+    """The state, without what a refused request may change: the audit log and its own session."""
+    own = ("sessions", own_session)
+    view, found = node.node.server.state_machine.machine.freeze(), []
+    while (some := view.next_rows(1_000)) is not None:
+        found += [(table, repr(row)) for table, row in some if (table, row[0]) != own]
+    view.close()
+    return [one for one in found[1:] if one[0] != "audit"]  # the first row has time and revision
+
+
+async def breaches(node: Secured, known: Known, eve: Person, cases_of: Any) -> list[str]:
+    """Try the cases with the right tokens and with wrong ones. Return what has gone wrong."""
+    session, found = await eve.open_session(600_000), []
+    right = cases_of(known)
+    steps = (1 - known.token, 1_000)  # tokens that no lease of the task can have had
+    wrong = [one for step in steps for one in cases_of(known.with_tokens_off_by(step))]
+    before, tokens = rows(node, session), {known.token, known.flow_token, known.lock_token}
+    for method, fields in right + [one for one in wrong if one not in right]:
+        own = 0 if "header" in fields else session
+        reason, text = await attempt(eve, method, own, **fields)
+        told = {int(one) for one in re.findall(r"\b\d+\b", text)}
+        sent = {int(one) for one in re.findall(r"\b\d+\b", str(fields))}
+        if reason not in REFUSALS:
+            found.append(f"{method} is not refused: {reason} {text}")
+        if (told - sent) & tokens or re.search(r"classified|\bstate\b|revision", text):
+            found.append(f"{method} leaks: {text}")
+        after = rows(node, session)
+        if after != before:
+            found.append(f"{method} changes the state")
+        before = after
+    return found
+
+
+@pytest.mark.parametrize(
+    ("intruder", "cases_of"),
+    [(outsider, all_cases), (neighbour, beyond_status), (colleague, holder_cases)],
+)
+async def test_an_intruder_changes_nothing_and_learns_nothing(intruder: Any, cases_of: Any) -> None:
+    async with victim() as (node, known):
+        assert await breaches(node, known, await intruder(node), cases_of) == []
+
+
+def effects(known: Known) -> Cases:
+    return [one for one in holder_cases(known) if "'pay'" in str(one)]
+
+
+async def test_at_level_7_the_leader_keeps_foreign_effects_out_of_the_log() -> None:
+    async with victim(level=7) as (node, known):
+        assert await breaches(node, known, await outsider(node), effects) == []
+        eve = await colleague(node)
+        for method, fields in effects(known):
+            assert (await attempt(eve, method, **fields)).reason == "STALE_FENCING_TOKEN"
+        assert (await attempt(node.admin, method, **fields)).reason == ""
+
+
+async def test_a_planted_bug_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    if not journal_handlers.__file__.endswith(".py"):
+        pytest.skip("a compiled core cannot be patched")
+    monkeypatch.setattr(journal_handlers, "RIGHTS_LEVEL", 99)
+    async with victim() as (node, known):
+        found = await breaches(node, known, await outsider(node), effects)
+    kinds = {one.partition(":")[0].removeprefix("Journal/Write ") for one in found}
+    assert kinds == {"is not refused", "changes the state", "leaks"}
+
+
+@pytest.mark.slow
+async def test_every_case_works_for_the_owner() -> None:
+    """Otherwise an intruder might be refused for a mistake in the case."""
+    failed = []
+    left = [at for at, case in enumerate(all_cases(SAMPLE)) if case[0] not in BEYOND_ONE_NODE]
+    while left:
+        async with victim() as (node, known):
+            await define_mine(node)
+            state = node.node.server.state_machine.state
+            revision = state.revision
+            while left and state.revision == revision:
+                method, fields = all_cases(known)[left.pop()]
+                outcome = await attempt(node.admin, method, known.session, **fields)
+                failed += [(method, outcome)] if outcome.reason else []
+    assert failed == []
+
+
+# ---- streams
+
+
+def opened(person: Person, path: str) -> Any:
+    assert path in STREAMS
+    return person.channel.stream_stream(path)(metadata=person.metadata)
+
+
+async def test_calls_on_a_stream_are_refused_alike() -> None:
+    async with victim() as (node, known):
+        eve = await outsider(node)
+        session = await eve.open_session(600_000)
+        before, stream = rows(node, session), opened(eve, "/coord.v1.Stream/Calls")
+        for number, (method, fields) in enumerate(all_cases(known), 1):
+            request = request_for(method, fields, 0 if "header" in fields else session)
+            raw, path = request.SerializeToString(), path_of(method)
+            call = stream_pb2.StreamCall(id=number, method=path, request=raw)
+            await stream.write(stream_pb2.CallBatch(calls=[call]).SerializeToString())
+            answer = await stream.read()
+            assert any(reason.encode() in answer for reason in REFUSALS), method
+            assert b"classified" not in answer, method
+        stream.cancel()
+        assert rows(node, session) == before
+
+
+async def test_a_work_stream_neither_ends_nor_watches_a_foreign_lease() -> None:
+    async with victim() as (node, known):
+        eve = await outsider(node)
+        session = await eve.open_session(600_000)
+        before, stream = rows(node, session), opened(eve, "/coord.v1.Work/Work")
+        held = {"task_id": known.task, "fencing_token": known.token}
+        hello = {"session_id": session, "queues": ["mine"], "lease_ttl_ms": 5_000, "held": [held]}
+        await stream.write(work_pb2.WorkerMessage(hello=hello).SerializeToString())
+        heard: list[Any] = []
+        fields = work_pb2.WorkerMessage.DESCRIPTOR.fields
+        requests = [one.name for one in fields if one.message_type and one.name != "hello"]
+        for number, name in enumerate([one for one in requests if one != "emit"], 1):
+            request = {"header": {"session_id": session, "sequence": number}, "items": [held]}
+            await stream.write(work_pb2.WorkerMessage(**{name: request}).SerializeToString())
+            while sum(len(one.answers) for one in heard) < number:
+                heard.append(work_pb2.ServerMessage.FromString(await stream.read()))
+        results = [answer.results.results[0] for one in heard for answer in one.answers]
+        assert {one.error.reason for one in results} == {"TASK_NOT_FOUND"}
+        assert [one for one in rows(node, session) if one[0] != "replies"] == before
+        await ask(node.admin, "Tasks/Cancel", task_id=known.task, reason="classified")
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(stream.read(), 2)
+        stream.cancel()
+
+
+async def test_a_work_stream_cannot_use_a_foreign_session() -> None:
+    async with victim() as (node, known):
+        stream = opened(await colleague(node), "/coord.v1.Work/Work")
+        before = rows(node, 0)
+        hello = {"session_id": known.session, "queues": ["q"], "lease_ttl_ms": 5_000}
+        message = work_pb2.WorkerMessage(hello=hello, free_slots=1, claim_sequences=[1])
+        await stream.write(message.SerializeToString())
+
+        async def read_on() -> None:
+            while True:
+                assert not work_pb2.ServerMessage.FromString(await stream.read()).assignments
+
+        assert (await refused(read_on()))[1] == "SESSION_NOT_FOUND"
+        assert rows(node, 0) == before
+
+
+async def test_output_is_not_followed_with_a_known_token() -> None:
+    async with victim() as (node, known):
+        stream = opened(await outsider(node), "/coord.v1.Output/Follow")
+        begin = {"id": 1, "task_id": known.task, "fencing_token": known.token}
+        await stream.write(output_pb2.FollowRequest(begin=[begin]).SerializeToString())
+        (news,) = output_pb2.FollowResponse.FromString(await stream.read()).news
+        assert b"PERMISSION_DENIED" in news.failure.details
+        stream.cancel()
