@@ -10,7 +10,7 @@ from typing import Any, TextIO, cast
 import structlog
 
 from coord.escapes import escape_text
-from coord.log_lines import ConsoleLines
+from coord.escapes.logs import ConsoleLines
 
 FORMATS = ("console", "json")
 LEVELS = ("debug", "info", "warning", "error")

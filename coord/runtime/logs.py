@@ -9,7 +9,7 @@ from typing import Any, Literal
 
 import structlog
 
-from coord.log_lines import ConsoleLines
+from coord.escapes.logs import ConsoleLines
 from coord.ratelimit import LogLimiter
 
 Format = Literal["console", "json"]

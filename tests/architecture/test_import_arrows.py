@@ -12,7 +12,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
-# Longest prefix wins. A room may import itself, coord.pb, coord.textfiles, and what is listed.
+# Longest prefix wins. A room may import itself, coord.pb, textfiles, escapes, and what is listed.
 ROOMS: dict[str, tuple[str, ...]] = {
     "coord": (),
     # The hash chain of the audit log, for nodes and clients.
@@ -21,6 +21,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.pb": (),
     "coord.ratelimit": (),
     "coord.textfiles": (),
+    "coord.escapes": (),
     # Certificates, tokens and passwords.
     "coord.security": (),
     # Makes all gRPC channels, and opens all ports.
@@ -298,7 +299,7 @@ def room_of(name: str) -> str | None:
 
 def forbidden(room: str, imported: str) -> bool:
     target = room_of(imported)
-    if target is None or target in {room, "coord.pb", "coord.textfiles"}:
+    if target is None or target in {room, "coord.pb", "coord.textfiles", "coord.escapes"}:
         return False
     if imported == "coord.moved":  # the import paths of earlier releases
         return False
