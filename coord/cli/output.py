@@ -108,7 +108,7 @@ def note(message: str) -> None:
 def raw(value: bytes) -> None:
     """Write exactly these bytes to a pipe or a file. On a terminal, escape control characters."""
     if sys.stdout.isatty():
-        value = escape_text(value.decode(errors="backslashreplace")).encode()
+        value = escape_text(value.decode(errors="replace")).encode()
     sys.stdout.flush()
     sys.stdout.buffer.write(value)
     sys.stdout.buffer.flush()

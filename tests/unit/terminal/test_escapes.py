@@ -89,4 +89,4 @@ def test_a_raw_value_is_exact_only_in_a_pipe(
     assert capsys.readouterr().out == EVIL
     monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
     raw(EVIL.encode() + b"\x9b\n\t")
-    assert shown(capsys).endswith("\\x9b\n\t")
+    assert shown(capsys).endswith("\ufffd\n\t")
