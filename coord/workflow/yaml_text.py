@@ -75,7 +75,7 @@ def yaml_events(text: str) -> Iterator[Event]:
             elif (one := _event_of(event, reader)) is not None:
                 yield one
     except MarkedYAMLError as error:
-        raise _in_words(error) from None
+        raise _no_break_space(error, text) or _in_words(error) from None
     except ReaderError as error:
         before = text[: error.position]
         mark = Mark(before.count("\n") + 1, len(before) - before.rfind("\n"))
@@ -84,6 +84,16 @@ def yaml_events(text: str) -> Iterator[Event]:
         raise
     except (YAMLError, ValueError, OverflowError, AssertionError) as error:  # as for "\UFFFFFFFF"
         raise fatal(f"this is not YAML: {error}", Mark(1, 1)) from None
+
+
+def _no_break_space(error: MarkedYAMLError, text: str) -> Exception | None:
+    """Blame a no-break space in the line of an error. Text copied from web pages has them."""
+    number = error.problem_mark.line if error.problem_mark else -1
+    line = "".join(text.split("\n")[number : number + 1])
+    if "\xa0" not in line:
+        return None
+    mark = Mark(number + 1, line.index("\xa0") + 1)
+    return fatal("this is not YAML: replace the no-break space (U+00A0) with a plain space", mark)
 
 
 def _in_words(error: MarkedYAMLError) -> Exception:

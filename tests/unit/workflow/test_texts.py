@@ -35,6 +35,10 @@ def said_of(text: str | bytes) -> str:
         ('a:\n  b: "c\nd: 1', "line 2, column 6: this is not YAML: the text that begins here has"),
         ("a: 1\n\x00", "line 2, column 1: the character '\\x00' cannot stand here"),
         (b"a: \xff", "line 1, column 4: byte 0xFF is not UTF-8"),
+        (
+            "a:\xa0b\nc:\xa0d: e: f",
+            "line 2, column 3: this is not YAML: replace the no-break space",
+        ),
         ("a: *b", "line 1, column 4: *b: no value before this one has &b"),
         ("a: &a [*a]", "line 1, column 8: *a: no value before this one has &a"),
         ("a: !!python/object:os.system x", "line 1, column 4: a definition is plain data: remove"),
