@@ -131,12 +131,12 @@ class NotConnectedError(Exception):
 
 
 class LoadError(Exception):
-    """A registry that could not be loaded. The message says which one, and why."""
+    """The handlers could not be loaded. The message names the registry and the cause."""
 
 
 class WorkerRefusedError(Exception):
-    """A definite refusal by the cluster of what this worker asks for. Going on makes no sense."""
+    """The cluster rejected this worker's request, and retrying would not help."""
 
 
 class ClusterUnreachableError(Exception):
-    """A cluster of which no node answered within the time allowed for the first contact."""
+    """No node responded within the worker's connection timeout at startup."""

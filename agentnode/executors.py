@@ -42,8 +42,8 @@ _EXIT_FORKED = 70
 
 
 class Runner(Protocol):
-    """The interface of a runner: it runs one attempt and returns how it ended. It may have an
-    attribute `version`, which is that of its application."""
+    """The interface of a runner, which runs one attempt and returns its outcome. An optional
+    `version` attribute gives the application version."""
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         """Return when the handler has ended, also after `held` was cancelled.

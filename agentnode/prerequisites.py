@@ -28,8 +28,8 @@ class Client(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Prerequisites:
-    """`definitions` stand in the order in which they are to be stored. `rates` go by the names of
-    their limits, and `budgets` by those of their workflows."""
+    """What a workflow needs registered with the cluster. `definitions` are in the order in which
+    they must be stored. `rates` are keyed by limit name, and `budgets` by workflow name."""
 
     definitions: tuple[WorkflowDefinition, ...] = ()
     rates: Mapping[str, Rate] = field(default_factory=dict)

@@ -44,7 +44,7 @@ class CallForm(Protocol):
 
 @dataclass(frozen=True)
 class Handler:
-    """One registered function and its options."""
+    """A registered function and its options."""
 
     name: str
     function: Callable[..., Any]
@@ -52,9 +52,9 @@ class Handler:
     is_async: bool
     timeout_ms: int = 0
     permanent: tuple[type[BaseException], ...] = ()
-    queue: str = ""  # where its tasks go, if it says so
-    process: bool = False  # it runs in a process of its own
-    aliases: tuple[str, ...] = ()  # further types of tasks that it handles
+    queue: str = ""  # the queue for its tasks, if it declares one
+    process: bool = False  # it runs in a separate process
+    aliases: tuple[str, ...] = ()  # additional task types that it handles
 
     @property
     def parameters(self) -> int:

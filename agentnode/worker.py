@@ -75,7 +75,8 @@ class WorkerClient(Protocol):
 
 
 class Worker:
-    """One worker: `run` it, `stop` it. All methods must be called on one event loop."""
+    """A worker that claims and runs tasks. Start it with `run` and shut it down with `stop`. Call
+    all methods on the same event loop."""
 
     def __init__(
         self,
@@ -123,26 +124,28 @@ class Worker:
         )
 
     def stop(self) -> None:
-        """Drain and end. A second call cancels what runs, and ends the worker at once."""
+        """Start a graceful shutdown. A second call cancels the running handlers and stops the
+        worker immediately."""
         if self._stop.is_set():
             self._stop_now.set()
         self._stop.set()
 
     @property
     def running(self) -> int:
-        """The number of slots in use."""
+        """The number of occupied slots."""
         return self._work.in_use
 
     @property
     def wants_restart(self) -> bool:
-        """True if the worker has ended because all its slots are stuck."""
+        """True if the worker stopped because all of its slots were stuck."""
         return self._wants_restart
 
     async def run(self) -> None:
-        """Serve until stopped. Return when every held task is settled or given back.
+        """Process tasks until stopped, and return once every claimed task is settled or released.
 
-        Raises WorkerRefusedError when the cluster refuses to give it work, and
-        ClusterUnreachableError when no node answered within the time for the first contact."""
+        Raises WorkerRefusedError if the cluster rejects the worker, and ClusterUnreachableError if
+        no node responds within `connect_timeout_ms` at startup.
+        """
         services = ContextServices(
             auth=self._client.auth,
             journal=self._client.journal,

@@ -155,7 +155,7 @@ class Agent:
 
 
 class WorkflowDeclaration:
-    """A workflow that still needs its function."""
+    """The decorator that `Agent.workflow` returns."""
 
     def __init__(
         self,
@@ -186,7 +186,7 @@ class WorkflowDeclaration:
 
 
 class Declaration:
-    """A task that still needs its function."""
+    """The decorator that `Agent.task` returns."""
 
     def __init__(self, add: Callable[[Callable[..., Any]], Any]) -> None:
         self._add = add

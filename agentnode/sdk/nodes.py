@@ -88,16 +88,16 @@ class Node(NodeBuilder, Generic[R]):
 
 
 class Approval(Node[Any]):
-    """A question to people. Its result is their answer."""
+    """A human approval node. Its result is the approver's answer."""
 
     @property
     def approved(self) -> Fact:
-        """Whether they have agreed, for conditions."""
+        """Whether approval was granted, for use in conditions."""
         return self.facts["approved"]
 
     @property
     def decided_by(self) -> Fact:
-        """The user who has decided, for conditions."""
+        """The user who decided, for use in conditions."""
         return self.facts["decided_by"]
 
 

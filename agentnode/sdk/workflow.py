@@ -48,18 +48,18 @@ _KEYS: Final = ("concurrency", "fairness")
 
 
 class WorkflowOptions(TypedDict, total=False):
-    """The options of a workflow as keywords."""
+    """The keyword options of a workflow."""
 
-    deadline: Duration  # from its start; what is not done then is cancelled
+    deadline: Duration  # measured from the start; unfinished nodes are then cancelled
     budget: Budget
-    concurrency: Concurrency | int  # of its runs; a number: so many at a time, whatever their input
+    concurrency: Concurrency | int  # limits concurrent runs; a number applies to all inputs
     fairness: Key  # the tenant of all its tasks
     max_tasks: int
-    max_depth: int  # of workflows in workflows
-    max_repeats: int  # of tasks with the same type and input that tasks add
-    on_failure: TaskFunction[..., Any]  # runs after a failure, a cancellation or a timeout
-    on_exit: TaskFunction[..., Any]  # runs after every ending; both get a `WorkflowEnd`
-    compensate_children: bool  # False: completed child workflows are not undone with this one
+    max_depth: int  # how deeply child workflows may nest
+    max_repeats: int  # limits spawned tasks with the same type and input
+    on_failure: TaskFunction[..., Any]  # runs after a failure, cancellation or timeout
+    on_exit: TaskFunction[..., Any]  # runs after any outcome; both receive a `WorkflowEnd`
+    compensate_children: bool  # False: do not compensate completed child workflows
 
 
 def workflow_options(options: WorkflowOptions) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""What the cluster says of users, roles, tokens and the audit log."""
+"""Types for users, roles, tokens and the audit log."""
 
 from __future__ import annotations
 
@@ -24,14 +24,15 @@ THINGS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Binding:
-    """A role that a user has in a namespace: "" is the default one, "*" are all."""
+    """A role assigned to a user in a namespace. `""` is the default namespace, and `"*"` means all
+    namespaces."""
 
     role: str
     namespace: str = ""
 
     @classmethod
     def parse(cls, text: str) -> Binding:
-        """Return the binding in a text such as `worker`, `worker@team-a` or `reader@*`."""
+        """Parse a binding such as `worker`, `worker@team-a` or `reader@*`."""
         role, at, namespace = text.partition("@")
         if not role or (at and not namespace):
             raise ValueError(f"a role is ROLE or ROLE@NAMESPACE, not {text!r}")
@@ -43,9 +44,9 @@ class Binding:
 
 @dataclass(frozen=True, slots=True)
 class CallerIdentity:
-    """Who a client is to the cluster. `method` is token, certificate, jwt, node or anonymous. With
-    `token_roles`, its token allows only what these roles allow as well. `expires_unix_ms` is 0 if
-    the credentials have no end."""
+    """The authenticated identity of a client. `method` is token, certificate, jwt, node or
+    anonymous. `token_roles`, if any, further restrict what the token allows. `expires_unix_ms` is 0
+    if the credentials never expire."""
 
     user: str
     method: str
@@ -57,7 +58,7 @@ class CallerIdentity:
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """A user, and the roles that it has."""
+    """A user and the user's roles."""
 
     name: str
     bindings: tuple[Binding, ...] = ()
@@ -79,11 +80,12 @@ class Rule:
 
     @classmethod
     def parse(cls, text: str) -> tuple[Rule, ...]:
-        """Return the rules in a text, one for each verb and thing.
+        """Parse a string into rules, one for each combination of verb and resource.
 
-        `read queue,lock` is for all queues and locks, `read,submit queue:mail` for one queue,
-        `work queue:mail-*` for all that begin so, and `write key:/a..key:/c` for an interval
-        without its end."""
+        `read queue,lock` covers all queues and locks, `read,submit queue:mail` one queue, `work
+        queue:mail-*` all queues with that prefix, and `write key:/a..key:/c` a range that excludes
+        its end.
+        """
         verbs, _, rest = " ".join(text.split()).partition(" ")
         things, colon, names = rest.partition(":")
         if not things or (colon and not names) or (names and "," in things):
@@ -107,7 +109,7 @@ class Rule:
 
 @dataclass(frozen=True, slots=True)
 class Role:
-    """A set of rules with a name. Nobody can change those that are `built_in`."""
+    """A named set of rules. Roles that are `built_in` cannot be changed."""
 
     name: str
     rules: tuple[Rule, ...] = ()
@@ -117,8 +119,8 @@ class Role:
 
 @dataclass(frozen=True, slots=True)
 class NewToken:
-    """A token that was just made. The cluster does not know its `text` and cannot show it again.
-    `expires_unix_ms` is 0 if it has no end."""
+    """A newly created token. Save its `text`: the cluster does not store it and cannot show it
+    again. `expires_unix_ms` is 0 if the token never expires."""
 
     text: str = field(repr=False)
     id: str = ""
@@ -127,9 +129,9 @@ class NewToken:
 
 @dataclass(frozen=True, slots=True)
 class TokenInfo:
-    """What the cluster knows of a token. `kind` is api, login, join or task. `roles` narrow what it
-    may do; without any, that is all that its user may do. `expires_unix_ms` is 0 if it has no
-    end."""
+    """The metadata of a token. `kind` is api, login, join or task. `roles` restrict the token;
+    without any, it has all of its user's permissions. `expires_unix_ms` is 0 if the token never
+    expires."""
 
     id: str
     kind: str
@@ -144,9 +146,9 @@ class TokenInfo:
 
 @dataclass(frozen=True, slots=True)
 class AuditRecord:
-    """An administrative call, or one that was refused. `times` is the number of equal calls that
-    the record stands for, `outcome` is done or the reason of the refusal. `hash` covers the record
-    and the hash of its predecessor."""
+    """An audit record of an administrative or denied call. `times` is the number of identical calls
+    that the record represents. `outcome` is "done" or the reason for the denial. `hash` covers the
+    record and the previous record's hash."""
 
     number: int
     unix_ms: int
@@ -159,7 +161,7 @@ class AuditRecord:
     hash: bytes
 
     def follows(self, previous_hash: bytes) -> bool:
-        """Return whether the hash is the right one behind a record with `previous_hash`."""
+        """Return whether this record's hash is valid, given the previous record's hash."""
         return self.hash == chain_hash(
             previous_hash,
             self.number,
@@ -175,8 +177,8 @@ class AuditRecord:
 
 @dataclass(frozen=True, slots=True)
 class AuditPage:
-    """Records of the audit log, oldest first. `previous_hash` is that before the first of them.
-    With `more`, others follow."""
+    """A page of audit records, oldest first. `previous_hash` is the hash of the record before the
+    page. `more` is true if further records follow."""
 
     records: tuple[AuditRecord, ...]
     previous_hash: bytes = b""

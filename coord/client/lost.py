@@ -15,9 +15,9 @@ from coord import clock
 
 
 class LostEvent(asyncio.Event):
-    """The event of one lock. The lock is certainly held up to `until_s` on the monotonic clock. An
-    answer stays true: `told` is set when the event has answered from the clock, and code that would
-    extend the time must set the event then. Any thread can call `is_set`."""
+    """The `lost` event of a lock, which is certainly held until `until_s` on the monotonic clock.
+    `is_set` is thread-safe, and stays true once it has returned true: `told` records that it
+    answered from the clock, and code that would extend the time must then set the event instead."""
 
     def __init__(
         self,

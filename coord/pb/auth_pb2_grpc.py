@@ -120,30 +120,30 @@ class AuthServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def WhoAmI(self, request, context):
-        """Says who the caller is to the cluster, and what it may do.
+        """Returns the caller's identity and roles.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetRoots(self, request, context):
-        """The certificates of the authorities that nodes trust. Needs no credentials: a token has the
-        fingerprint with which a client checks them.
+        """Returns the CA certificates that nodes trust. Requires no credentials; the client verifies them
+        against the fingerprint in its token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Login(self, request, context):
-        """Makes a token that the client has drawn valid for a user, in exchange for the password. Needs no
-        other credentials.
+        """Activates a client-generated token for a user, in exchange for the password. Requires no other
+        credentials.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Join(self, request, context):
-        """Gives a new node its certificate, and takes it in as a learner. Needs a join token, which is used up.
+        """Issues a certificate to a new node and adds it as a learner. Consumes a join token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -204,21 +204,21 @@ class AuthServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RevokeCertificate(self, request, context):
-        """Refuses a certificate by its serial number from now on, until it would have expired anyway.
+        """Rejects the certificate with this serial number from now until it expires.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RecordAudit(self, request, context):
-        """Adds what a node has seen to the audit log. Only nodes may call it.
+        """Appends a node's observations to the audit log. Only nodes may call it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListAudit(self, request, context):
-        """Administrative and refused calls, oldest first.
+        """Lists administrative and denied calls, oldest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

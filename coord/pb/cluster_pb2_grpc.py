@@ -110,78 +110,79 @@ class ClusterServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Status(self, request, context):
-        """Asks every member and never waits for an unreachable one. Answered by any node, also without a leader.
+        """Returns the status of every member, without waiting for unreachable ones. Any node serves it,
+        even without a leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def NodeStatus(self, request, context):
-        """What this node knows of itself; never forwarded.
+        """Returns this node's own status. Never forwarded.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def NodeDigest(self, request, context):
-        """Digest of this node's state at its applied index; never forwarded.
+        """Returns the digest of this node's state at its applied index. Never forwarded.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TransferLeader(self, request, context):
-        """Hands leadership to another node, and confirms that it took over.
+        """Transfers leadership to another node, and confirms that it took over.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListMembers(self, request, context):
-        """The members as the leader has them.
+        """Lists the members known to the leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def AddMember(self, request, context):
-        """Takes a node in as a learner: it copies the log and does not vote. Doing it again changes nothing.
+        """Adds a node as a learner, which replicates the log but does not vote. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PromoteMember(self, request, context):
-        """Lets a learner vote, once it has caught up. Doing it again changes nothing.
+        """Promotes a learner to a voting member once it has caught up. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RemoveMember(self, request, context):
-        """Takes a member out; leadership is handed over first if it leads.
+        """Removes a member. A leader transfers leadership first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetLevel(self, request, context):
-        """The feature level in force, and which levels the builds of the members support.
+        """Returns the current feature level and the levels that the members support.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def RaiseLevel(self, request, context):
-        """Raises the feature level, once every member's build supports it. It never goes down again: from
-        then on builds that do not support it are refused. Doing it again changes nothing.
+        """Raises the feature level, provided that every member supports it. The level cannot be lowered,
+        and nodes that do not support it are rejected from then on. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def GetQuota(self, request, context):
-        """How large the state is, and may become.
+        """Returns the size of the replicated state and its quota.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -194,7 +195,7 @@ class ClusterServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def GetNamespaceQuota(self, request, context):
-        """What the tasks of a namespace take, and may take together.
+        """Returns a namespace's task usage and quota.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

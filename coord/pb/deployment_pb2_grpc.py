@@ -55,7 +55,7 @@ class DeploymentsServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def List(self, request, context):
-        """Lists the versions of the namespace with their workers and their unfinished work.
+        """Lists the namespace's versions with their workers and unfinished work.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

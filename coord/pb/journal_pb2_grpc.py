@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class JournalStub(object):
-    """From feature level 4 on.
+    """Reads, writes and forks task journals.
     """
 
     def __init__(self, channel):
@@ -53,25 +53,26 @@ class JournalStub(object):
 
 
 class JournalServicer(object):
-    """From feature level 4 on.
+    """Reads, writes and forks task journals.
     """
 
     def Write(self, request, context):
-        """Makes entries in the journals of tasks that the caller holds. Each item has its own outcome.
+        """Writes entries to the journals of tasks that the caller holds. Each item succeeds or fails
+        independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Read(self, request, context):
-        """Returns the journal of a task in order, a page at a time.
+        """Returns a task's journal in order, one page at a time.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Fork(self, request, context):
-        """Submits a copy of a task that starts with the first entries of its journal. From feature level 8 on.
+        """Submits a copy of a task that keeps the first entries of its journal.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -104,7 +105,7 @@ def add_JournalServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Journal(object):
-    """From feature level 4 on.
+    """Reads, writes and forks task journals.
     """
 
     @staticmethod

@@ -65,7 +65,8 @@ class LocksServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Acquire(self, request, context):
-        """Takes the lock, or waits in its queue up to wait_ms. A call that ends without the lock leaves the queue.
+        """Acquires the lock, waiting in its queue for up to wait_ms. A call that ends without the lock
+        leaves the queue.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -78,7 +79,7 @@ class LocksServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Refresh(self, request, context):
-        """Pushes the end of a lock with its own TTL to now + ttl_ms.
+        """Restarts the TTL of a lock that has one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

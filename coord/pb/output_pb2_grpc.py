@@ -50,16 +50,16 @@ class OutputServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Emit(self, request, context):
-        """Adds chunks to the output of tasks that the caller holds. Workers send this on their stream of work.
-        Each item has its own outcome.
+        """Appends chunks to the output of tasks that the caller holds. Workers send this on their work
+        stream. Each item succeeds or fails independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Follow(self, request_iterator, context):
-        """Carries the output of any number of tasks to a reader. Any node serves it. When the leader changes,
-        the stream ends with NOT_LEADER, and the reader goes on from its position on another one.
+        """Streams the output of any number of tasks. Any node serves it. On a leader change, the stream
+        ends with NOT_LEADER, and the reader resumes from its position on a new stream.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

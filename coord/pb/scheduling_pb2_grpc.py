@@ -100,43 +100,43 @@ class SchedulingServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def SetLimit(self, request, context):
-        """Defines a limit as a whole, or changes it. What is in use, was spent or failed stays counted.
+        """Creates or replaces a limit. Current usage, spending and failures stay counted.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteLimit(self, request, context):
-        """Forgets a limit: tasks that name it are not held by it any more.
+        """Deletes a limit, which unblocks the tasks that name it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PauseLimit(self, request, context):
-        """Lets nothing through for a while: the whole limit, or one key of it.
+        """Pauses a limit, or one of its keys, for a period of time.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def TakeLimit(self, request, context):
-        """Takes a limit for a part of a running task, or waits for it. It is a part of the lease of the task,
-        and goes back with it at the latest.
+        """Acquires a limit for part of a running task, waiting if necessary. It is released when the
+        task's lease ends, if not before.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReturnLimit(self, request, context):
-        """Gives back what TakeLimit took. What is not taken is given back already.
+        """Releases what TakeLimit acquired. Releasing something that is not held has no effect.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Charge(self, request, context):
-        """Reports what a task has spent under a lease, also after that lease has ended. Needs feature level 8.
+        """Reports what a task spent under a lease, even if that lease has ended.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -149,21 +149,21 @@ class SchedulingServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ListLimitKeys(self, request, context):
-        """The keys of a limit that holds for each value of a label by itself.
+        """Lists the keys of a limit that applies per label value.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetWorker(self, request, context):
-        """Declares what the worker of this session offers, as a whole. Tasks that run are left alone.
+        """Replaces the capabilities of this session's worker. Running tasks are not affected.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DrainWorker(self, request, context):
-        """Hands a worker nothing more, or lets it take part again. It keeps what it has.
+        """Stops or resumes assigning tasks to a worker. It keeps the tasks that it holds.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -176,7 +176,8 @@ class SchedulingServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ExplainWorker(self, request, context):
-        """Says why a worker is given nothing: for each of its queues, what holds its ready tasks.
+        """Explains why a worker receives no tasks, by listing what blocks the ready tasks in each of its
+        queues.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

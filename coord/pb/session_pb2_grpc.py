@@ -67,14 +67,14 @@ class SessionsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def KeepAlive(self, request, context):
-        """Pushes the end of a session to now + ttl_ms. Coalesced with other keep-alives into one log entry.
+        """Restarts a session's TTL. Batched with other keep-alives into one log entry.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Close(self, request, context):
-        """Ends a session now: its locks are released, its tasks go back to their queues.
+        """Closes a session immediately. Its locks are released and its tasks are requeued.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

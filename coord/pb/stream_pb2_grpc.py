@@ -45,8 +45,9 @@ class StreamServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Calls(self, request_iterator, context):
-        """Carries calls of any unary method, each answered on its own and in any order. A client that has
-        received `closing` ends its side, and makes its next calls on another stream or node.
+        """Carries calls to any unary method. Each is answered independently, in any order. After
+        receiving `closing`, a client closes its side and sends further calls on another stream or
+        node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -130,42 +130,42 @@ class TasksServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Submit(self, request, context):
-        """Accepts a batch: either every task is accepted or none is.
+        """Submits a batch of tasks atomically.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Claim(self, request, context):
-        """Hands out ready tasks under a lease. Waits up to wait_ms for one; nothing is logged meanwhile.
+        """Leases ready tasks, waiting up to wait_ms for one. Nothing is written to the log while waiting.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Heartbeat(self, request, context):
-        """Renews leases and stores checkpoints. Each item has its own outcome.
+        """Renews leases and stores checkpoints. Each item succeeds or fails independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Complete(self, request, context):
-        """Commits results. Each item has its own outcome.
+        """Commits results. Each item succeeds or fails independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Fail(self, request, context):
-        """Reports failed attempts. Each item has its own outcome.
+        """Reports failed attempts. Each item succeeds or fails independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Release(self, request, context):
-        """Gives tasks back without counting the attempt. Each item has its own outcome.
+        """Requeues tasks without counting the attempt. Each item succeeds or fails independently.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -178,7 +178,7 @@ class TasksServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Wait(self, request, context):
-        """Waits up to wait_ms until every named task is at an end, and returns them as they are then.
+        """Waits up to wait_ms for all of the tasks to finish, and returns their current state.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -197,21 +197,21 @@ class TasksServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Retry(self, request, context):
-        """Puts one dead or cancelled task back in its queue with fresh attempts.
+        """Requeues a dead or cancelled task with a fresh set of attempts.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Redrive(self, request, context):
-        """Puts all dead tasks of a queue (up to limit) back.
+        """Requeues up to `limit` dead tasks of a queue.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Explain(self, request, context):
-        """Says why a task is not running: position, delay, pause, workers.
+        """Explains why a task is not running: its position, a delay, a pause or missing workers.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -224,29 +224,29 @@ class TasksServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def QueueStats(self, request, context):
-        """Says how far the workers of a queue keep up with it, for whoever starts and stops workers.
+        """Reports how well a queue's workers are keeping up, for autoscaling.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def PauseQueue(self, request, context):
-        """A paused queue accepts submits and hands out nothing.
+        """Pauses or resumes a queue. A paused queue accepts tasks, but none can be claimed.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetQueue(self, request, context):
-        """Sets the quotas of a queue and what it does when they are used up.
+        """Updates a queue's quotas and policies.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DeleteQueue(self, request, context):
-        """Deletes a queue with all that it keeps, step by step: repeat it, under a new sequence, until
-        nothing remains.
+        """Deletes a queue and its tasks in batches. Repeat the call with a new sequence until nothing
+        remains.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class WaitsStub(object):
-    """From feature level 4 on.
+    """Suspends tasks and delivers signals.
     """
 
     def __init__(self, channel):
@@ -48,20 +48,20 @@ class WaitsStub(object):
 
 
 class WaitsServicer(object):
-    """From feature level 4 on.
+    """Suspends tasks and delivers signals.
     """
 
     def Suspend(self, request, context):
-        """Waits on behalf of the handler of a task. If the wait cannot end at once, the task is suspended: its
-        lease is over, and it is handed out again when the wait has ended. The next holder makes the same
-        request, and has the outcome. Whoever holds the task calls this.
+        """Waits on behalf of a task's handler. The caller must hold the task. If the wait cannot end
+        immediately, the task is suspended: its lease ends, and it becomes claimable again when the
+        wait ends. The next worker repeats the request and receives the outcome.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Signal(self, request, context):
-        """Sends a signal to a task. It wakes the task, or stays until a wait takes it.
+        """Sends a signal to a task. It wakes the task, or is buffered until a wait consumes it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -89,7 +89,7 @@ def add_WaitsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Waits(object):
-    """From feature level 4 on.
+    """Suspends tasks and delivers signals.
     """
 
     @staticmethod

@@ -45,9 +45,9 @@ class WorkServicer(object):
     """Missing associated documentation comment in .proto file."""
 
     def Work(self, request_iterator, context):
-        """Any node serves it; one that does not lead hands everything on to the leader, and says who that is.
-        A stream that ends leaves nothing undone that was acknowledged: what was not answered is repeated
-        under its old sequence, on the next stream or by the calls of Tasks.
+        """Any node serves it. A follower forwards everything to the leader and reports the leader's
+        address. Acknowledged requests survive the end of a stream. The worker repeats unanswered ones
+        with their original sequence, on the next stream or through the Tasks service.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -26,7 +26,7 @@ if _version_not_supported:
 
 
 class WorkflowsStub(object):
-    """From feature level 6 on.
+    """Stores definitions, and starts and controls workflows.
     """
 
     def __init__(self, channel):
@@ -133,11 +133,11 @@ class WorkflowsStub(object):
 
 
 class WorkflowsServicer(object):
-    """From feature level 6 on.
+    """Stores definitions, and starts and controls workflows.
     """
 
     def PutDefinition(self, request, context):
-        """Stores a definition under its digest. Doing it again changes nothing.
+        """Stores a definition, identified by its digest. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -156,14 +156,15 @@ class WorkflowsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DeleteDefinition(self, request, context):
-        """Running instances keep theirs.
+        """Deletes a definition. Workflows that were started with it are not affected.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Start(self, request, context):
-        """Starts a workflow. An id that exists, with the same definition and input, returns that one.
+        """Starts a workflow. Repeating the call with the same ID, definition and input returns the
+        existing one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -176,21 +177,21 @@ class WorkflowsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def List(self, request, context):
-        """Newest first.
+        """Lists workflows, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Wait(self, request, context):
-        """Waits until the workflow has changed, or is at its end.
+        """Waits until the workflow changes or finishes.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Results(self, request, context):
-        """The results of a node, a page at a time: one, or one for each item of a map.
+        """Returns a node's results, one page at a time. A map has one result per item.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -203,7 +204,7 @@ class WorkflowsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Explain(self, request, context):
-        """Says of each node that is not running what it waits for.
+        """Explains what each node that is not running is waiting for.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -216,7 +217,7 @@ class WorkflowsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Decide(self, request, context):
-        """Answers an approval.
+        """Approves or rejects an approval.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -230,37 +231,37 @@ class WorkflowsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ControlNode(self, request, context):
-        """Retries, skips or completes a node in the place of its worker. A retry also resumes a workflow that has
-        failed, and takes a path such as `part/build` for a node of a child workflow.
+        """Manually retries, skips or completes a node. A retry also resumes a failed workflow, and
+        accepts a path such as `part/build` for a node in a child workflow.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Redrive(self, request, context):
-        """Resumes a workflow that has failed or timed out. In a running one, retries all dead tasks that wait for a
-        decision. Both include child workflows. From feature level 8 on.
+        """Resumes a failed or timed-out workflow. In a running one, retries all dead tasks that are
+        waiting for a decision. Child workflows are included in both cases.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Fork(self, request, context):
-        """Starts a workflow that inherits the results of another one up to a node. From feature level 8 on.
+        """Starts a workflow that reuses another one's results up to a node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListApprovals(self, request, context):
-        """Open approvals and dead tasks that wait for a decision, newest workflow first.
+        """Lists open approvals and dead tasks that are waiting for a decision, newest workflow first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Upgrade(self, request, context):
-        """Gives a running workflow another definition, which may differ in nodes that have not opened.
+        """Switches a running workflow to another definition. Only nodes that have not opened may differ.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -373,7 +374,7 @@ def add_WorkflowsServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class Workflows(object):
-    """From feature level 6 on.
+    """Stores definitions, and starts and controls workflows.
     """
 
     @staticmethod

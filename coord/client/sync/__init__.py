@@ -1,10 +1,10 @@
-"""The client for code without an event loop: the same names as in `coord.client`, blocking.
+"""The blocking client, for synchronous code. It has the same API as `coord.client`.
 
     with Client("127.0.0.1:7400") as client:
         client.tasks.submit("emails", b"...")
 
-One background thread runs the async client's event loop; any number of threads may call.
-`scripts/gen_sync_client` writes the modules from the async client, all but `loop` and `by_hand`.
+The client is thread-safe. It runs the async client's event loop in one background thread.
+`scripts/gen_sync_client` generates this package's modules, except `loop` and `by_hand`.
 """
 
 from typing import TYPE_CHECKING
