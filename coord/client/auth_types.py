@@ -70,8 +70,9 @@ class User:
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """Allows a verb (read, submit, work, write, manage, start, use) on the things of one kind whose
-    names lie from `first` up to but not including `end`. An empty `end` means no upper bound."""
+    """Permission to apply a verb (read, submit, work, write, manage, start or use) to resources of
+    one kind. It covers the names from `first` up to but excluding `end`. An empty `end` means no
+    upper bound."""
 
     verb: str
     thing: str
