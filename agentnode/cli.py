@@ -34,6 +34,7 @@ from coord.escapes import escape_text
 from coord.security.credentials import TOKEN_VARIABLE, CredentialsError, Origin, origin_of
 from coord.terminal.interrupts import take_interrupts
 from coord.terminal.options import version_of
+from coord.terminal.systems import is_posix, needs_posix
 
 EXIT_REFUSED = 1
 EXIT_USAGE = 2
@@ -326,6 +327,8 @@ def _resources(pairs: Sequence[str]) -> dict[str, int]:
 
 
 def _prepare(process: Process) -> None:
+    if not is_posix():
+        _stop(EXIT_USAGE, needs_posix("a worker"))
     if process.log_format not in logs.FORMATS:
         _stop(EXIT_USAGE, f"log-format: must be {' or '.join(logs.FORMATS)}")
     if process.log_level not in logs.LEVELS:

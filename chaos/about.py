@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import platform
 import subprocess
 from datetime import UTC, datetime
 from importlib import metadata
 from pathlib import Path
+
+from chaos.histories.lateness import usable_cores
 
 CPU_FILE = Path("/proc/cpuinfo")
 MEMORY_FILE = Path("/proc/meminfo")
@@ -28,6 +29,8 @@ def about_now() -> dict[str, str]:
 def _version() -> str:
     """Return the version of the package, and the commit if the source is a git clone."""
     version = f"coord-store {metadata.version('coord-store')}"
+    if not (ROOT / ".git").exists():  # an installed package may be inside the user's repository
+        return version
     try:
         found = subprocess.run(
             ["git", "-C", str(ROOT), "describe", "--always", "--dirty", "--abbrev=10"],
@@ -43,7 +46,7 @@ def _version() -> str:
 
 
 def _machine() -> str:
-    cores = len(os.sched_getaffinity(0))
+    cores = usable_cores()
     parts = [f"{cores} {'core' if cores == 1 else 'cores'}"]
     if model := _value_in(CPU_FILE, "model name"):
         parts.append(model)

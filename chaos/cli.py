@@ -22,6 +22,7 @@ from coord.terminal.entry import (
 from coord.terminal.help import PlainGroup
 from coord.terminal.interrupts import take_interrupts
 from coord.terminal.options import version_of
+from coord.terminal.systems import is_posix, needs_posix
 from coord.terminal.text import gist, os_reason
 
 HARNESS_FAILED = 2
@@ -57,6 +58,9 @@ def main(name: str = "chaos") -> None:
 
 
 def _run(name: str) -> int:
+    if not is_posix():
+        complain(needs_posix(name))
+        return HARNESS_FAILED
     try:
         return run_app(app, name)
     except WrongUsageError as error:

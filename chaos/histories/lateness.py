@@ -53,10 +53,19 @@ class Lateness:
         )
 
 
+def usable_cores() -> int:
+    """Return the number of cores on which this process may run."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
 def who_wants_a_core() -> float:
-    """Return the number of threads that want a core, for each core, without the caller."""
-    running, _, _ = LOAD.read_text(encoding="ascii").split()[3].partition("/")
-    return (int(running) - 1) / len(os.sched_getaffinity(0))
+    """Return the number of threads that want a core, for each core, without the caller. Without
+    /proc, the load average stands in for it."""
+    try:
+        running, _, _ = LOAD.read_text(encoding="ascii").split()[3].partition("/")
+    except FileNotFoundError:
+        return os.getloadavg()[0] / usable_cores()
+    return (int(running) - 1) / usable_cores()
 
 
 class Sleeper:

@@ -12,7 +12,7 @@ from typing import ClassVar
 
 from chaos.nemeses.base import TARGETS, Nemesis, names, pick
 from chaos.testbed.proxy import CUT, Mode
-from chaos.testbed.socket_owner import CLIENTS
+from chaos.testbed.socket_owner import CLIENTS, SOCK_DIAG
 
 Cut = tuple[str, str]
 
@@ -36,6 +36,7 @@ class Partition(Nemesis):
     """
 
     name: ClassVar[str] = "partition"
+    needs: ClassVar[frozenset[str]] = frozenset({SOCK_DIAG})
     variants: ClassVar[tuple[str, ...]] = (
         "halves",
         "isolate-leader",
@@ -150,7 +151,7 @@ class Delay(_Slow):
     """Delay every message by a fixed and a random time. Nothing is lost."""
 
     name: ClassVar[str] = "delay"
-    needs: ClassVar[frozenset[str]] = frozenset({"delay"})
+    needs: ClassVar[frozenset[str]] = frozenset({"delay", SOCK_DIAG})
 
     async def begin(self) -> str:
         delay_ms, jitter_ms = self.rng.choice([(20, 20), (50, 100), (200, 300)])
@@ -162,7 +163,7 @@ class Loss(_Slow):
     """Lose some packets. Their data arrives late, once TCP has sent it again."""
 
     name: ClassVar[str] = "loss"
-    needs: ClassVar[frozenset[str]] = frozenset({"loss"})
+    needs: ClassVar[frozenset[str]] = frozenset({"loss", SOCK_DIAG})
 
     async def begin(self) -> str:
         loss_permille = self.rng.choice([10, 50, 200])
@@ -174,6 +175,7 @@ class Bandwidth(_Slow):
     """Limit the bytes per second of every connection."""
 
     name: ClassVar[str] = "bandwidth"
+    needs: ClassVar[frozenset[str]] = frozenset({SOCK_DIAG})
 
     async def begin(self) -> str:
         bandwidth = self.rng.choice([2_000, 20_000, 100_000])
@@ -185,6 +187,7 @@ class Resets(Nemesis):
     """Reset the connections to and from some nodes, again and again."""
 
     name: ClassVar[str] = "resets"
+    needs: ClassVar[frozenset[str]] = frozenset({SOCK_DIAG})
     variants: ClassVar[tuple[str, ...]] = TARGETS
     often: ClassVar[tuple[str, ...]] = ("leader", "one", "all")
     PAUSE_S = (0.05, 0.8)

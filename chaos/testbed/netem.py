@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import fcntl
 import os
 import random
 import socket
@@ -77,6 +76,8 @@ class NetworkEmulator:
         """Create the device. Raises OSError."""
         self._tap = os.open(TUN, os.O_RDWR | os.O_NONBLOCK)
         wanted = struct.pack("16sH22x", self.device.encode(), IFF_TAP | IFF_NO_PI)
+        import fcntl  # missing on Windows
+
         fcntl.ioctl(self._tap, TUNSETIFF, wanted)
         asyncio.get_running_loop().add_reader(self._tap, self._read)
 

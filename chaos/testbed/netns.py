@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import fcntl
 import functools
 import os
 import secrets
@@ -306,6 +305,8 @@ def _one_at_a_time() -> Iterator[None]:
     """
     lock = os.open(RUN_DIRECTORY, os.O_RDONLY)
     try:
+        import fcntl  # missing on Windows
+
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
     finally:

@@ -7,12 +7,13 @@ The network in this module needs no privileges. `chaos.testbed.netns` has the ot
 from __future__ import annotations
 
 import asyncio
+import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from typing import ClassVar
 
 from chaos.testbed.proxy import Door, Links, Namer
-from chaos.testbed.socket_owner import owner_of
+from chaos.testbed.socket_owner import SOCK_DIAG, owner_of
 from coord.localcluster import free_base_port
 from coord.localcluster.state import NodeLayout
 
@@ -41,7 +42,7 @@ class Network(ABC):
 
     @classmethod
     def lacks(cls) -> frozenset[str]:
-        """Return which of "delay" and "loss" the network cannot apply on this machine."""
+        """Return which of "delay", "loss" and `SOCK_DIAG` the network lacks on this machine."""
         return frozenset()
 
     @abstractmethod
@@ -99,6 +100,10 @@ class ProxyNetwork(Network):
         self._doors: list[Door] = []
         self._client_ports: dict[str, int] = {}
         self._peer_ports: dict[str, int] = {}
+
+    @classmethod
+    def lacks(cls) -> frozenset[str]:
+        return frozenset() if hasattr(socket, "AF_NETLINK") else frozenset({SOCK_DIAG})
 
     async def open(self, pids: Pids) -> None:
         def caller(port: int, door_port: int) -> str:

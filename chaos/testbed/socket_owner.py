@@ -14,6 +14,7 @@ import struct
 from collections.abc import Mapping
 
 CLIENTS = "clients"
+SOCK_DIAG = "sock_diag (Linux)"  # the capability of telling the callers of a node apart
 NETLINK_SOCK_DIAG = 4
 SOCK_DIAG_BY_FAMILY = 20
 NLM_F_REQUEST = 1

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from coord.cli.exits import INTERRUPTED, OK, REFUSED, USAGE, CommandError
+from coord.cli.exits import INTERRUPTED, OK, REFUSED, USAGE, CommandError, require_posix
 from coord.cli.output import note
 from coord.cli.remote import OutputOption, output_of
 from coord.terminal.help import PlainCommand
@@ -49,6 +49,7 @@ def demo(
 
     The agents analyse Python's standard library. The exit code is 0 only if every task was
     committed exactly once and the report equals the one that a single process computes."""
+    require_posix("coord demo")
     if nodes < 3 and not no_kill:
         raise CommandError(
             "a cluster of fewer than 3 nodes cannot survive its leader; add --no-kill", USAGE

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from coord.client.transport.errors import CoordError, DefiniteError, NoLeaderError, UnavailableError
 from coord.terminal import entry
+from coord.terminal.systems import is_posix, needs_posix
 
 OK = 0
 REFUSED = 1  # refused, failed or not found
@@ -18,6 +19,12 @@ class CommandError(Exception):
     def __init__(self, message: str, code: int = REFUSED) -> None:
         super().__init__(message)
         self.code = code
+
+
+def require_posix(command: str) -> None:
+    """Refuse a command that cannot run on Windows."""
+    if not is_posix():
+        raise CommandError(needs_posix(command))
 
 
 def explain(error: CoordError) -> CommandError:

@@ -31,7 +31,6 @@ LEASE_END: Final = struct.Struct("!d")
 ENDED_IT: Final = b"L"  # to the parent: the command was ended for the lease
 _NOT_FOUND, _NOT_EXECUTABLE = 127, 126  # as shells report them
 _PR_SET_PDEATHSIG, _PR_SET_CHILD_SUBREAPER = 1, 36
-_PASSED_ON = (signal.SIGTERM, signal.SIGHUP)
 _SWEEP_S = 0.05
 
 
@@ -51,7 +50,7 @@ class Guard:
         """Run the command, and return its exit code as shells report it."""
         woken = _wake_on_signals()
         self._hear()
-        for number in _PASSED_ON:
+        for number in (signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, lambda number, _: self._pass_on(number))
         child = self._child = _start(command)
         for early in self._early:
@@ -200,11 +199,11 @@ def _processes() -> list[tuple[int, int]]:
 
 
 def _processes_of_ps() -> list[tuple[int, int]]:
-    listing = subprocess.run(
-        ["ps", "-A", "-o", "pid=,ppid="], capture_output=True, text=True, check=False
-    )
-    pairs = [line.split() for line in listing.stdout.splitlines()]
-    return [(int(pid), int(parent)) for pid, parent in pairs]
+    """Return the processes that `ps` lists, except `ps` itself, which is a child of the guard."""
+    command = ["ps", "-A", "-o", "pid=", "-o", "ppid="]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as ps:
+        pairs = [line.split() for line in ps.communicate()[0].splitlines()]
+    return [(int(pid), int(parent)) for pid, parent in pairs if int(pid) != ps.pid]
 
 
 def main(arguments: list[str]) -> int:

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Concatenate, ParamSpec
 
 import typer
 
-from coord.cli.exits import INTERRUPTED, REFUSED
+from coord.cli.exits import INTERRUPTED, REFUSED, require_posix
 from coord.cli.output import Column, Format, Output, note
 from coord.cli.remote import OutputOption, group, output_of
 from coord.localcluster.cluster import (
@@ -72,6 +72,7 @@ def command(body: Callable[Concatenate[Local, P], None]) -> None:
     """Register a command, and add `--dir` and `-o` to its own parameters."""
 
     def run(ctx: typer.Context, directory: Path | None, output: Format | None, **own: Any) -> None:
+        require_posix("coord local")
         take_interrupts()
         call: Callable[..., None] = body
         try:

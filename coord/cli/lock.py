@@ -6,12 +6,13 @@ import asyncio
 import os
 import signal
 import socket
+from contextlib import suppress
 from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
 
-from coord.cli.exits import CommandError
+from coord.cli.exits import CommandError, require_posix
 from coord.cli.output import duration
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
@@ -58,6 +59,8 @@ async def acquire(
     has started get SIGTERM, and SIGKILL before somebody else can have the lock; the exit code is 1.
     The same happens when this process is killed. The lock is released when CMD ends or on Ctrl-C.
     Without CMD, the token is printed as soon as the lock is held."""
+    if command:
+        require_posix("running a command under a lock")
     async with cli.client(session_ttl_ms=ttl_ms) as client:
         try:
             async with client.locks.lock(
@@ -162,8 +165,9 @@ async def hold(cli: Remote, name: str, token: int, lost: asyncio.Event) -> int:
     cli.out.flush()
     asked = asyncio.Event()
     loop = asyncio.get_running_loop()
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, asked.set)
+    with suppress(NotImplementedError):  # on Windows, Ctrl-C cancels this task instead
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(number, asked.set)
     await first_of(asked.wait(), lost.wait())
     return 0
 

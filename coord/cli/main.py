@@ -9,10 +9,12 @@ from __future__ import annotations
 import sys
 
 from coord.terminal.imports import without_collections
+from coord.terminal.systems import write_utf8
 
 
 def main() -> None:
     """Run the command. Exit codes: 0 done, 1 refused or not found, 2 usage, 3 unreachable."""
+    write_utf8()
     with without_collections():
         from coord.cli.app import run
     sys.exit(run())

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from coord.cli.exits import USAGE, CommandError
+from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import note, pairs
 from coord.cli.remote import is_endpoint
 from coord.cli.values import text_argument
@@ -92,6 +92,7 @@ def serve(
 
     Settings come from these options, else from the environment (COORD_NODE_ID, ...), else from the
     file. The command names every mistake before it starts anything."""
+    require_posix("coord serve")
     from coord.node.config import ConfigError, load_config
     from coord.node.serve import run
     from coord.provision.configuration import CONFIGURATION_FILE
@@ -176,6 +177,7 @@ def dev(
     """Run a whole cluster in this terminal until Ctrl-C, for trying things out.
 
     A node that dies is started again. Without --data-dir nothing is kept."""
+    require_posix("coord dev")
     from coord.node.config import ConfigError
     from coord.node.dev import DevError, run
 

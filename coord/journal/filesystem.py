@@ -10,9 +10,10 @@ directory.
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
-from typing import Protocol
+from typing import Final, Protocol
+
+_UNSUPPORTED: Final = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL})
 
 
 class AppendFile(Protocol):
@@ -104,6 +105,28 @@ class FileSystem(Protocol):
         ...
 
 
+def _sync(descriptor: int, *, data_only: bool) -> None:
+    """Write a file or directory through to permanent storage.
+
+    On macOS, `fsync` leaves the data in the drive's cache, and only F_FULLFSYNC flushes it. File
+    systems without that, such as some network mounts, get `fsync`. Any other error is raised: a
+    second sync could succeed although the data is lost."""
+    import fcntl  # missing on Windows, where `coord.testing` imports this module
+
+    full_sync = getattr(fcntl, "F_FULLFSYNC", None)
+    if full_sync is not None:
+        try:
+            fcntl.fcntl(descriptor, full_sync)
+        except OSError as error:
+            if error.errno not in _UNSUPPORTED:
+                raise
+            os.fsync(descriptor)
+    elif data_only and hasattr(os, "fdatasync"):
+        os.fdatasync(descriptor)
+    else:
+        os.fsync(descriptor)
+
+
 class _OsAppendFile:
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
@@ -128,7 +151,7 @@ class _OsAppendFile:
         self._end = size
 
     def fdatasync(self) -> None:
-        os.fdatasync(self._descriptor)
+        _sync(self._descriptor, data_only=True)
 
     def close(self) -> None:
         if self._descriptor >= 0:
@@ -210,11 +233,13 @@ class OsFileSystem:
     def fsync_dir(self, path: str) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            os.fsync(descriptor)
+            _sync(descriptor, data_only=False)
         finally:
             os.close(descriptor)
 
     def lock(self, path: str) -> FileLock:
+        import fcntl
+
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -185,7 +185,11 @@ def _boot_id() -> str:
 
 def _look_ps(pid: int) -> tuple[str, str] | None:
     found = subprocess.run(
-        ["ps", "-o", "stat=,lstart=", "-p", str(pid)], capture_output=True, text=True, check=False
+        ["ps", "-o", "stat=,lstart=", "-p", str(pid)],
+        env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},  # every shell must see the same start time
+        capture_output=True,
+        text=True,
+        check=False,
     )
     state, _, started = found.stdout.strip().partition(" ")
     return (started.strip(), state[0]) if state else None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 from collections.abc import Iterator
@@ -119,6 +118,8 @@ def save(path: Path, state: ClusterState) -> None:
 @contextmanager
 def exclusive(path: Path) -> Iterator[None]:
     """Hold a lock, so that only one process at a time changes a cluster. Others wait for it."""
+    import fcntl  # missing on Windows, where `coord --help` imports this module
+
     handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o644)
     try:
         fcntl.flock(handle, fcntl.LOCK_EX)

@@ -10,10 +10,10 @@ import contextlib
 import ctypes
 import os
 import resource
-import sys
 from typing import Final
 
-_WANTED_FILES: Final = 65_536
+# macOS reports no hard limit, but may refuse more than its OPEN_MAX, which is the second number.
+_WANTED_FILES: Final = (65_536, 10_240)
 _SHARE_OF_CLIENTS: Final = 0.75
 _MAX_CONNECTIONS: Final = 32_768  # one takes some 30 KB
 _LOOK_AGAIN_S: Final = 5.0
@@ -23,10 +23,13 @@ _MANY: Final = 1_000
 def allow_many_files() -> None:
     """Raise the limit of open files of this process, as far as the system allows it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = _WANTED_FILES if hard == resource.RLIM_INFINITY else min(hard, _WANTED_FILES)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
+    for files in _WANTED_FILES:
+        wanted = files if hard == resource.RLIM_INFINITY else min(hard, files)
+        if soft == resource.RLIM_INFINITY or soft >= wanted:
+            return
         with contextlib.suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+            return
 
 
 def max_client_connections() -> int:
@@ -41,7 +44,7 @@ async def return_memory() -> None:
     """Give memory back to the system whenever very many connections have ended, until cancelled.
     The C library would keep it. Does nothing where there is no such library."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
-    if trim is None or sys.platform != "linux":
+    if trim is None or not os.path.isdir("/proc/self/fd"):  # noqa: ASYNC240 - not on a disk
         return
     most = 0
     while True:

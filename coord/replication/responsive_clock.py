@@ -8,6 +8,7 @@ alone causes no election.
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Callable
 
@@ -17,7 +18,8 @@ def seconds_passed() -> float:
 
     It goes on while the process is stopped and, if the system has such a clock, while the machine
     sleeps."""
-    number = getattr(time, "CLOCK_BOOTTIME", None)
+    name = "CLOCK_MONOTONIC_RAW" if sys.platform == "darwin" else "CLOCK_BOOTTIME"
+    number = getattr(time, name, None)
     return time.monotonic() if number is None else time.clock_gettime(number)
 
 

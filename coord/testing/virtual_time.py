@@ -149,7 +149,10 @@ class VirtualTime:
     def _patience_s(self) -> float:
         if self._threads > 0:  # less if a thread that nobody has announced is waiting
             return _THREAD_PATIENCE_S
-        return _SOCKET_PATIENCE_S if len(self._selector.get_map()) > _OWN_SOCKETS else 0
+        # The default event loop of Windows has a proactor, which lists its pending operations.
+        selector = self._selector
+        watched = selector.get_map() if hasattr(selector, "get_map") else selector._cache
+        return _SOCKET_PATIENCE_S if len(watched) > _OWN_SOCKETS else 0
 
     def _jump(self, timeout_s: float) -> None:
         """Move to the next timer. A time between two milliseconds becomes the later one."""

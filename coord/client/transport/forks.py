@@ -31,7 +31,8 @@ class _Lineage:
 
 
 _lineage = _Lineage()
-os.register_at_fork(after_in_child=_lineage.forked)
+if hasattr(os, "register_at_fork"):  # Windows has no fork
+    os.register_at_fork(after_in_child=_lineage.forked)
 
 
 def forks() -> int:
