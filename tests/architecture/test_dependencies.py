@@ -63,6 +63,7 @@ def test_generated_code_accepts_the_lowest_versions() -> None:
         texts = [path.read_text(encoding="utf-8") for path in (ROOT / "coord/pb").glob(pattern)]
         (needed,) = {found for text in texts for found in re.findall(version, text)}
         assert Version(needed) <= floor_of(name)
+        assert not any("ValidateProtobufRuntimeVersion" in text for text in texts)  # it warns
 
 
 def test_the_ranges_admit_what_agent_frameworks_pin() -> None:
