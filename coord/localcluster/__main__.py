@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import runpy
 import sys
+from importlib import import_module
 
 if __name__ == "__main__":
     sys.argv.insert(1, "local")
-    runpy.run_module("coord.cli", run_name="__main__")
+    import_module("coord.cli.main").main()

@@ -291,6 +291,7 @@ class _DevCluster:
             environment |= {f"COORD_{name.upper()}": str(value) for name, value in settings.items()}
         return await asyncio.create_subprocess_exec(
             sys.executable,
+            "-P",  # a file in the working directory must not shadow a module
             "-m",
             "coord.cli",
             "serve",

@@ -73,4 +73,4 @@ def test_the_ranges_admit_what_agent_frameworks_pin() -> None:
 
 def test_the_ranges_exclude_releases_with_known_defects() -> None:
     assert "2.10.0" not in DECLARED["pyjwt"].specifier
-    assert "0.15.0" not in DECLARED["typer"].specifier
+    assert "0.17.0" not in DECLARED["typer"].specifier

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from coord import localcluster
 from coord.cli import new
 from tests.support.cli import Cli
 
@@ -73,5 +74,5 @@ def test_the_localcluster_module_still_runs(
 ) -> None:
     monkeypatch.setattr(sys, "argv", ["localcluster", "status", "--dir", str(tmp_path)])
     with pytest.raises(SystemExit, match="1"):
-        runpy.run_module("coord.localcluster", run_name="__main__")
+        runpy.run_path(f"{localcluster.__path__[0]}/__main__.py", run_name="__main__")
     assert "create one with 'coord local up'" in capsys.readouterr().err
