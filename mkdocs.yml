@@ -65,6 +65,7 @@ nav:
           - guides/examples/saga.md
           - guides/examples/try_confirm_cancel.md
   - Operations:
+      - operations/install.md
       - operations/cluster.md
       - operations/security.md
       - operations/certificates.md

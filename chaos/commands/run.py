@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-import uvloop
 from rich.console import Console
 
 from chaos.commands.failing import fail
@@ -154,6 +153,8 @@ def run(
         fail(str(error))
     console = Console(emoji=False)
     try:
+        import uvloop  # missing on Windows
+
         record = uvloop.run(_run(options, console))
     except (ClusterError, HardwareError, NetworkError) as error:
         fail(str(error))
