@@ -43,7 +43,7 @@ RUN_DIRECTORY = "/run"  # iproute2 keeps its namespaces there
 
 
 class NamespaceNetwork(Network):
-    """A network with one network namespace for each node."""
+    """A network that runs each node in its own network namespace."""
 
     name: ClassVar[str] = "netns"
 
@@ -56,8 +56,8 @@ class NamespaceNetwork(Network):
 
     @classmethod
     def lacks(cls) -> frozenset[str]:
-        """Return "delay" and "loss" unless this machine has the kernel's netem or a TAP device,
-        which they need."""
+        """Return "delay" and "loss" if this machine has neither netem nor a TAP device to emulate
+        them."""
         return frozenset() if _holds_packets() else frozenset({"delay", "loss"})
 
     def __init__(self, node_ids: Sequence[str], seed: int) -> None:
@@ -100,7 +100,7 @@ class NamespaceNetwork(Network):
         return [*spaces, [ip, "link", "del", self._bridge]]
 
     def address(self, name: str) -> str:
-        """Return the address of a node, or that of all clients."""
+        """Return the address of a node, or the one that all clients share."""
         if name == CLIENTS:
             return f"{self._subnet}.1"
         return f"{self._subnet}.{10 + self.node_ids.index(name)}"
@@ -109,7 +109,7 @@ class NamespaceNetwork(Network):
         return f"chaos-{self._tag}-{node_id}"
 
     def shape(self, link: KernelLink) -> None:
-        """Apply the condition of the link, with a queue at its sending end or by emulation."""
+        """Apply a link's condition, using a queue at its sending end or by emulation."""
         if _holds_packets() == "tap":
             self._divert(link, diverted=_is_held(link.condition))
         if link.source == CLIENTS:
@@ -202,7 +202,7 @@ class NamespaceNetwork(Network):
 
 
 class KernelLink(Link):
-    """A link whose condition the kernel carries out."""
+    """A link whose condition is enforced by the kernel."""
 
     def __init__(self, network: NamespaceNetwork, source: str, target: str) -> None:
         super().__init__(source, target)

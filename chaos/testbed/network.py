@@ -1,7 +1,8 @@
-"""The network between the nodes under test, and between clients and nodes. Every link can have
-faults.
+"""The network between the nodes under test, and between clients and nodes. Faults can be injected
+on every link.
 
-The network in this module needs no privileges. `chaos.testbed.netns` has the other one.
+The network in this module needs no privileges. See `chaos.testbed.netns` for one based on network
+namespaces.
 """
 
 from __future__ import annotations
@@ -22,12 +23,12 @@ Pids = Callable[[], Mapping[str, int]]
 
 
 class NetworkError(Exception):
-    """The network could not be set up. The text says what is missing."""
+    """The network could not be set up. The message says what is missing."""
 
 
 class Network(ABC):
-    """A network with faults. `name` is its name in options. `links` has every directed link by the
-    names of its ends."""
+    """A network that supports fault injection. `name` identifies it in options. `links` holds every
+    directed link, keyed by the names of its ends."""
 
     name: ClassVar[str]
     links: Links
@@ -37,7 +38,7 @@ class Network(ABC):
 
     @classmethod
     def why_not(cls) -> str:
-        """Return the reason why this machine cannot run the network, or an empty text if it can."""
+        """Return why this machine cannot run the network, or an empty string if it can."""
         return ""
 
     @classmethod
@@ -47,27 +48,27 @@ class Network(ABC):
 
     @abstractmethod
     async def open(self, pids: Pids) -> None:
-        """Set up the network. `pids` returns the nodes' process ids at any time. Raises
-        NetworkError."""
+        """Set up the network. `pids` is a function that returns the nodes' current process IDs.
+        Raises NetworkError on failure."""
 
     @abstractmethod
     async def close(self) -> None:
-        """Remove the whole network. Calling this again has no effect."""
+        """Tear down the network. Calling this again has no effect."""
 
     @abstractmethod
     def listening(self, node_id: str) -> NodeLayout:
-        """Return the addresses on which the node has to listen."""
+        """Return the addresses on which the node must listen."""
 
     @abstractmethod
     def members(self) -> list[NodeLayout]:
-        """Return the public addresses of all nodes."""
+        """Return the advertised addresses of all nodes."""
 
     @abstractmethod
     def client_address(self, node_id: str) -> str:
-        """Return the address at which clients reach the node, unless they are cut off."""
+        """Return the node's client address, which is subject to network faults."""
 
     def direct_address(self, node_id: str) -> str:
-        """Return the address at which the harness always reaches the node."""
+        """Return an address of the node that bypasses network faults, for the harness."""
         return self.listening(node_id).client_address
 
     def command(self, node_id: str, argv: list[str]) -> list[str]:
@@ -75,16 +76,16 @@ class Network(ABC):
         return argv
 
     def remover(self) -> list[list[str]]:
-        """Return commands that remove what would outlive a killed harness."""
+        """Return the commands that clean up after the harness if it is killed."""
         return []
 
 
 class ProxyNetwork(Network):
-    """A network on loopback, with a proxy in front of every port of every node.
+    """A loopback network with a proxy in front of each node's ports.
 
-    Every node has one public address for calls and one for peers, so that members may come and go.
-    The proxies find out who is calling, so each direction between two nodes is a separate link.
-    Nobody knows any other address, so a cut applies to every connection.
+    Each node has one advertised address for clients and one for peers, so members can be added and
+    removed. The proxies identify the caller, so each direction between two nodes is a separate
+    link. No other addresses are advertised, so a partition affects every connection.
     """
 
     name: ClassVar[str] = "proxy"

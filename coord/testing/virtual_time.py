@@ -1,8 +1,9 @@
-"""Virtual time for a running event loop: when everything waits, the clock jumps to the next timer.
+"""Virtual time for a running event loop: whenever everything is waiting, the clock jumps to the
+next timer.
 
-Nothing takes time but waiting. So days pass in milliseconds, and everything that is due meanwhile
-happens in its order. Work outside of the event loop, in threads or behind sockets, takes real time;
-the clock stands still until it has ended, or has taken rather long.
+Only waiting takes virtual time, so days pass in milliseconds and timers fire in order. Work outside
+the event loop, in threads or over sockets, takes real time. The clock stops until that work
+finishes or has run for too long.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ _RUNNERS: Final = ("agentnode", "anyio", "asyncio", "coord", "pytest_asyncio")
 
 
 class StuckTestError(Exception):
-    """A test that waits for something that never happens."""
+    """The test is waiting for something that will never happen."""
 
 
 class VirtualTime:
