@@ -77,7 +77,8 @@ def _check_reporter(ctx: Context, tables: TaskTables, task: Task, token: int) ->
     if ctx.caller is not None:
         if not ctx.caller.may(Verb.WORK, Thing.QUEUE, task.queue):
             return task_not_found(task.task_id)
-        if token >= task.token and (refused := check_holder(ctx.caller, tables, task, token)):
+        is_earlier = task.serial < token < task.token
+        if not is_earlier and (refused := check_holder(ctx.caller, tables, task, token)):
             return refused
     if not task.serial < token <= task.token:
         return not_held(task, token)
