@@ -64,7 +64,8 @@ class Trial:
         try:
             return repr(await run.run(self.program, "p"))
         except Exception as error:
-            if not ctx.is_cancelled:
+            # A TaskGroup raises its errors also when it is unwound by a suspension.
+            if not ctx.is_cancelled and not run.is_over:
                 self._failed(run, error)
             raise
         finally:
