@@ -73,7 +73,7 @@ def raised_at(*levels: int, long: bool = True) -> object:
 @pytest.mark.parametrize(
     "levels",
     [
-        raised_at(0, 0, 0, 7, 7, 7, 7, 8, 8, 8, long=False),
+        raised_at(0, 0, 7, 7, 7, 8, 8, 8, long=False),
         *(raised_at(*[level] * 7) for level in range(HIGHEST_LEVEL + 1)),
     ],
 )

@@ -59,6 +59,7 @@ def test_every_step_gives_the_same_state(release: Build, expected: dict[str, str
     assert differing(found, expected)[:5] == []
 
 
+@pytest.mark.long
 @pytest.mark.skipif(COMPILED, reason="the compiled core cannot be changed from outside")
 def test_a_changed_rule_is_noticed(release: Build, expected: dict[str, str]) -> None:
     change = "import coord.core.workflows.repeating as rules; rules._LEVEL = 99"

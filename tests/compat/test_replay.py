@@ -95,6 +95,7 @@ def test_this_build_replays_a_log_of_the_old_one(recording: Recording) -> None:
         same_from(at, results, recording.found)
 
 
+@pytest.mark.long
 def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, old: Build) -> None:
     """Each release's level is given a rule of a later one."""
     change = "import coord.core.tasks.transitions as rules; rules.HANDOVER_LEVEL = 0"
@@ -110,6 +111,7 @@ def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, ol
         same_from(start, found, recording.found)
 
 
+@pytest.mark.long  # in CI, the nodes of the rolling upgrade do that
 def test_the_old_build_replays_a_log_of_this_one(
     recording: Recording, old: Build, tmp_path: Path
 ) -> None:

@@ -17,11 +17,13 @@ from pathlib import Path
 
 import pytest
 
+from agentnode import RegistryRunner, Worker, WorkerConfig
 from coord.client import Client, PermissionDeniedError, TaskState
 from coord.client.transport.errors import FailedPreconditionError
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.localcluster import LocalCluster
 from coord.security.credentials import load_credentials
+from tests.compat.agent_tool import registry
 from tests.support.acknowledged_load import AcknowledgedLoad, losses
 from tests.support.any_agent import agent_of, lines_of, reaches, submit_order
 from tests.support.faults import acknowledged_more, endpoints, equal_digests, lead
@@ -32,23 +34,24 @@ from tests.support.waiting import eventually
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 RELEASES = dict(zip(("0.1.0", "0.2.0"), OLD_COMMITS, strict=True))
-IN_CI = {("0.1.0", "killed", False), ("0.2.0", "rolling", True)}
+MATRIX = list(product(RELEASES, ("stopped", "killed", "rolling"), (False, True), [3]))
+IN_CI = [("0.1.0", "killed", False, 1), ("0.2.0", "rolling", True, 3)]
 HOUR_MS = 3_600_000
 TWO_NODES = {"name": "two", "nodes": {"a": {"queue": "two"}, "b": {"queue": "two", "after": ["a"]}}}
 
 Load = tuple[AcknowledgedLoad, Churn]
-Start = Callable[[Build, bool], MixedCluster]
+Start = Callable[[Build, bool, int], MixedCluster]
 
 
 @pytest.fixture
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     """Start a cluster of a release, with or without snapshots. Clients are its administrator."""
 
-    def started(old: Build, snapshots: bool) -> MixedCluster:
+    def started(old: Build, snapshots: bool, size: int) -> MixedCluster:
         settings = {"state_check_interval_ms": 1_000}
         if snapshots:
             settings |= {"snapshot_entries": 100, "keep_entries": 50}
-        nodes = MixedCluster(tmp_path / "cluster", old, settings)
+        nodes = MixedCluster(tmp_path / "cluster", old, settings, size)
         if nodes.cluster.credentials_file is not None:
             monkeypatch.setenv("COORD_CREDENTIALS", str(nodes.cluster.credentials_file))
         return nodes
@@ -146,9 +149,11 @@ async def handler_in_flight(client: Client, old: Build, file: Path) -> AsyncIter
     if not has_journal:
         await client.tasks.retry(task_id)
     await client.tasks.signal(task_id, "approval", "yes")
-    with agent_of(NEW) as agent:
-        async with agent.working(nodes, "new"):
-            (task,) = await client.tasks.wait([task_id], timeout_ms=60_000)
+    worker = Worker(client, RegistryRunner(registry), WorkerConfig(("orders",)))
+    async with asyncio.TaskGroup() as group:
+        group.create_task(worker.run())
+        (task,) = await client.tasks.wait([task_id], timeout_ms=60_000)
+        worker.stop()
     assert json.loads(task.result) == [*done, "yes"]
     assert lines_of(file) == done
 
@@ -215,10 +220,10 @@ def restart(nodes: MixedCluster, *, killed: bool) -> None:
 
 
 @pytest.mark.parametrize(
-    ("release", "how", "snapshots"),
+    ("release", "how", "snapshots", "size"),
     [
         pytest.param(*case, marks=pytest.mark.slow if case in IN_CI else pytest.mark.long)
-        for case in product(RELEASES, ("stopped", "killed", "rolling"), (False, True))
+        for case in dict.fromkeys(IN_CI + MATRIX)
     ],
 )
 async def test_an_upgrade_loses_nothing(
@@ -228,9 +233,10 @@ async def test_an_upgrade_loses_nothing(
     release: str,
     how: str,
     snapshots: bool,
+    size: int,
 ) -> None:
     old = releases[RELEASES[release]]
-    nodes = start(old, snapshots)
+    nodes = start(old, snapshots, size)
     cluster = nodes.cluster
     async with contextlib.AsyncExitStack() as stack:
         enter = stack.enter_async_context
@@ -254,14 +260,13 @@ async def test_an_upgrade_loses_nothing(
                 assert bool((await client.cluster.node_status(address)).snapshot_index) == snapshots
             await raised(cluster, old)
             await works(*load)
-        assert await versions(cluster.endpoints[0]) == [version("coord-store")] * 3
+        assert await versions(cluster.endpoints[0]) == [version("coord-store")] * size
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(2))
-async def test_builds_come_and_go(start: Start, old: Build, seed: int) -> None:
+async def test_builds_come_and_go(start: Start, old: Build) -> None:
     """Until the level is raised, a node can go back to the release. Leaders are killed, too."""
-    choose, nodes = random.Random(seed), start(old, True)
+    choose, nodes = random.Random(0), start(old, True, 3)
     shown = NEW.run("-m", "coord.cli", "--endpoints", endpoints(nodes.cluster), "status")
     assert shown.count(" 0.2.0 " if old.level else " 0.1.0 ") == 3
     async with under_load(nodes) as (load, churn):

@@ -46,10 +46,12 @@ def _starting(build: Build) -> Iterator[None]:
 class MixedCluster:
     """Wraps a `LocalCluster`. Methods block."""
 
-    def __init__(self, directory: Path, build: Build, settings: Mapping[str, int]) -> None:
-        """Let the build set up and start three nodes, with TLS and users if it has them."""
+    def __init__(
+        self, directory: Path, build: Build, settings: Mapping[str, int], size: int
+    ) -> None:
+        """Let the build set up and start the nodes, with TLS and users if it has them."""
         secure = {"secure": True} if build.level >= AUTH_LEVEL else {}
-        options = {"nodes": 3, "base_port": free_base_port(3), "settings": settings, **secure}
+        options = {"nodes": size, "base_port": free_base_port(size), "settings": settings, **secure}
         made = f"LocalCluster({str(directory)!r}, **{options!r})"
         self.cluster = cluster = LocalCluster(directory)
         self.level = build.level  # the feature level at which the cluster starts
