@@ -22,7 +22,8 @@ async def leave_task(client: Client, record: str) -> str:
     if record == "effect":
         await client.journal.begin(task, "pay")
     elif record != "nothing":
-        await client.journal.record(task, "price" if record == "step" else f"a{HINT_MARK};", b"1")
+        key = f"price{HINT_MARK}{'of a user' if record == 'step' else ';'}"
+        await client.journal.record(task, key, b"1")
     await client.tasks.release(task, delay_ms=1_000)
     return task.task_id
 

@@ -11,6 +11,7 @@ so it also holds before the feature level is raised, which is when old and new a
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Sequence
 from itertools import chain
 from typing import Final
@@ -26,7 +27,7 @@ from coord.pb import task_pb2 as pb
 _NO_JOURNAL: Final = 0
 _PLAIN_KEYS: Final = 1
 _HINTS: Final = 2
-_HINT_MARK: Final = "\x1f"
+_HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.slots`
 _FIRST_READER: Final = {_PLAIN_KEYS: "0.2.0", _HINTS: "0.3.0"}
 
 # A released task waits briefly, then goes to the next worker in line. The delays grow with the
@@ -85,11 +86,11 @@ def _inferred_format(state: State, session_id: int) -> int:
 
 def _format_of(state: State, task: Task) -> int:
     """Return the format that a worker must read to continue a task."""
-    if task.wait is not None and _HINT_MARK in task.wait.key:
+    if task.wait is not None and _HINT.search(task.wait.key):
         return _HINTS
     journal = journal_of(state).journals.get(task.serial)
     if journal is None:
         return _NO_JOURNAL
-    if _HINT_MARK in "".join(chain(journal.steps, journal.waits)):
+    if _HINT.search("\n".join(chain(journal.steps, journal.waits))):
         return _HINTS
     return _PLAIN_KEYS if journal.effects else _NO_JOURNAL
