@@ -222,7 +222,13 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     ),
     K.CLAIM_TASKS: (
         task_pb2.ClaimRequest(
-            header=HEADER, queues=["q", "r"], max_tasks=3, lease_ttl_ms=500, wait_ms=9, worker="w"
+            header=HEADER,
+            queues=["q", "r"],
+            max_tasks=3,
+            lease_ttl_ms=500,
+            wait_ms=9,
+            worker="w",
+            journal_format=2,
         ),
         ClaimTasks(("q", "r"), 3, 500, "w"),
     ),
