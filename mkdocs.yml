@@ -97,6 +97,7 @@ nav:
           - reference/etcd.md
       - Nodes:
           - reference/configuration.md
+          - reference/connections.md
           - reference/log-events.md
           - reference/limits.md
           - reference/request-limits.md

@@ -60,9 +60,9 @@ def missing_modules(text: str) -> list[str]:
 
 
 def rooms_table(text: str) -> Table:
-    """The table under "Rooms": each room and what it may import."""
-    section = re.search(r"^## Rooms\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
-    assert section is not None, "there is no section called Rooms"
+    """The table under "Layers": each room and what it may import."""
+    section = re.search(r"^## Layers\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
+    assert section is not None, "there is no section called Layers"
     table: Table = {}
     lines = [line for line in section[1].splitlines() if line.startswith("|")]
     for line in lines[2:]:
@@ -145,7 +145,7 @@ def test_a_room_that_is_missing_new_or_different_is_found() -> None:
 
 def test_rows_are_read_from_the_section_of_the_rooms_only() -> None:
     page = (
-        "## Rooms\n\n| room | what is in it | may import |\n| --- | --- | --- |\n"
+        "## Layers\n\n| room | what is in it | may import |\n| --- | --- | --- |\n"
         "| `a` | one | – |\n| `b.c` | two | `a`, `d` |\n\n## Other\n\n| `e` | three | – |\n"
     )
     assert rooms_table(page) == {"a": frozenset(), "b.c": frozenset({"a", "d"})}
@@ -154,7 +154,7 @@ def test_rows_are_read_from_the_section_of_the_rooms_only() -> None:
 @pytest.mark.parametrize("row", ["| a | one | – |", "| `a` | one | b |", "| `a` | one |"])
 def test_a_row_that_cannot_be_compared_is_found(row: str) -> None:
     with pytest.raises(AssertionError):
-        rooms_table(f"## Rooms\n\n| room | what | may import |\n| --- | --- | --- |\n{row}\n")
+        rooms_table(f"## Layers\n\n| room | what | may import |\n| --- | --- | --- |\n{row}\n")
 
 
 def test_a_long_page_is_found() -> None:
