@@ -72,6 +72,7 @@ nav:
       - operations/access-control.md
       - operations/quotas.md
       - operations/performance.md
+      - operations/upgrading.md
       - operations/troubleshooting.md
   - Reference:
       - Tasks and workers:
