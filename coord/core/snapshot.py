@@ -95,12 +95,14 @@ def _meta_row(state: State) -> Row:
 
 def _load_meta(state: State, row: GivenRow) -> None:
     if row[0] not in {FORMAT, LEVEL_FORMAT}:
-        raise SnapshotFormatError(f"state format {row[0]}; this version reads up to {LEVEL_FORMAT}")
+        raise SnapshotFormatError(
+            f"unsupported state format {row[0]}; this version supports formats up to {LEVEL_FORMAT}"
+        )
     ctx = state.ctx
     _, ctx.revision, ctx.now_ms, ctx.wall_ms, *rest = row
     ctx.level = rest[0] if rest else 0
     if ctx.level > HIGHEST_LEVEL:
         raise SnapshotFormatError(
-            f"the cluster is at feature level {ctx.level}; this build supports levels up to "
-            f"{HIGHEST_LEVEL}: start a newer build"
+            f"the cluster is at feature level {ctx.level}, but this build only supports levels up "
+            f"to {HIGHEST_LEVEL}: upgrade this node"
         )

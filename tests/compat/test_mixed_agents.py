@@ -47,7 +47,7 @@ async def outcome(client: Client, order: Order, worker: str) -> str:
             if found.state is TaskState.DEAD:
                 assert "a later step fails" in found.summary
                 return "ran"
-            if f"worker {worker} gave it back" in found.summary:
+            if f"worker {worker} released it" in found.summary:
                 return found.summary
             await asyncio.sleep(0.1)
 

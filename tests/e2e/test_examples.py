@@ -36,7 +36,9 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
         pytest.param(["try_confirm_cancel"], "confirmed room", marks=pytest.mark.long),
         (["placement"], "train    ran on gpu-machine"),
         pytest.param(
-            ["planner"], "the guard max_repeats of the definition allows 3", marks=pytest.mark.long
+            ["planner"],
+            "the definition's max_repeats guard allows at most 3",
+            marks=pytest.mark.long,
         ),
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",

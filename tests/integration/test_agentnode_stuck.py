@@ -52,7 +52,7 @@ async def test_stuck_slots_are_shown_and_the_worker_is_started_anew(tmp_path: Pa
             assert (worker.stuck, worker.tasks_held) == ((hanging.task_id,), 0)
             told = await client.tasks.explain(waiting.task_id)
             assert told.reasons == ("NEXT", "STUCK_SLOTS")
-            assert f"handlers of {hanging.task_id} do not end and keep 1 of 1 slots" in told.summary
+            assert f"stuck handlers of {hanging.task_id} occupy 1 of 1 slots" in told.summary
             (ended,) = await client.tasks.wait([waiting.task_id], timeout_ms=60_000)
             assert ended.state is TaskState.COMPLETED
             assert process.log.count("worker started") == 2

@@ -54,7 +54,7 @@ async def test_a_tasks_life(client: Client) -> None:
         "q", b"in", type="t", priority=3, idempotency_key="k", labels={"a": "b"}
     )
     assert (again.task_id, again.existed) == (submitted.task_id, True)
-    with pytest.raises(FailedPreconditionError, match="other content"):
+    with pytest.raises(FailedPreconditionError, match="different content"):
         await client.tasks.submit("q", b"another", idempotency_key="k")
     (task,) = await client.tasks.claim(["other", "q"], worker="me")
     assert (task.payload, task.type, task.priority, task.attempt) == (b"in", "t", 3, 1)

@@ -68,7 +68,7 @@ async def test_a_planner_that_goes_round_in_circles_is_stopped() -> None:
         more = Budget(micro("1"))
         await cluster.client.limits.set(planner.BUDGET, budget=more, by="workflow:investigate")
         handle = await planner.investigate.start("Which came first, the chicken or the egg?")
-        with pytest.raises(WorkflowFailedError, match="max_repeats of the definition allows 3"):
+        with pytest.raises(WorkflowFailedError, match="max_repeats guard allows at most 3"):
             await handle.result()
 
 

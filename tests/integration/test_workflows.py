@@ -178,7 +178,7 @@ async def test_a_definition_has_versions_and_outlives_its_deletion(client: Clien
     await client.workflows.start(first.digest, workflow_id="c")
     await client.workflows.delete_definition(first.digest)
     assert [node.name for node in (await client.workflows.get("c")).nodes] == ["first", "second"]
-    with pytest.raises(NotFoundError, match="store it first"):
+    with pytest.raises(NotFoundError, match="store the definition first"):
         await client.workflows.start(first.digest)
 
 
@@ -189,13 +189,13 @@ async def test_people_decide(client: Client) -> None:
         await decide("a", "ok", approve=True, answer={}, by="ann")
     assert await decide("a", "ok", approve=True, answer={"grade": 1}, by="ann") is NodeState.OPEN
     assert await decide("a", "ok", approve=True, answer={"grade": 1}, by="ann") is NodeState.OPEN
-    with pytest.raises(FailedPreconditionError, match="otherwise"):
+    with pytest.raises(FailedPreconditionError, match="a different decision"):
         await decide("a", "ok", approve=False, by="ann")
     asked = (await client.workflows.get("a")).node("ok")
     assert (asked.decisions, asked.quorum, asked.question) == ({"ann": True}, 2, "Good?")
     explained = await client.workflows.explain("a")
     assert [one.node for one in explained.nodes] == ["ok", "publish"]
-    assert explained.nodes[0].reason.startswith('"Good?": 1 more must approve;')
+    assert explained.nodes[0].reason.startswith('"Good?": it needs 1 more approval;')
     assert await decide("a", "ok", approve=True, answer={"grade": 2}, by="bob") is NodeState.DONE
     assert (await claimed(client)).payload == b'{"grade": 2}'
     with pytest.raises(FailedPreconditionError, match="only an open approval"):
@@ -216,7 +216,7 @@ async def test_a_search_in_ranges(client: Client) -> None:
     assert await found(cost=Between(101), day=Between("2027")) == ["w500"]
     assert await found(cost=Between(high=500), day="2026-12-24") == ["w100"]
     for wrong in (Between(), Between(1, "b"), Between(True)):
-        with pytest.raises(InvalidArgumentError, match="whole numbers, or texts"):
+        with pytest.raises(InvalidArgumentError, match="either integers or strings"):
             await found(cost=wrong)
 
 
@@ -320,7 +320,7 @@ async def test_the_end_of_a_workflow_that_did_not_complete(client: Client) -> No
     ],
 )
 async def test_a_workflow_that_nobody_knows(client: Client, ask: object) -> None:
-    with pytest.raises(NotFoundError, match="'x' is not known"):
+    with pytest.raises(NotFoundError, match="'x' was not found"):
         await ask(client.workflows)  # type: ignore[operator]
 
 
@@ -367,7 +367,7 @@ async def test_rules_hold_for_workflows() -> None:
         # Whoever may not decide does not learn what the answer has to be.
         decide = pb.DecideRequest(id="a", node="ok", approve=True, answer=b"1")
         stranger = await secured.person("stranger")
-        assert "not known" in await refusal(stranger, "Decide", decide)
+        assert "was not found" in await refusal(stranger, "Decide", decide)
         assert "is not of type 'object'" in await refusal(editor, "Decide", decide)
         decide.answer = b'{"grade": 1}'
         assert (await editor.call(f"{path}Decide", decide)).state == pb.NODE_STATE_DONE

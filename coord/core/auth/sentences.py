@@ -19,21 +19,24 @@ def _unauthenticated(values: Values) -> str:
 def _unknown_join_token(values: Values) -> str:
     node_id = values["node_id"]
     return (
-        "the join token is unknown, expired or revoked: make another one with "
-        f"`coord token create --node {node_id}`"
+        "the join token is unknown, expired or revoked: create a new one with `coord token create "
+        f"--node {node_id}`"
     )
 
 
 def _used_join_token(values: Values) -> str:
     node_id = values["node_id"]
     return (
-        "the join token was used with another key: make another one with "
-        f"`coord token create --node {node_id}`, and revoke the certificate of whoever used it"
+        "the join token was already used with another key: create a new one with `coord token "
+        f"create --node {node_id}`, and revoke the certificate that was issued for this one"
     )
 
 
 def _join_token_of_another_node(values: Values) -> str:
-    return f"the join token is not for node {values['node_id']!a}: a token takes in one node only"
+    return (
+        f"the join token was not issued for node {values['node_id']!a}: each token admits one "
+        "specific node"
+    )
 
 
 _OBJECTS: Final = {
@@ -55,62 +58,63 @@ def _permission_denied(values: Values) -> str:
     verb, thing, namespace = values["verb"], values["thing"], values["namespace"]
     who = f"user {values['user']!a}" if values["user"] else "the node"
     what = f"{who} may not {_PREPOSITIONS.get(verb, verb)} {_OBJECTS[thing]}"
-    ask = "an administrator can give it a role that allows this"
+    ask = "ask an administrator for a role that allows this"
     if thing == "key" and namespace:
         return (
-            f"{what}: roles in namespace {namespace!a} are for keys that begin with "
+            f"{what}: roles in namespace {namespace!a} only cover keys that start with "
             f"{namespace + '/'!a}; {ask}"
         )
     if namespace:
         return f"{what} in namespace {namespace!a}: {ask}"
     if thing in _IN_NAMESPACES:
         return (
-            f"{what} in the default namespace: if its roles are in another one, name that "
-            f"(--namespace, COORD_NAMESPACE); otherwise {ask}"
+            f"{what} in the default namespace: if your roles are in another namespace, select it "
+            f"with --namespace or COORD_NAMESPACE; otherwise {ask}"
         )
     return f"{what}: {ask}"
 
 
 def _user_not_found(values: Values) -> str:
     if not values["user"]:
-        return "the request names no user, and the caller is none"
-    return f"there is no user {values['user']!a}"
+        return "no user was specified, and the caller is not a user"
+    return f"user {values['user']!a} does not exist"
 
 
 def _user_exists(values: Values) -> str:
-    return f"there is already a user {values['user']!a}"
+    return f"user {values['user']!a} already exists"
 
 
 def _role_not_found(values: Values) -> str:
-    return f"there is no role {values['role']!a}: `coord role list` shows all"
+    return f"role {values['role']!a} does not exist: list the roles with `coord role list`"
 
 
 def _role_in_use(values: Values) -> str:
-    return f"user {values['user']!a} has the role {values['role']!a}: take it away first"
+    return (
+        f"role {values['role']!a} is still assigned to user {values['user']!a}: remove it from "
+        "the user first"
+    )
 
 
 def _changed_meanwhile(values: Values) -> str:
     what = f"{values['thing']} {values['name']!a}"
     if values["mod_revision"] == "0":
-        return f"there is no {what} any more: somebody has deleted it"
+        return f"{what} no longer exists: it was deleted concurrently"
     if values["expected"] == "0":
-        return f"there is already a {what}: look at it, then change it"
-    return (
-        f"somebody else has changed the {what} meanwhile: look at it again, then repeat the change"
-    )
+        return f"{what} already exists: load it before you modify it"
+    return f"{what} was modified concurrently: reload it and retry"
 
 
 def _token_not_found(values: Values) -> str:
-    return f"there is no token {values['token_id']!a}"
+    return f"token {values['token_id']!a} does not exist"
 
 
 def _used_secret(values: Values) -> str:
-    return "another token has, or had, this secret: draw a new one"
+    return "this secret was already used for another token: generate a new one"
 
 
 def _last_admin(values: Values) -> str:
     return (
-        f"{values['user']!a} is the last administrator: first give another user the role admin in "
+        f"{values['user']!a} is the last administrator: first give another user the admin role in "
         "all namespaces, and a password or a token that does not expire"
     )
 

@@ -9,7 +9,7 @@ class InvariantViolation(Exception):  # noqa: N818 - the established word
     """An invariant is broken. This is fatal: the state cannot be trusted."""
 
     def __init__(self, what: str, values: object) -> None:
-        super().__init__(f"does not hold: {what}: {values!r}")
+        super().__init__(f"invariant violated: {what}: {values!r}")
         self.what = what
         self.values = values
 

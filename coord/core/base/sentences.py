@@ -2,8 +2,8 @@
 not stored.
 
 Up to feature level 1, kept replies contained the text and fewer values, and digests covered both.
-At those levels the state machine converts a refusal to that earlier form. So the text for the
-reasons that were kept then must not change until support for level 1 is dropped."""
+At those levels the state machine converts a refusal to that earlier form. So before you reword
+a refusal that existed then, copy its text to `coord.core.base.stored_texts`."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from coord.core.base.refusal import Metadata, Reason, Rejected
+from coord.core.base.stored_texts import LEVEL_1_SENTENCES, shown_message
 
 Values = Mapping[str, str]
 Sentence = Callable[[Values], str]
@@ -37,18 +38,19 @@ def _limit_exceeded(values: Values) -> str:
     of, limit = values["of"].replace("_", " "), values["limit"]
     if "owner" not in values:
         return f"at most {limit} {of} are allowed"
-    named = "user" if values["owner"] == "user" else "clients named"
+    named = "user" if values["owner"] == "user" else "client name"
     owner = _OWNERS.get(values["owner"]) or f"{named} {values['name']!a}"
     return (
-        f"{owner} has {values['used']} {_OF_MANY.get(of, of)}; at most {limit} are allowed in the "
-        "cluster, and nobody may have more than nine times as many as are still free"
+        f"{owner} has {values['used']} {_OF_MANY.get(of, of)}, which is its share of the "
+        f"cluster-wide limit of {limit}: a single owner may hold at most nine times the remaining "
+        "capacity"
     )
 
 
 def _stale_token(values: Values) -> str:
     what = f"lock {values['lock']!a}" if "lock" in values else f"task {values['task_id']}"
     current = values["current"] if values["current"] != "0" else "none"
-    return f"{what}: token {values['presented']} is stale, the current one is {current}"
+    return f"{what}: fencing token {values['presented']} is stale (current token: {current})"
 
 
 def without(*names: str) -> Earlier:
@@ -96,28 +98,31 @@ class Wording:
         """Return the text of a refusal, with states in lower case. A command that is refused before
         it reaches a handler already has its message."""
         if rejected.message:
-            return rejected.message
+            return shown_message(rejected)
         shown = [
             (name, text.lower() if name == "state" else text) for name, text in rejected.metadata
         ]
-        return self._put_in_words(rejected.reason, dict(shown))
-
-    def _put_in_words(self, reason: Reason, values: Values) -> str:
-        return self._sentences[_case_in(self._sentences, reason, values)](values)
+        values = dict(shown)
+        return self._sentences[_case_in(self._sentences, rejected.reason, values)](values)
 
     def shown_metadata(self, rejected: Rejected) -> dict[str, str]:
         """Return the metadata that a caller receives. It includes what was kept beside the text
         before level 2."""
-        return {**dict(self.before_level_2(rejected).metadata), **dict(rejected.metadata)}
+        return {**dict(self._earlier_metadata(rejected)), **dict(rejected.metadata)}
 
     def before_level_2(self, rejected: Rejected) -> Rejected:
         """Return the refusal in the form in which it is kept and digested up to level 1."""
         if rejected.message:
             return rejected
-        reason, metadata = rejected.reason, rejected.metadata
-        earlier = self._earlier.get(_case_in(self._earlier, reason, dict(metadata)))
-        kept = metadata if earlier is None else earlier(metadata)
-        return Rejected(reason, self._put_in_words(reason, dict(metadata)), kept)
+        values = dict(rejected.metadata)
+        case = _case_in(self._sentences, rejected.reason, values)
+        sentence = LEVEL_1_SENTENCES.get(case) or self._sentences[case]
+        return Rejected(rejected.reason, sentence(values), self._earlier_metadata(rejected))
+
+    def _earlier_metadata(self, rejected: Rejected) -> Metadata:
+        metadata = rejected.metadata
+        earlier = self._earlier.get(_case_in(self._earlier, rejected.reason, dict(metadata)))
+        return metadata if earlier is None or rejected.message else earlier(metadata)
 
 
 def _case_in(known: Mapping[Case, object], reason: Reason, values: Values) -> Case:

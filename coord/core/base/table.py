@@ -256,8 +256,8 @@ class View(Generic[K, V]):
         if self._budget.overdrawn:
             self.close()
             raise ViewGivenUpError(
-                f"the rows of table {self.name} that changed meanwhile take more than the "
-                f"{self._budget.max_bytes} bytes that may be kept of them"
+                f"the rows of table {self.name} that changed while it was being read exceed the "
+                f"buffer of {self._budget.max_bytes} bytes"
             )
         rows: list[Row] = []
         weight = 0

@@ -33,7 +33,7 @@ def _check_set(command: SetDeployment, level: int) -> Rejected | None:
 
 def _check_move(command: MoveRuns, level: int) -> Rejected | None:
     if command.workflow_id and command.task_id:
-        return invalid("task_id", "name a workflow or a task, not both")
+        return invalid("task_id", "specify a workflow or a task, not both")
     if command.source and command.source == command.target:
         return invalid("target", "the source and the target are the same version")
     return (

@@ -32,15 +32,15 @@ def other_version_of_run(run: str, actual: str, source: str) -> Rejected:
 
 def _not_found(values: Values) -> str:
     return (
-        f"version {values['version']!a} is not known: start a worker of that version first;"
-        " `coord deployment list` shows the known versions"
+        f"unknown version {values['version']!a}: start a worker with that version first; `coord "
+        "deployment list` shows the known versions"
     )
 
 
 def _no_other(values: Values) -> str:
     return (
-        f"no other version handles the tasks of version {values['version']!a}, so none could take"
-        " the remaining runs: start workers of the other version first"
+        f"no other version handles the tasks of version {values['version']!a}, so the remaining "
+        "runs would be stuck: start workers with the other version first"
     )
 
 

@@ -10,7 +10,7 @@ from coord.core.base.sentences import Case, Sentence, Values
 
 
 def _lock_not_held(values: Values) -> str:
-    return f"lock {values['name']!a} is held by nobody"
+    return f"lock {values['name']!a} is not held"
 
 
 SENTENCES: Final[Mapping[Case, Sentence]] = {Reason.LOCK_NOT_HELD: _lock_not_held}

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
+from coord.core.base.phrases import counted, duration_text
 from coord.core.scheduling import limits
 from coord.core.scheduling.admission import rejects
 from coord.core.scheduling.keys import REKEYING, obstacles_of, state_of
@@ -58,25 +59,25 @@ def misplaced(
     tables: SchedulingTables, queue: str, key: ClassKey, workers: Sequence[int]
 ) -> list[Blocker]:
     """Why none of these workers of a queue has room for a scheduling class."""
-    some = f"a worker of queue {queue!a}"
+    some = f"a worker for queue {queue!a}"
     if not workers:
         return [Blocker(PLACEMENT, queue, NO_WORKERS, no_workers(queue), f"{some} connects")]
     count = connected(len(workers))
     offering = [one for one in workers if not is_draining(tables, one)]
     if not offering:
-        why = f"all workers of queue {queue!a} are being drained; {count}"
-        return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} takes part again")]
+        why = f"all workers for queue {queue!a} are draining; {count}"
+        return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} stops draining")]
     unmet = unmet_conditions(key, [offer_of(tables, one) for one in offering])
     if not unmet and any(has_rejected(tables, one, key) for one in offering):
-        why = f"its payload fits no worker of queue {queue!a} that could take it; {count}"
+        why = f"every eligible worker for queue {queue!a} has rejected its payload; {count}"
         return [Blocker(PLACEMENT, "payload", PARKED, why, f"{some} runs code that accepts it")]
     if not unmet:
-        why = f"no worker of queue {queue!a} has all at once that the task needs; {count}"
-        return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} has all of it")]
+        why = f"no single worker for queue {queue!a} meets all of the task's requirements; {count}"
+        return [Blocker(PLACEMENT, queue, MISPLACED, why, f"{some} meets all of them")]
     found = []
     for kind, name, wanted, _, _ in unmet:
         said = has_it(kind, name, wanted)
-        why = f"no worker of queue {queue!a} {said}"
+        why = f"no worker for queue {queue!a} {said}"
         found.append(Blocker(PLACEMENT, name, MISPLACED, why, f"{some} {said}"))
     found[-1] = found[-1]._replace(why=f"{found[-1].why}; {count}")
     return found
@@ -91,10 +92,10 @@ def has_rejected(tables: SchedulingTables, session_id: int, key: ClassKey) -> bo
 def held_by_gang(queue: str, size: int, room: int) -> Blocker:
     """The blocker of a gang that waits. `room`: so many of its tasks could run at a time if the
     workers of the queue had nothing else to do."""
-    why = f"its gang of {size} begins at once"
+    why = f"its gang of {size} tasks must start together"
     if room < size:
-        why += f", and the workers of queue {queue!a} run {room} such tasks at a time at most"
-        return Blocker(PLACEMENT, "gang", GANG, why, f"they have room for {size}")
+        why += f", but the workers for queue {queue!a} can run at most {room} of them concurrently"
+        return Blocker(PLACEMENT, "gang", GANG, why, f"the workers have capacity for {size} tasks")
     return Blocker(PLACEMENT, "gang", GANG, why, f"{size} slots are free at the same time")
 
 
@@ -102,25 +103,30 @@ def too_narrow_for_gang(kind: str, name: str, size: int) -> Blocker:
     """The blocker of a gang whose tasks a limit or a concurrency key lets begin only one after the
     other."""
     what = "concurrency key" if kind == CONCURRENCY else "limit"
-    why = f"its gang of {size} begins at once, and {what} {name!a} has no room for all of it"
-    return Blocker(kind, name, GANG, why, f"there is room for {size} of these tasks at once")
+    why = (
+        f"its gang of {size} tasks must start together, but {what} {name!a} does not have "
+        "capacity for all of them"
+    )
+    return Blocker(
+        kind, name, GANG, why, f"there is capacity to run {size} of these tasks concurrently"
+    )
 
 
 def behind_gang(queue: str, size: int) -> Blocker:
     """The blocker of what comes after a gang that holds slots back."""
-    why = f"free slots are kept for a gang of {size}, which is next"
-    return Blocker(ORDER, queue, BEHIND_GANG, why, "the gang begins")
+    why = f"free slots are reserved for a gang of {size} tasks that is next in line"
+    return Blocker(ORDER, queue, BEHIND_GANG, why, "the gang starts")
 
 
 def no_workers(queue: str) -> str:
     """Say that a queue has no workers."""
-    return f"no worker session serves queue {queue!a}"
+    return f"no worker is connected to queue {queue!a}"
 
 
 def waits_for(worker: str, key: str, left_ms: int) -> Blocker:
     """The blocker of a task whose worker has no room for it. `key`: its affinity key."""
-    why = f"it waits for worker {worker!a}, which has affinity key {key!a}"
-    when = f"that worker has room for it, or {left_ms} ms have passed: then any worker may take it"
+    why = f"it is waiting for worker {worker!a}, which owns affinity key {key!a}"
+    when = f"that worker has a free slot, or the affinity expires in {duration_text(left_ms)}"
     return Blocker(PLACEMENT, worker, AFFINITY, why, when)
 
 
@@ -192,29 +198,33 @@ def _said(one: Obstructed) -> str:
 
 def _held_by_change(one: Obstructed) -> Blocker:
     name = one.limit.name[1]
-    why = f"the label of limit {name!a} was changed, and its tasks are being given their new keys"
-    return Blocker(LIMIT, name, "LIMIT_CHANGING", why, "all of them have theirs")
+    why = f"the label of limit {name!a} was changed, and its tasks are being assigned new keys"
+    return Blocker(LIMIT, name, "LIMIT_CHANGING", why, "all tasks have their new keys")
 
 
 def _held_for_ever(one: Obstructed) -> Blocker:
     name, kind = one.limit.name[1], one.obstacle.kind
     much = f"{one.cost} {'slots' if kind == LIMIT else 'units of budget'}"
-    why = f"it takes {much} of limit {name!a}, which never has so many"
-    return Blocker(kind, name, kind.upper(), why, f"the limit has {much} or more")
+    why = f"it needs {much} from limit {name!a}, which exceeds the limit's capacity"
+    return Blocker(kind, name, kind.upper(), why, f"the limit is raised to at least {much}")
 
 
 def _held_by_slots(one: Obstructed, holders: Sequence[str]) -> Blocker:
     name = one.limit.name[1]
     why = f"{one.in_use} of {one.limit.slots} slots of {_said(one)} are in use"
     why += f" by {', '.join(holders)}" if holders else ""
-    return Blocker(LIMIT, name, "LIMIT", why, f"{one.cost} of its slots are free")
+    return Blocker(LIMIT, name, "LIMIT", why, f"the limit has {counted(one.cost, 'free slot')}")
 
 
 def _held_by_budget(one: Obstructed) -> Blocker:
     name, opens_in_ms = one.limit.name[1], one.obstacle.opens_in_ms
-    why = f"{_said(one)} has less than {one.cost} left of its budget"
-    why += f", where running tasks have reserved {one.in_use}" if one.in_use else ""
-    later = "" if opens_in_ms is None else f", or its next period begins in {opens_in_ms} ms"
+    why = f"{_said(one)} has less than {one.cost} of its budget left"
+    why += f" (running tasks have reserved {one.in_use})" if one.in_use else ""
+    later = (
+        ""
+        if opens_in_ms is None
+        else f", or its next period starts in {duration_text(opens_in_ms)}"
+    )
     return Blocker(BUDGET, name, "BUDGET", why, f"the budget is raised{later}")
 
 
@@ -222,22 +232,28 @@ def _held_for_a_while(one: Obstructed) -> Blocker:
     kind, name, opens_in_ms = one.obstacle.kind, one.limit.name[1], one.obstacle.opens_in_ms
     reason = "LIMIT_PAUSED" if kind == PAUSE else kind.upper()
     if opens_in_ms is None:
-        why = f"another task tries out whether {_said(one)} can open again"
+        why = f"the circuit breaker of {_said(one)} is half-open, and another task is probing it"
         return Blocker(kind, name, reason, why, "that task succeeds")
-    passed = f"{opens_in_ms} ms have passed"
+    left = duration_text(opens_in_ms)
     if kind == PAUSE:
-        why = f"{_said(one)} is paused"
-        return Blocker(kind, name, reason, why, f"it is resumed, or {passed}")
-    said = "has used up its rate" if kind == RATE else "has had too many failures"
-    why = f"{_said(one)} {said} and opens in {opens_in_ms} ms"
-    return Blocker(kind, name, reason, why, passed)
+        why = f"{_said(one)} is paused for another {left}"
+        return Blocker(kind, name, reason, why, f"it is resumed, or the pause ends in {left}")
+    if kind == RATE:
+        why = f"{_said(one)} is rate-limited for another {left}"
+        return Blocker(kind, name, reason, why, f"the rate limit refills in {left}")
+    why = f"the circuit breaker of {_said(one)} is open for another {left} after too many failures"
+    return Blocker(kind, name, reason, why, f"the circuit breaker half-opens in {left}")
 
 
 def held_by_key(key: str, most: int, running: Sequence[str]) -> Blocker:
     """The blocker of a concurrency key. `running`: some tasks that have it."""
-    users = f", now {', '.join(running)}" if running else ""
-    why = f"concurrency key {key!a} lets {most} run at a time{users}"
-    when = "no task with this key runs" if most == 1 else f"fewer than {most} with this key run"
+    users = f" (running: {', '.join(running)})" if running else ""
+    why = f"concurrency key {key!a} allows {counted(most, 'task')} at a time{users}"
+    when = (
+        "no task with this key is running"
+        if most == 1
+        else f"fewer than {most} tasks with this key are running"
+    )
     return Blocker(CONCURRENCY, key, "CONCURRENCY", why, when)
 
 
@@ -251,7 +267,7 @@ def held_in_line(key: str, holder: str, state: str, ahead: int, workflow: str = 
         return Blocker(CONCURRENCY, key, "ORDERED", why, "the older tasks with this key finish")
     remedy = f"run `coord task retry {holder}`"
     if workflow:
-        remedy = f"see whether its workflow {workflow!a} can be resumed"
+        remedy = f"check whether its workflow {workflow!a} can be resumed"
     advice = f"{remedy}, or run `coord task cancel {holder}` to skip it"
     when = f"{holder} completes or is cancelled"
     return Blocker(CONCURRENCY, key, "KEY_BLOCKED", f"{why}: {advice}", when)

@@ -13,12 +13,12 @@ from coord.core.scheduling.refusals import KEYS_OF_A_LIMIT
 
 def _limit_not_found(values: Values) -> str:
     name = values["name"]
-    return f"there is no limit {name!a}: define it first, with `coord limit set`"
+    return f"limit {name!a} does not exist: create it with `coord limit set`"
 
 
 def _no_keys(values: Values) -> str:
     name = values["name"]
-    return f"limit {name!a} has no keys: define it by a label first, with `coord limit set --by`"
+    return f"limit {name!a} has no keys: partition it by a label with `coord limit set --by`"
 
 
 def _infeasible(values: Values) -> str:
@@ -26,15 +26,18 @@ def _infeasible(values: Values) -> str:
     count = connected(int(values["workers"]))
     if kind in {"limit", "budget"}:
         what = "slots" if kind == "limit" else "units of budget"
-        why = f"it takes {wanted} {what} of limit {name!a}, which never has so many"
+        why = f"it needs {wanted} {what} from limit {name!a}, which exceeds the limit's capacity"
     elif kind == "gang":
-        why = f"the workers of queue {queue!a} run {wanted} of its {name} tasks at a time at most"
+        why = (
+            f"the workers for queue {queue!a} can run at most {wanted} of its {name} tasks "
+            "concurrently"
+        )
     elif kind == "worker":
-        why = f"no worker of queue {queue!a} is connected"
+        why = f"no worker is connected to queue {queue!a}"
     elif kind == "all":
-        why = f"no worker of queue {queue!a} has all that it needs; {count}"
+        why = f"no single worker for queue {queue!a} meets all of its requirements; {count}"
     else:
-        why = f"no worker of queue {queue!a} {has_it(kind, name, wanted)}; {count}"
+        why = f"no worker for queue {queue!a} {has_it(kind, name, wanted)}; {count}"
     return (
         f"{values['field']} could never run: {why}; nothing was submitted (without "
         "refuse_infeasible, it would wait)"

@@ -46,5 +46,5 @@ def known_session(tables: SessionTables, session_id: int) -> Session:
     none."""
     session = tables.sessions.get(session_id)
     if session is None:
-        raise SnapshotFormatError(f"a row names session {session_id}, which has none")
+        raise SnapshotFormatError(f"a row refers to session {session_id}, which does not exist")
     return session

@@ -12,6 +12,7 @@ from typing import Final
 from coord.core.auth.grants import Grants
 from coord.core.base.access import Thing, Verb
 from coord.core.base.names import Name, end_of
+from coord.core.base.phrases import counted
 from coord.core.scheduling.admission import limits_room, worker_room
 from coord.core.scheduling.blockers import (
     BEHIND,
@@ -136,7 +137,7 @@ def _placement(
             return []
     found = misplaced(tables, queue.name[1], one.key, workers)
     if len(workers) == MAX_WORKERS_SEEN:
-        found[-1] = found[-1]._replace(why=f"{found[-1].why}, and further ones were not looked at")
+        found[-1] = found[-1]._replace(why=f"{found[-1].why} (further workers were not checked)")
     return found
 
 
@@ -242,20 +243,20 @@ def _order(state: State, queue: Queue, task: Task, workers: list[int], ahead: in
     """Why it is not running although it may: its turn has not come."""
     name = queue.name[1]
     if ahead:
-        when = "1 task is handed out" if ahead == 1 else f"{ahead} tasks are handed out"
+        when = "1 earlier task is assigned" if ahead == 1 else f"{ahead} earlier tasks are assigned"
         return [Blocker(ORDER, name, BEHIND, behind(ahead), when)]
     tables, one = state.parts["scheduling"], _class_of(queue, task)
     able = [worker for worker in workers if worker_room(tables, worker, one)]
     if any(has_free_slot(state, worker) for worker in able):
         return []
-    why = f"all slots of the {len(able)} workers that may take it are taken"
-    return [Blocker(ORDER, name, "NO_FREE_SLOT", why, "one of their slots is free")]
+    why = f"no slot is free on the {counted(len(able), 'eligible worker')}"
+    return [Blocker(ORDER, name, "NO_FREE_SLOT", why, "a slot becomes free")]
 
 
 def behind(ahead: int) -> str:
     """Say that so many tasks come first."""
-    tasks = "1 task of its queue is" if ahead == 1 else f"{ahead} tasks of its queue are"
-    return f"{tasks} handed out first"
+    tasks = "1 task is" if ahead == 1 else f"{ahead} tasks are"
+    return f"{tasks} ahead of it in the queue"
 
 
 def has_free_slot(state: State, session_id: int) -> bool:

@@ -1,7 +1,8 @@
-"""Why an attempt, or a task, ended without its worker saying so.
+"""Why an attempt, or a task, ended without a report from its worker.
 
-From level 2 on a task holds the cause, and `last_error` is the user's own text. Up to level 1 the
-sentence stands there, so its words must not change before level 1 is given up."""
+From level 2 on a task holds the cause, and `last_error` is the user's own text. Up to level 1
+`last_error` holds the stored sentence of the cause, and workflow histories do so at every level.
+Stored sentences are digested and must not change; `_SHOWN` rewords them for readers."""
 
 from __future__ import annotations
 
@@ -31,7 +32,7 @@ class Cause(IntEnum):
 
 
 _TOTAL_TIMEOUT: Final = "total time-out"
-_SENTENCES: Final = {
+_STORED: Final = {
     Cause.SESSION_EXPIRED: "session expired",
     Cause.SESSION_CLOSED: "session closed",
     Cause.NO_HEARTBEAT: "no heartbeat for {} ms",
@@ -44,6 +45,14 @@ _SENTENCES: Final = {
     Cause.WORKFLOW_STOPPED: "its workflow does not need it any more",
     Cause.PARENT_CANCELLED: "its parent t{} was cancelled",
     Cause.MADE_WAY: "it made way for task t{}, which has the same concurrency key",
+}
+_SHOWN: Final = {
+    **_STORED,
+    Cause.ATTEMPT_TIMEOUT: "attempt timed out after {} ms",
+    Cause.TOTAL_TIMEOUT: "total timeout of {} ms exceeded",
+    Cause.NOT_STARTED: "no worker claimed it within {} ms",
+    Cause.WORKFLOW_STOPPED: "its workflow no longer needs it",
+    Cause.MADE_WAY: "it was superseded by task t{}, which has the same concurrency key",
 }
 _OF_SESSION_END: Final = {
     SessionEnd.EXPIRED: Cause.SESSION_EXPIRED,
@@ -60,7 +69,7 @@ def note_cause(ctx: Context, task: Task, cause: Cause, value: int = 0) -> None:
     """The task has failed, or ended, for this; `task` comes from `edit`. `value`: the number that
     the cause names."""
     if ctx.level < 2:
-        task.last_error = _in_words(int(cause), value)
+        task.last_error = _STORED[cause].format(value)
         return
     task.cause = (int(cause), value)
     task.last_error = ""
@@ -74,7 +83,12 @@ def note_error(task: Task, error: str) -> None:
 
 def error_text(task: Task) -> str:
     """Why the last attempt, or the task, failed, as it is shown; empty if it did not."""
-    return task.last_error if task.cause is None else _in_words(*task.cause)
+    return _in_words(task, _SHOWN)
+
+
+def stored_error_text(task: Task) -> str:
+    """Return `error_text` in the wording that may be written to the replicated state."""
+    return _in_words(task, _STORED)
 
 
 def is_total_timeout(task: Task) -> bool:
@@ -89,5 +103,8 @@ def is_start_timeout(task: Task) -> bool:
     return task.cause is not None and task.cause[0] == Cause.NOT_STARTED
 
 
-def _in_words(cause: int, value: int) -> str:
-    return _SENTENCES[Cause(cause)].format(value)
+def _in_words(task: Task, sentences: dict[Cause, str]) -> str:
+    if task.cause is None:
+        return task.last_error
+    cause, value = task.cause
+    return sentences[Cause(cause)].format(value)

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
+from coord.core.base.phrases import counted, duration_text
 from coord.core.base.refusal import Rejected
 from coord.core.children.queries import Relatives, held_by_ancestors, relatives_of
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
@@ -135,7 +136,7 @@ def _stuck_workers(
     shown = stuck if caller is None else [one for one in stuck if _may_name(state, one, caller)]
     some = ", ".join(shown[:_SHOWN_STUCK]) or "other tasks"
     more = ", ..." if shown and len(stuck) > len(shown[:_SHOWN_STUCK]) else ""
-    said = f"handlers of {some}{more} do not end and keep {len(stuck)} of {slots} slots of "
+    said = f"stuck handlers of {some}{more} occupy {len(stuck)} of {slots} slots on "
     return [("STUCK_SLOTS", f"{said}{hanging[0].name!a}" + (" and others" if hanging[1:] else ""))]
 
 
@@ -146,48 +147,53 @@ def _may_name(state: State, task_id: str, caller: Grants) -> bool:
 
 def _finished(level: int, task: Task) -> list[tuple[str, str]]:
     if task.state is TaskState.COMPLETED:
-        return [("FINISHED", "it is completed")]
+        return [("FINISHED", "it has completed")]
     error = _first_line(error_text(task))
     if task.state is TaskState.CANCELLED:
-        return [("FINISHED", f"it is cancelled ({error})" if error else "it is cancelled")]
+        return [("FINISHED", f"it was cancelled ({error})" if error else "it was cancelled")]
     return [("FINISHED", "it is dead"), _cause_of_death(level, task, error)]
 
 
 def _cause_of_death(level: int, task: Task, error: str) -> tuple[str, str]:
     most = attempts_allowed(level, task)
-    lost = f", {task.lost_leases} of them with a lost lease" if task.lost_leases else ""
-    met = f", {task.overloads} of them met an overload" if task.overloads else ""
-    tried = f"{task.attempt} of {most} attempts were made{lost}{met}"
-    last = f"the last error was: {error}" if error else "no error was told"
+    lost = f", {task.lost_leases} with a lost lease" if task.lost_leases else ""
+    met = f", {task.overloads} ended by overload" if task.overloads else ""
+    tried = f"{task.attempt} of {most} attempts used{lost}{met}"
+    last = f"last error: {error}" if error else "no error reported"
     if is_start_timeout(task):
         return "NOT_STARTED", f"{error} after it became ready; {tried}"
     if is_total_timeout(task):
-        return "TOTAL_TIMEOUT", f"its {error}; {tried}"
+        return "TOTAL_TIMEOUT", f"{error}; {tried}"
     if level >= 1 and task.lost_leases >= lost_leases_allowed(task):
         return "LOST_LEASES", (
-            f"{task.lost_leases} workers were lost while they held it, as many as it may take with"
-            f" it ({tried}); {last}"
+            f"it lost {counted(task.lost_leases, 'lease')}, the maximum allowed ({tried}); {last}"
         )
     if task.attempt >= most:
-        return "ATTEMPTS_USED", f"all attempts are used up ({tried}); {last}"
-    return "PERMANENT_ERROR", f"its worker said that trying again is of no use ({tried}); {last}"
+        return "ATTEMPTS_USED", f"it ran out of attempts ({tried}); {last}"
+    return "PERMANENT_ERROR", f"its worker reported a non-retryable error ({tried}); {last}"
 
 
 def _running(info: TaskInfo, most: int) -> tuple[str, str]:
     who = info.worker or f"session {info.session_id}"
     return (
         "RUNNING",
-        f"attempt {info.attempt} of {most} is with {who}, "
-        f"its lease ends in {info.lease_remaining_ms} ms",
+        f"attempt {info.attempt} of {most} is running on {who}, and its lease expires in "
+        f"{duration_text(info.lease_remaining_ms)}",
     )
 
 
 def _awaited(info: TaskInfo) -> list[Blocker]:
     """Return the signals that end the wait of a suspended task."""
-    why = "its handler waits for this signal"
-    when = f"somebody sends it: coord task signal {info.task_id}"
+    why = "its handler is waiting for this signal"
+    when = f"the signal is sent: coord task signal {info.task_id}"
     return [
-        Blocker("dependency", child, "WAITING", "its handler waits for this child", "it ends")
+        Blocker(
+            "dependency",
+            child,
+            "WAITING",
+            "its handler is waiting for this child",
+            "the child finishes",
+        )
         if (child := child_in_signal(name))
         else Blocker("dependency", name, "WAITING", why, f"{when} {name}")
         for name in info.waits_for
@@ -196,7 +202,7 @@ def _awaited(info: TaskInfo) -> list[Blocker]:
 
 def _parked(info: TaskInfo) -> tuple[str, str]:
     paused = "" if info.place is None else ascii(info.place.workflow_id)
-    return "WORKFLOW_PAUSED", f"workflow {paused}, or one that waits for it, is paused"
+    return "WORKFLOW_PAUSED", f"workflow {paused} or one of its parents is paused"
 
 
 def _suspended(info: TaskInfo) -> tuple[str, str]:
@@ -205,9 +211,9 @@ def _suspended(info: TaskInfo) -> tuple[str, str]:
     awaited = [f"its child {' or '.join(children)}"] if children else []
     awaited += [f"the signal {names}"] if names else []
     if not awaited:
-        return "SLEEPING", f"its handler goes on in {info.ready_in_ms} ms"
-    most = f", for {info.ready_in_ms} ms more at most" if info.ready_in_ms else ""
-    return "WAITING", f"its handler waits for {' or '.join(awaited)}{most}"
+        return "SLEEPING", f"its handler is sleeping for another {duration_text(info.ready_in_ms)}"
+    most = f" (times out in {duration_text(info.ready_in_ms)})" if info.ready_in_ms else ""
+    return "WAITING", f"its handler is waiting for {' or '.join(awaited)}{most}"
 
 
 def _waiting(
@@ -229,7 +235,7 @@ def _waiting(
         if ahead:
             found.append((BEHIND, behind(ahead)))
         elif not held and not queue.paused:
-            found.append(("NEXT", "it is the next one its queue hands out"))
+            found.append(("NEXT", "it is next in its queue"))
     return found
 
 
@@ -237,7 +243,7 @@ def _retry_budget(state: State, task: Task) -> str:
     retries = state.task_tables.retries.get(task.queue)
     if retries is None or retries.rate is None:
         return ""
-    return f"; its queue repeats at most {retries.rate.count} failed attempts a minute"
+    return f"; its queue allows at most {retries.rate.count} retries per minute"
 
 
 def _paused(state: State, queue: Queue) -> str:
@@ -246,10 +252,10 @@ def _paused(state: State, queue: Queue) -> str:
     retries = state.task_tables.retries.get(queue.name)
     if retries is None or not retries.paused_by:
         return said
-    said += f" since {task_id_of(retries.paused_by)} has used up its attempts"
+    said += f" because {task_id_of(retries.paused_by)} ran out of attempts"
     task = state.tasks.get(retries.paused_by)
     error = "" if task is None else _first_line(error_text(task))
-    return f"{said} (its last error was: {error})" if error else said
+    return f"{said} (last error: {error})" if error else said
 
 
 def _first_line(error: str) -> str:
@@ -259,16 +265,16 @@ def _first_line(error: str) -> str:
 def _given_back(state: State, given_back: tuple[str, str, int]) -> tuple[str, str]:
     worker, reason, at_wall_ms = given_back
     ago_s = max(0, state.wall_ms - at_wall_ms) // 1_000
-    return "GIVEN_BACK", f"worker {worker or 'without a name'} gave it back {ago_s} s ago: {reason}"
+    return "GIVEN_BACK", f"worker {worker or '(unnamed)'} released it {ago_s} s ago: {reason}"
 
 
 def _rejected(given_back: tuple[str, str, int], version: str) -> tuple[str, str]:
     worker, reason, _ = given_back
     remedy = "after a rollback or a fix"
     if version:
-        remedy = f"once `coord deployment move` takes it off version {version!a}"
-    said = f"it is parked, because on worker {worker or 'without a name'} {reason}"
-    return PARKED, f"{said}; this uses no attempt, and it continues {remedy}"
+        remedy = f"once `coord deployment move` moves it off version {version!a}"
+    said = f"it is parked because on worker {worker or '(unnamed)'} {reason}"
+    return PARKED, f"{said}; this does not use an attempt, and it resumes {remedy}"
 
 
 def _version_without_workers(state: State, task: Task) -> list[tuple[str, str]]:
@@ -281,8 +287,11 @@ def _version_without_workers(state: State, task: Task) -> list[tuple[str, str]]:
 
 def _scheduled(state: State, task: Task, info: TaskInfo) -> tuple[str, str]:
     if task.options.not_before_wall_ms > state.wall_ms:
-        return "NOT_BEFORE", f"its calendar time comes in {info.ready_in_ms} ms"
+        return "NOT_BEFORE", f"it is scheduled to start in {duration_text(info.ready_in_ms)}"
     if error := error_text(task):
-        tried = f"it waits {info.ready_in_ms} ms more after attempt {task.attempt} failed"
+        tried = (
+            f"it will be retried in {duration_text(info.ready_in_ms)} because attempt "
+            f"{task.attempt} failed"
+        )
         return "BACKOFF", f"{tried} ({error[:200]}){_retry_budget(state, task)}"
-    return "DELAYED", f"its delay is over in {info.ready_in_ms} ms"
+    return "DELAYED", f"it is delayed for another {duration_text(info.ready_in_ms)}"

@@ -6,6 +6,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from coord.core.base.names import DEFAULT_NAMESPACE
+from coord.core.base.phrases import counted
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.admission import room_for, worker_room
 from coord.core.scheduling.blockers import (
@@ -81,18 +82,21 @@ def _summary(state: State, info: WorkerInfo, queues: list[QueueForWorker]) -> st
     ready = sum([one.ready for one in queues])
     takeable = sum([one.takeable for one in queues])
     if info.draining:
-        return "it is being drained, so it is handed nothing"
+        return "it is draining, so it receives no new tasks"
     if not info.queues:
-        return "it serves no queue"
+        return "it does not serve any queue"
     if not ready:
         return "its queues have no ready tasks"
     if not takeable:
         reasons = [blocker.why for one in queues for blocker in one.blocked_by]
         more = f" (and {len(reasons) - 1} more reasons)" if len(reasons) > 1 else ""
-        return f"it can take none of {ready} ready tasks: {reasons[0]}{more}"
+        return f"it can claim 0 of {ready} ready tasks: {reasons[0]}{more}"
     if not has_free_slot(state, info.session_id):
-        return f"all its {info.slots} slots are taken; it could take {takeable} ready tasks more"
-    return f"it can take {takeable} of {ready} ready tasks now"
+        return (
+            f"all of its {info.slots} slots are in use; otherwise it could claim "
+            f"{counted(takeable, 'ready task')}"
+        )
+    return f"it can claim {takeable} of {ready} ready tasks now"
 
 
 def _look_at(
@@ -146,13 +150,16 @@ def _blockers(
 
 def _unsuited(tables: SchedulingTables, one: SchedulingClass, session_id: int) -> list[Blocker]:
     if is_draining(tables, session_id):
-        why = "the worker is being drained"
-        return [Blocker(PLACEMENT, "draining", MISPLACED, why, "it takes part again")]
+        why = "the worker is draining"
+        return [Blocker(PLACEMENT, "draining", MISPLACED, why, "it stops draining")]
     if one.pins is not None and one.pins.owner(one.key) not in {0, session_id}:
-        why, when = "other workers have their affinity keys", "the tasks have waited long enough"
+        why, when = "other workers own their affinity keys", "the tasks have waited long enough"
         return [Blocker(PLACEMENT, "affinity", AFFINITY, why, when)]
     if has_rejected(tables, session_id, one.key):
-        why, when = "their payloads do not fit its handler", "a worker with other code takes them"
+        why, when = (
+            "its handler has rejected their payloads",
+            "a worker with different code claims them",
+        )
         return [Blocker(PLACEMENT, "payload", PARKED, why, when)]
     found = []
     for kind, name, wanted, _, _ in unmet_conditions(one.key, [offer_of(tables, session_id)]):

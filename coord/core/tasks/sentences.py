@@ -13,13 +13,15 @@ from coord.core.tasks.refusals import ALONE, COST_OF_LIMIT, REDRIVES
 def _task_not_found(values: Values) -> str:
     task_id = values["task_id"]
     if "forgotten" not in values:
-        return f"task {task_id!a} is not known: it never existed, or its retention is over"
+        return (
+            f"task {task_id!a} was not found: it never existed, or its retention period has expired"
+        )
     how = (
-        f"the policy of queue {values['queue']!a} had it forgotten early"
+        f"the retention policy of queue {values['queue']!a} purged it early"
         if values["forgotten"] == "early"
-        else "its retention is over"
+        else "its retention period has expired"
     )
-    return f"task {task_id} completed, and {how}; its idempotency key is still known"
+    return f"task {task_id} completed, and {how}; only its idempotency key is still stored"
 
 
 def _task_not_claimed(values: Values) -> str:
@@ -28,42 +30,50 @@ def _task_not_claimed(values: Values) -> str:
 
 
 def _task_finished(values: Values) -> str:
-    return f"task {values['task_id']} is {values['state']} already"
+    return f"task {values['task_id']} is already {values['state']}"
 
 
 def _task_not_finished(values: Values) -> str:
     task_id, state = values["task_id"], values["state"]
-    return f"task {task_id} is {state}; only a dead or cancelled one is retried"
+    return f"task {task_id} is {state}; only a dead or cancelled task can be retried"
 
 
 def _queue_not_found(values: Values) -> str:
-    return f"queue {values['queue']!a} is not known: its first submit makes it"
+    return (
+        f"queue {values['queue']!a} does not exist: a queue is created when its first task is "
+        "submitted"
+    )
 
 
 def _queue_not_empty(values: Values) -> str:
     return (
-        f"queue {values['queue']!a} has {values['unfinished']} unfinished tasks: let them end, or "
-        "delete it with force, which cancels them"
+        f"queue {values['queue']!a} has {values['unfinished']} unfinished tasks: wait for them to "
+        "finish, or force the deletion to cancel them"
     )
 
 
 def _queue_being_deleted(values: Values) -> str:
-    return f"queue {values['queue']!a} is being deleted: repeat the delete until it is done"
+    return (
+        f"queue {values['queue']!a} is being deleted: repeat the delete request until it finishes"
+    )
 
 
 def _queue_being_redriven(values: Values) -> str:
-    return f"queue {values['queue']!a} is still being redriven: ask again when that is done"
+    return f"queue {values['queue']!a} is still being redriven: retry when that has finished"
 
 
 def _beyond_limit(values: Values) -> str:
-    return f"limit {values['name']!a} never has room for {values['cost']}: raise it, or take less"
+    return (
+        f"a cost of {values['cost']} exceeds the capacity of limit {values['name']!a}: raise the "
+        "limit or lower the cost"
+    )
 
 
 def _quota_exceeded(values: Values) -> str:
     used, limit, what = values["used"], values["limit"], values["quota"]
     return (
-        f"queue {values['queue']!a} has {used} of {limit} {what} that its quota allows; nothing "
-        "was submitted: let its tasks be worked off, or raise the quota"
+        f"queue {values['queue']!a} would exceed its quota ({used} of {limit} {what} used), so "
+        "nothing was submitted: wait for its tasks to finish, or raise the quota"
     )
 
 
@@ -72,29 +82,29 @@ def _namespace_quota_exceeded(values: Values) -> str:
     name = values["namespace"]
     whose = f"namespace {name!a}" if name else "the default namespace"
     return (
-        f"{whose} has {used} of {limit} {what} "
-        "that its quota allows; nothing was submitted: let its tasks be worked off, or have an "
-        "operator raise the quota"
+        f"{whose} would exceed its quota ({used} of {limit} {what} used), so nothing was "
+        "submitted: wait for its tasks to finish, or ask an operator to raise the quota"
     )
 
 
 def _idempotency_conflict(values: Values) -> str:
     if "known" in values:
         return (
-            f"{values['known']} of {values['size']} tasks of this gang are known by their "
-            "idempotency keys; nothing was submitted: a gang is known as a whole, or new"
+            f"{values['known']} of the {values['size']} tasks in this gang have idempotency keys "
+            "that already exist, so nothing was submitted: the keys of a gang must be all new or "
+            "all duplicates"
         )
     task_id, place = values["task_id"], values["field"].removesuffix(".idempotency_key")
-    whose = f"task {task_id}" if task_id else "another task of this request"
+    whose = f"task {task_id}" if task_id else "another task in this request"
     return (
-        f"{place}: idempotency key {values['key']!a} is that of {whose}, which has other content; "
-        "nothing was submitted"
+        f"{place}: idempotency key {values['key']!a} is already used by {whose}, which has "
+        "different content; nothing was submitted"
     )
 
 
 def _not_in_workflow(values: Values) -> str:
     task_id = values["task_id"]
-    return f"task {task_id} belongs to no workflow, so it has nothing to commit but its result"
+    return f"task {task_id} is not part of a workflow, so it can only commit a result"
 
 
 SENTENCES: Final[Mapping[Case, Sentence]] = {

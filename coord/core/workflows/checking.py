@@ -89,7 +89,7 @@ def check_definition(one: Definition) -> Rejected | None:
         or None
     )
     if refused is None and one.output and one.output not in {node.name for node in one.nodes}:
-        return invalid("output", f"output is {one.output!a}, and there is no such node")
+        return invalid("output", f"output refers to node {one.output!a}, which does not exist")
     return refused
 
 
@@ -100,7 +100,7 @@ def check_nodes(field: str, nodes: tuple[Node, ...]) -> Rejected | None:
     for position, node in enumerate(nodes):
         at = f"{field}[{position}]"
         if node.name in known:
-            return invalid(f"{at}.name", f"{at}.name: two nodes have the name {node.name!a}")
+            return invalid(f"{at}.name", f"{at}.name: duplicate node name {node.name!a}")
         refused = _check_node(at, node, known)
         if refused is not None:
             return refused
@@ -113,7 +113,7 @@ def check_nodes(field: str, nodes: tuple[Node, ...]) -> Rejected | None:
 
 def _check_node(at: str, node: Node, known: _Known) -> Rejected | None:
     if _SLASH in node.name:
-        return invalid(f"{at}.name", f"{at}.name: the name of a node has no slash")
+        return invalid(f"{at}.name", f"{at}.name: a node name must not contain a slash")
     if node.computed:
         refused = check_computed(f"{at}.computed", node, known)
         if refused is not None:
@@ -136,14 +136,14 @@ def _check_node(at: str, node: Node, known: _Known) -> Rejected | None:
 
 
 def _not_before(at: str, name: str, node: Node) -> Rejected:
-    return invalid(at, f"{at}: {name!a} is no node that stands before {node.name!a}")
+    return invalid(at, f"{at}: {name!a} must be a node that is defined before {node.name!a}")
 
 
 def _check_arguments(at: str, node: Node, known: _Known) -> Rejected | None:
     if len(node.input) > _MAX_ARGUMENTS:
         return too_large(at, len(node.input), _MAX_ARGUMENTS, "items")
     if node.args is not None:
-        return invalid(at, f"{at}: args is the whole input already")
+        return invalid(at, f"{at}: args already defines the whole input")
     for one in node.input:
         refused = validate_name(f"{at}.name", one.name, empty_allowed=True)
         if refused is not None:
@@ -155,13 +155,13 @@ def _check_arguments(at: str, node: Node, known: _Known) -> Rejected | None:
             if refused is not None:
                 return refused
         if one.kind == ArgumentKind.ITEM and node.map is None:
-            return invalid(at, f"{at}: only a map has an item")
+            return invalid(at, f"{at}: item can only be used in a map")
         if (
             one.kind == ArgumentKind.ITEM
             and node.map
             and int(one.of or 0) >= len(lists_of(node.map))
         ):
-            return invalid(at, f"{at}: the map has no list with the index {one.of}")
+            return invalid(at, f"{at}: the map has no list at index {one.of}")
     return check_bytes(at, b"".join([one.value for one in node.input]), LIMITS.max_payload_bytes)
 
 
@@ -170,12 +170,14 @@ def _check_edges(at: str, node: Node, known: _Known) -> Rejected | None:
         if name not in known:
             return _not_before(f"{at}.after", name, node)
         if on not in _EDGES:
-            return invalid(f"{at}.after", f"{at}.after: {on} is no kind of edge")
+            return invalid(f"{at}.after", f"{at}.after: {on} is not a valid edge type")
     if not 0 <= node.join <= len(node.after):
-        why = f"{node.join} edges must hold, and there are {len(node.after)}"
+        why = f"the join needs {node.join} edges, but the node has only {len(node.after)}"
         return invalid(f"{at}.join", f"{at}.join: {why}")
     if _most_held(node) < needed_of(node):
-        why = f"{needed_of(node)} edges must hold, and so many never do together"
+        why = (
+            f"the join needs {needed_of(node)} edges, but that many can never be satisfied together"
+        )
         return invalid(f"{at}.join", f"{at}.join: {why}")
     return None
 
@@ -212,14 +214,14 @@ def _check_work(at: str, does: Work) -> Rejected | None:
 def _check_task(at: str, spec: TaskSpec) -> Rejected | None:
     for name in ("payload", "idempotency_key"):
         if getattr(spec, name):
-            why = f"{at}.{name}: a task of a workflow has none: its node says what it works on"
+            why = f"{at}.{name} cannot be set on a workflow task: the node provides it"
             return invalid(f"{at}.{name}", why)
     return check_spec(spec)
 
 
 def _check_timeout(at: str, timeout_ms: int, on_timeout: int) -> Rejected | None:
     if on_timeout not in _TIMEOUTS:
-        return invalid(f"{at}.on_timeout", f"{at}.on_timeout: {on_timeout} is not known")
+        return invalid(f"{at}.on_timeout", f"{at}.on_timeout: unknown value {on_timeout}")
     return check_duration(f"{at}.timeout_ms", timeout_ms)
 
 
@@ -228,7 +230,7 @@ def _check_approval(at: str, one: Approval) -> Rejected | None:
         return too_large(f"{at}.roles", len(one.roles), LIMITS.max_bindings_per_user, "items")
     if one.on_timeout == OnTimeout.GO_ON:
         return invalid(
-            f"{at}.on_timeout", f"{at}.on_timeout: only waits may go on without an answer"
+            f"{at}.on_timeout", f"{at}.on_timeout: only a wait can continue after a timeout"
         )
     for role in one.roles:
         refused = validate_name(f"{at}.roles", role)
@@ -244,12 +246,14 @@ def _check_approval(at: str, one: Approval) -> Rejected | None:
 
 def _check_wait(at: str, one: Wait) -> Rejected | None:
     if not one.signals and not one.timeout_ms:
-        return invalid(f"{at}.signals", f"{at}: a wait needs the name of a signal, or a time")
+        return invalid(f"{at}.signals", f"{at}: a wait needs a signal name or a time")
     if len(one.signals) > LIMITS.max_waited_signals or len(set(one.signals)) < len(one.signals):
-        why = f"at most {LIMITS.max_waited_signals} signals, each once"
+        why = f"at most {LIMITS.max_waited_signals} signals are allowed, without duplicates"
         return invalid(f"{at}.signals", f"{at}.signals: {why}")
     if one.on_timeout in {OnTimeout.APPROVE, OnTimeout.REJECT}:
-        return invalid(f"{at}.on_timeout", f"{at}.on_timeout: only approvals have a default answer")
+        return invalid(
+            f"{at}.on_timeout", f"{at}.on_timeout: only an approval can have a default answer"
+        )
     for name in one.signals:
         refused = validate_name(f"{at}.signals", name)
         if refused is not None:
@@ -259,11 +263,13 @@ def _check_wait(at: str, one: Wait) -> Rejected | None:
 
 def _check_map(at: str, over: MapOver, node: Node, known: _Known) -> Rejected | None:
     if not isinstance(node.does, TaskSpec | Child):
-        return invalid(at, f"{at}: only tasks and workflows are done once for each item")
+        return invalid(at, f"{at}: only a task or a workflow can be mapped over items")
     if over.batch > 1 and not isinstance(node.does, TaskSpec):
-        return invalid(f"{at}.batch", f"{at}.batch: a workflow takes one item")
+        return invalid(f"{at}.batch", f"{at}.batch: a child workflow takes one item at a time")
     if node.loop is not None or node.args is not None:
-        return invalid(at, f"{at}: a map has neither a loop nor args: each task gets its item")
+        return invalid(
+            at, f"{at}: a map cannot have a loop or args, because each task receives its item"
+        )
     if len(over.lists) > _MAX_LISTS:
         return too_large(f"{at}.lists", len(over.lists), _MAX_LISTS, "items")
     if over.over and over.lists:
@@ -281,7 +287,7 @@ def _check_map(at: str, over: MapOver, node: Node, known: _Known) -> Rejected | 
 
 def _check_list(at: str, one: MapList, node: Node, known: _Known) -> Rejected | None:
     if one.field and one.kind not in {ListKind.RESULT, ListKind.INPUT}:
-        return invalid(at, f"{at}: only the result of a node has a field")
+        return invalid(at, f"{at}: field can only be used with the result of a node")
     if one.kind not in {ListKind.VALUE, ListKind.INPUT} and one.of not in known:
         return _not_before(at, one.of, node)
     if one.kind == ListKind.FLATTENED and known[one.of].map is None:
@@ -298,7 +304,7 @@ def _check_list(at: str, one: MapList, node: Node, known: _Known) -> Rejected | 
 
 def _check_loop(at: str, loop: Loop, node: Node, known: _Known) -> Rejected | None:
     if not isinstance(node.does, TaskSpec | Child):
-        return invalid(at, f"{at}: only tasks and workflows are repeated")
+        return invalid(at, f"{at}: only a task or a workflow can be repeated in a loop")
     return check_range(f"{at}.max_iterations", loop.max_iterations, 1, _MAX_ITERATIONS) or (
         _check_condition(f"{at}.until", loop.until, node, known, itself=True)
     )
@@ -319,7 +325,7 @@ def _check_condition(
         if not is_own and fact.node not in known:
             return _not_before(at, fact.node, node)
         if fact.comparison not in _COMPARISONS:
-            return invalid(at, f"{at}: {fact.comparison} is no comparison")
+            return invalid(at, f"{at}: {fact.comparison} is not a valid comparison")
         refused = validate_name(f"{at}.name", fact.name) or _check_value(at, fact.value)
         if refused is not None:
             return refused
@@ -346,7 +352,7 @@ def check_attributes(field: str, attributes: tuple[tuple[str, FactValue], ...]) 
     """Return why attributes are refused, or None. Unlike facts, they cannot be floats."""
     for name, value in attributes:
         if isinstance(value, float):
-            why = "an attribute is text, an integer or a flag, not a float"
+            why = "an attribute must be a string, an integer or a boolean, not a float"
             return invalid(field, f"{field}[{name!a}]: {why}")
     return check_facts(field, attributes)
 
@@ -413,7 +419,7 @@ def _check_signals(commit: Commit) -> Rejected | None:
 def check_signal(at: str, name: str, value: bytes, signal_id: str) -> Rejected | None:
     """Return why a signal to a workflow is refused, or None."""
     if not signal_id:
-        return invalid(f"{at}id", f"{at}id must not be empty: it tells a repeat from a new signal")
+        return invalid(f"{at}id", f"{at}id must not be empty: it is used to deduplicate signals")
     return (
         validate_name(f"{at}name", name)
         or check_utf8_size(f"{at}id", signal_id, LIMITS.max_journal_key_bytes)
@@ -426,7 +432,7 @@ def _check_releases(commit: Commit) -> Rejected | None:
     if len(names) > LIMITS.max_commit_releases:
         return too_large("commit.releases", len(names), LIMITS.max_commit_releases, "items")
     if len(set(names)) < len(names):
-        return invalid("commit.releases", "commit.releases names a lock twice")
+        return invalid("commit.releases", "commit.releases contains a duplicate lock")
     for name in names:
         refused = validate_name("commit.releases.name", name)
         if refused is not None:

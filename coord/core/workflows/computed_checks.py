@@ -54,12 +54,14 @@ def check_computed(at: str, node: Node, known: Container[str]) -> Rejected | Non
         if not _has_option(node, one.name):
             return invalid(at, f"{at}: node {node.name!a} has no option {one.name!a} to compute")
         if one.kind in _OF_NODES and one.of not in known:
-            return invalid(at, f"{at}: {one.of!a} is not a node before {node.name!a}")
+            return invalid(
+                at, f"{at}: {one.of!a} must be a node that is defined before {node.name!a}"
+            )
         if one.kind == ArgumentKind.ITEM and not undoes and (not node.map or node.map.batch > 1):
-            return invalid(at, f"{at}: {one.name!a} needs a map with one item for each task")
+            return invalid(at, f"{at}: {one.name!a} requires a map with one item per task")
         lists = len(node.map.lists) if node.map and not undoes else 0
         if one.kind == ArgumentKind.ITEM and one.of and int(one.of) >= lists:
-            return invalid(at, f"{at}: there is no list with the index {one.of}")
+            return invalid(at, f"{at}: there is no list at index {one.of}")
     return refused
 
 
@@ -76,7 +78,10 @@ def check_keys(keys: Keys) -> Rejected | None:
     for one in keys.computed:
         is_known = one.kind in {ArgumentKind.INPUT, ArgumentKind.VALUE}
         if one.name not in {CONCURRENCY, FAIRNESS} or not is_known:
-            why = f"a workflow takes {CONCURRENCY} and {FAIRNESS} from its input or from a value"
+            why = (
+                f"a workflow can only take {CONCURRENCY} and {FAIRNESS} from its input or from a "
+                "literal value"
+            )
             return invalid("keys", f"keys: {why}")
     key = "key" if any(one.name == CONCURRENCY for one in keys.computed) else ""
     needs = Needs(None, key, keys.limit or int(bool(key)), "", keys.strategy)

@@ -115,8 +115,8 @@ def _in_words(doubt: Doubt) -> str:
     if doubt.found is not None:
         found, wanted = [ascii(one)[:_MAX_SHOWN] for one in (doubt.found, doubt.comparison.value)]
         return (
-            f"its condition compares the fact {doubt.fact} with {wanted}, but the fact is {found},"
-            " which has another type"
+            f"its condition compares the fact {doubt.fact} with {wanted}, but the fact is {found}, "
+            "which has a different type"
         )
     known = ", ".join([name for name, _ in doubt.source.facts]) or "none"
     return (

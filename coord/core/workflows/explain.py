@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
+from coord.core.base.phrases import counted
 from coord.core.base.refusal import Rejected
 from coord.core.state import State
 from coord.core.tasks.commands import TaskSpec, TaskState
@@ -40,6 +41,12 @@ MAX_EXPLAINED: Final = 100
 
 _MAX_QUESTION: Final = 200  # characters that are shown
 _PAUSED: Final = "its workflow is paused"
+_STATUS: Final = {
+    "completed": "has completed",
+    "failed": "has failed",
+    "cancelled": "was cancelled",
+    "timed_out": "has timed out",
+}
 _UNDONE_BY_PARENT: Final[dict[int, str]] = {
     Undo.RUNNING: "its parent is compensating it",
     Undo.DONE: "its parent has compensated it",
@@ -103,7 +110,8 @@ def _doubts(state: State, workflow: Workflow) -> Iterator[NodeReason]:
 
 def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str:
     name, shown = ascii(workflow.name[1]), workflow.state.name.lower()
-    text = f"Workflow {name} is {shown}: {workflow.ended} of {in_all} nodes have ended"
+    status = _STATUS.get(shown, f"is {shown}")
+    text = f"Workflow {name} {status}: {workflow.ended} of {in_all} nodes have finished"
     why = whole_reason(state, flow_tables(state), workflow, workflow.why)
     why = why or no_result_reason(state, flow_tables(state), workflow)
     if why:
@@ -113,7 +121,7 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
     if turn := turn_text(flow_tables(state), workflow):
         text += f"; {turn}"
     if waiting > MAX_EXPLAINED:
-        text += f"; {MAX_EXPLAINED} of {waiting} others are explained"
+        text += f"; showing {MAX_EXPLAINED} of the {waiting} unfinished nodes"
     advice = _advice(state, workflow)
     return f"{text}. {advice}." if advice else f"{text}."
 
@@ -164,13 +172,16 @@ def _why(
             for child in graph.children.get(place, ())
             if not _has_ended(state, workflow, child)
         ]
-        return ("it waits for the nodes that its task has added", tuple(added))
+        return ("it is waiting for the nodes that its task added", tuple(added))
     if isinstance(does, Approval):
         how = f"coord workflow decide {workflow.name[1]} {graph.nodes[place].name}"
-        return f"{_why_undecided(does, node)}; answer with {how} --approve or --reject", ()
+        return f"{_why_undecided(does, node)}; decide with {how} --approve or --reject", ()
     if isinstance(does, Wait):
         names = " or ".join([ascii(name) for name in does.signals])
-        return (f"it waits for the signal {names}" if names else "it waits for its time", ())
+        return (
+            f"it is waiting for the signal {names}" if names else "it is waiting for its timer",
+            (),
+        )
     if isinstance(does, Child):
         return _why_child(state, workflow, node), ()
     serials = [node.task] if node.tasks is None else node.tasks[-MAX_EXPLAINED:]
@@ -188,7 +199,7 @@ def _why_child_undone(state: State, workflow: Workflow, place: int) -> str:
     if not serials:
         return "its compensation is about to finish"
     child = flow_tables(state).workflows[serials[-1]]
-    return f"it waits for the compensation of the workflow {child.name[1]!a}"
+    return f"it is waiting for workflow {child.name[1]!a} to be compensated"
 
 
 def _why_handlers(
@@ -200,13 +211,16 @@ def _why_handlers(
         said: _Said | None = None
         if run.state == NodeState.BLOCKED:
             earlier = tuple([one.name for one in workflow.handlers[:at] if one.state in NOT_ENDED])
-            said = ("it comes after others" if earlier else "it is about to start", earlier)
+            said = (
+                "it is waiting for upstream nodes" if earlier else "it is about to start",
+                earlier,
+            )
         elif run.state == NodeState.OPEN:
             spec = handler_spec(tables, workflow, run)
             said = _why_task(state, workflow, [run.task], spec, now_ms, caller)
         elif run.state != NodeState.DONE:
             why = whole_reason(state, tables, workflow, run.why)
-            how = f"; run it again with coord task retry {task_id_of(run.task)}"
+            how = f"; retry it with coord task retry {task_id_of(run.task)}"
             said = (why + how if run.task in state.tasks else why, ())
         if said is not None:
             found.append(NodeReason(run.name, NodeState(run.state), *said))
@@ -229,22 +243,22 @@ def _has_ended(state: State, workflow: Workflow, place: int) -> bool:
 
 def _why_blocked(state: State, workflow: Workflow, place: int, node: FlowNode) -> _Said:
     if workflow.state not in GOES_ON:
-        return ("its workflow is being stopped, so it does not open", ())
+        return ("its workflow is stopping, so it will not start", ())
     graph = flow_tables(state).graph(workflow)
     spec = graph.nodes[place]
     if node.held >= needed_of(spec):
         if workflow.state is WorkflowState.PAUSED or is_queued(workflow):
-            return (_why_not_yet(workflow, "its workflow waits for its concurrency key"), ())
+            return (_why_not_yet(workflow, "its workflow is waiting for its concurrency key"), ())
         needs = unended_needs(flow_tables(state), workflow, place)
         if needs:
-            return ("it works on what others have not done yet", _names(graph, needs))
-        return ("it is about to open", ())
+            return ("it needs the output of nodes that have not finished", _names(graph, needs))
+        return ("it is about to start", ())
     names = dict.fromkeys([edge.node for edge in spec.after])
     left = [name for name in names if not _has_ended(state, workflow, graph.places[name])]
     if needed_of(spec) == len(spec.after):
-        return ("it comes after others", tuple(left))
+        return ("it is waiting for upstream nodes", tuple(left))
     missing = needed_of(spec) - node.held
-    return (f"it waits for {missing} more of the nodes before it", tuple(left))
+    return (f"it is waiting for {missing} more of its upstream nodes", tuple(left))
 
 
 def _names(graph: Graph, places: Iterable[int]) -> tuple[str, ...]:
@@ -253,9 +267,9 @@ def _names(graph: Graph, places: Iterable[int]) -> tuple[str, ...]:
 
 def _why_undecided(does: Approval, node: FlowNode) -> str:
     missing = (does.quorum or 1) - len(node.decisions)
-    who = f" by the role {' or '.join(does.roles)}" if does.roles else ""
+    who = f" from role {' or '.join(does.roles)}" if does.roles else ""
     asked = does.question.partition("\n")[0][:_MAX_QUESTION]
-    text = f"{missing} more must approve{who}"
+    text = f"it needs {counted(missing, 'more approval')}{who}"
     return f'"{asked}": {text}' if asked else text
 
 
@@ -266,12 +280,12 @@ def _why_child(state: State, workflow: Workflow, node: FlowNode) -> str:
         if (child := flow_tables(state).workflows.get(serial)) and child.state not in TERMINAL
     ]
     if len(units) > 1:
-        return f"it waits for {len(units)} workflows, such as {units[0].name[1]!a}"
+        return f"it is waiting for {len(units)} workflows, including {units[0].name[1]!a}"
     child = units[0] if units else None
     if child is None:
-        return _why_not_yet(workflow, "its workflow is about to begin")
+        return _why_not_yet(workflow, "its workflow is about to start")
     shown = "queued for its concurrency key" if is_queued(child) else child.state.name.lower()
-    return f"it waits for the workflow {child.name[1]!a}, which is {shown}"
+    return f"it is waiting for workflow {child.name[1]!a}, which is {shown}"
 
 
 def _why_not_yet(workflow: Workflow, otherwise: str) -> str:
@@ -290,7 +304,7 @@ def _why_task(
     tasks = [task for serial in serials if (task := state.tasks.get(serial)) is not None]
     waiting = [task for task in tasks if not task.finished]
     if not waiting:
-        said = f"its next task for queue {does.queue!a} is about to be made"
+        said = f"its next task for queue {does.queue!a} is about to be created"
         return (_why_not_yet(workflow, said), ())
     if any(task.state is TaskState.CLAIMED for task in waiting):
         return None

@@ -6,7 +6,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
-from coord.core.tasks.causes import error_text
+from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.commands import TaskState
 from coord.core.tasks.commits import Commit
 from coord.core.tasks.flows import Halt, TaskPlace
@@ -130,7 +130,7 @@ class Hooks:
         if ctx.level < RESUME_LEVEL:
             return
         workflow = self._tables.workflows.edit(task.flow.workflow)
-        error = error_text(task).partition("\n")[0][:_MAX_ERROR]
+        error = stored_error_text(task).partition("\n")[0][:_MAX_ERROR]
         detail = f"attempt {task.attempt} of {task.task_id}: {error}".removesuffix(": ")
         worker = "" if task.lease is None else task.lease.worker
         kind = EventKind.RETRYING

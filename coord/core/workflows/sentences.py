@@ -22,14 +22,16 @@ from coord.core.workflows.refusals import (
 )
 
 _WANTED: Final = {
-    "open": "only one that has not ended is skipped or completed",
-    "asks": "there is nothing to retry; while a workflow runs, only a dead task with"
-    " on_exhausted: ask is retried",
-    "handled": "the new definition needs a node that comes after this failure",
-    "tasks": "its dead tasks went with their queue; skip or complete it",
-    "approval": "only an open approval takes decisions",
-    "upgrade": "an upgrade changes only nodes that have not opened",
-    "ending": "a handler runs again only for the latest ending of its workflow",
+    "open": "only an unfinished node can be skipped or completed",
+    "asks": (
+        "there is nothing to retry; while a workflow is running, only a dead task with "
+        "on_exhausted: ask can be retried"
+    ),
+    "handled": "the new definition needs a node that handles this failure",
+    "tasks": "its dead tasks were deleted with their queue; skip or complete it",
+    "approval": "only an open approval accepts decisions",
+    "upgrade": "an upgrade can only change nodes that have not started",
+    "ending": "a handler can only be retried for the most recent ending of its workflow",
 }
 _OBSTACLES: Final = {
     Obstacle.FINAL: "it is {state}",
@@ -38,7 +40,7 @@ _OBSTACLES: Final = {
     Obstacle.HANDLED: "workflow {0!a} has already continued without it",
     Obstacle.PURGED: "a task or child workflow of node {0!a} was purged",
     Obstacle.CUT: "the nodes that the task of {0!a} added while it was stopping were dropped",
-    Obstacle.LOOP: "loop {0!a} has used up its max_iterations",
+    Obstacle.LOOP: "loop {0!a} has reached its max_iterations",
     Obstacle.GUARD: "a guard would stop node {0!a} again",
     Obstacle.OPTION: "its data has no valid value for a key, label or delay of node {0!a}",
     Obstacle.LISTS: "map {0!a} would get the same unusable lists again",
@@ -61,39 +63,48 @@ _FORKS: Final = {
     " node again, or start a new workflow",
 }
 _COMMITS: Final = {
-    "part": "this task is a part of its node (of a map, or a compensation), so it commits no {}",
-    "name": "the names of these nodes are too long together with that of the node that adds them",
-    "limits": "with the budgets of the task that adds them, these nodes have too many limits",
-    "handler": "this task is a handler of a workflow that has ended, so it commits no {}",
+    "part": "this task is a map item or a compensation, so it cannot commit {}",
+    "name": (
+        "the names of these nodes are too long once prefixed with the name of the node that adds "
+        "them"
+    ),
+    "limits": (
+        "these nodes have too many limits, counting the budgets inherited from the task that adds "
+        "them"
+    ),
+    "handler": "this task is an exit handler of a finished workflow, so it cannot commit {}",
     "cleanup": "maps that finish all items and loops over workflows need feature level 8",
 }
 
 
 def _workflow_not_found(values: Values) -> str:
     name = values["workflow"]
-    return f"workflow {name!a} is not known: it never existed, or its retention is over"
+    return f"workflow {name!a} was not found: it never existed, or its retention period has expired"
 
 
 def _definition_not_found(values: Values) -> str:
     name = values["definition"]
-    return f"no definition has the name or the digest {name!a}: start its file, or store it first"
+    return (
+        f"no definition has the name or digest {name!a}: start the workflow from its file, or "
+        "store the definition first"
+    )
 
 
 def _node_not_found(values: Values) -> str:
     name, node = values["workflow"], values["node"]
     if node in {"on_failure", "on_exit"}:
         return (
-            f"workflow {name!a} has no node {node!a}: a handler is not a node, so run its task"
-            " again with `coord task retry`"
+            f"workflow {name!a} has no node {node!a}: a handler is not a node, so retry its task "
+            "with `coord task retry`"
         )
-    return f"workflow {name!a} has no node {node!a}: 'coord workflow get' lists those that it has"
+    return f"workflow {name!a} has no node {node!a}: list its nodes with `coord workflow get`"
 
 
 def _workflow_ended(values: Values) -> str:
     name, state = values["workflow"], values["state"]
     text = f"workflow {name!a} is {state}, so it no longer accepts this request"
     if state in {"failed", "timed_out"}:
-        return f"{text}; {command('explain', name)} shows how to continue it"
+        return f"{text}; {command('explain', name)} shows how to resume it"
     return text
 
 
@@ -113,7 +124,7 @@ def not_resumable_text(values: Values) -> str:
     name, obstacle, subject = values["workflow"], values["obstacle"], values["subject"]
     fork = command("fork", name, values["fork"])
     if obstacle == Obstacle.STOPPING:
-        return f"workflow {name!a} is still stopping its tasks: try again when it has ended"
+        return f"workflow {name!a} is still stopping its tasks: try again when it has stopped"
     if obstacle == Obstacle.HANDLERS:
         return (
             f"workflow {name!a} can be resumed once the handlers of {subject!a} have finished or"
@@ -147,8 +158,11 @@ def _node_not_open(values: Values) -> str:
 def _busy(values: Values) -> str:
     name, node = values["workflow"], values["node"]
     if not node:
-        return f"the cluster still evaluates many workflows, perhaps {name!a} as well: try again"
-    return f"workflow {name!a} is just going on from node {node!a}: try again"
+        return (
+            f"the cluster is still evaluating many workflows, possibly including {name!a}: try "
+            "again"
+        )
+    return f"workflow {name!a} is still advancing from node {node!a}: try again"
 
 
 def _too_early(values: Values) -> str:
@@ -161,16 +175,18 @@ def _too_early(values: Values) -> str:
 
 def _already_decided(values: Values) -> str:
     user, node = values["user"], values["node"]
-    return f"user {user!a} has decided otherwise about {node!a} before, and that decision counts"
+    return (
+        f"user {user!a} has already made a different decision on {node!a}, which cannot be changed"
+    )
 
 
 def _others_decide(values: Values) -> str:
     user, node, roles = values["user"], values["node"], values["roles"]
     if roles:
-        return f"user {user!a} may not decide about {node!a}: that takes the role {roles}"
+        return f"user {user!a} may not decide on {node!a}: that requires the role {roles}"
     return (
-        f"user {user!a} has started workflow {values['workflow']!a}, so somebody else has to decide"
-        f" about {node!a} (starter_may_decide allows it)"
+        f"user {user!a} started workflow {values['workflow']!a}, so another user must decide on "
+        f"{node!a} (set starter_may_decide to allow this)"
     )
 
 
@@ -186,20 +202,20 @@ def _conflict(values: Values) -> str:
     name, field = values["workflow"], values["field"]
     these = f"these {field}" if field.endswith("s") else f"this {field}"
     return (
-        f"workflow {name!a} exists, and was not started with {these}: choose another id to start"
-        " another one"
+        f"workflow {name!a} already exists and was not started with {these}: use a different id to "
+        "start a new one"
     )
 
 
 def _renamed(values: Values) -> str:
     return (
-        f"workflow {values['workflow']!a} has a definition with the name {values['name']!a}: an"
-        " upgrade or a fork keeps that name"
+        f"the definition of workflow {values['workflow']!a} is named {values['name']!a}: an "
+        "upgrade or a fork must keep that name"
     )
 
 
 def _bad_commit(values: Values) -> str:
-    return f"commit refused, and the task is still held: {_COMMITS[values['why']]}".format(
+    return f"commit rejected (the worker still holds the task): {_COMMITS[values['why']]}".format(
         values["field"]
     )
 
@@ -215,7 +231,7 @@ def _bad_option(values: Values) -> str:
 
 def _guard_met(values: Values) -> str:
     guard, limit = values["guard"], values["limit"]
-    return f"the guard {guard} of the definition allows {limit}; nothing was done"
+    return f"the definition's {guard} guard allows at most {limit}; nothing was changed"
 
 
 SENTENCES: Final[Mapping[Case, Sentence]] = {

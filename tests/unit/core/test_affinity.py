@@ -137,8 +137,8 @@ def test_a_worker_says_that_others_have_the_keys() -> None:
     found = [explain_worker(world.machine.state, worker) for worker in workers]
     said = {one.summary for one in found if isinstance(one, WorkerExplanation)}
     assert said == {
-        "Worker w1: it can take 1 of 1 ready tasks now.",
-        "Worker w2: it can take none of 1 ready tasks: other workers have their affinity keys.",
+        "Worker w1: it can claim 1 of 1 ready tasks now.",
+        "Worker w2: it can claim 0 of 1 ready tasks: other workers own their affinity keys.",
     }
 
 

@@ -32,7 +32,7 @@ def test_a_label_that_no_worker_has_is_named() -> None:
     world.worker(resources={"gpu": 2})
     held, said = why(world, needs({"zone": "eu"}))
     assert held == [("placement", "zone")]
-    assert said == "no worker of queue 'q' has label zone=eu; 2 workers are connected."
+    assert said == "no worker for queue 'q' has label zone=eu; 2 workers are connected."
 
 
 def test_a_resource_is_too_small_or_taken() -> None:
@@ -53,7 +53,7 @@ def test_each_part_is_there_but_not_at_one_worker() -> None:
     world.worker(resources={"gpu": 1})
     held, said = why(world, needs({"zone": "eu"}, {"gpu": 1}))
     assert held == [("placement", "q")]
-    assert "has all at once that the task needs" in said
+    assert "meets all of the task's requirements" in said
 
 
 def test_a_full_limit_is_named_with_those_who_hold_it() -> None:
@@ -74,10 +74,10 @@ def test_a_limit_that_is_too_small_for_ever_is_said_to_be_so() -> None:
     world.apply(SetLimit("api", slots=2))
     world.apply(SetLimit("usd", budget=5))
     assert (
-        "takes 3 slots of limit 'api', which never has so many"
+        "needs 3 slots from limit 'api', which exceeds the limit's capacity"
         in why(world, needs(limits={"api": 3}))[1]
     )
-    assert "takes 6 units of budget of limit 'usd'" in why(world, needs(limits={"usd": 6}))[1]
+    assert "needs 6 units of budget from limit 'usd'" in why(world, needs(limits={"usd": 6}))[1]
 
 
 def test_rates_and_pauses_say_when_they_end() -> None:
@@ -88,12 +88,12 @@ def test_rates_and_pauses_say_when_they_end() -> None:
     assert world.claim(worker, 2) == waiting[:1]
     world.now_ms += 300
     (blocker,) = explained(world, waiting[1]).blocked_by
-    assert (blocker.kind, blocker.unblocks_when) == ("rate", "700 ms have passed")
+    assert (blocker.kind, blocker.unblocks_when) == ("rate", "the rate limit refills in 700 ms")
     assert blocker.since_ms == 1_000
     world.apply(PauseLimit("r", 2_000))
     paused, rate = explained(world, waiting[1]).blocked_by
     assert (paused.kind, rate.kind) == ("pause", "rate")
-    assert paused.unblocks_when == "it is resumed, or 2000 ms have passed"
+    assert paused.unblocks_when == "it is resumed, or the pause ends in 2 s"
 
 
 def test_a_concurrency_key_names_the_tasks_that_have_it() -> None:
@@ -103,13 +103,13 @@ def test_a_concurrency_key_names_the_tasks_that_have_it() -> None:
     assert world.claim(worker) == [first]
     held, said = why(world, needs(key="user"))
     assert held == [("concurrency", "user")]
-    assert said == f"concurrency key 'user' lets 1 run at a time, now {first}."
+    assert said == f"concurrency key 'user' allows 1 task at a time (running: {first})."
 
 
 def test_a_free_task_waits_for_its_turn_or_for_a_slot() -> None:
     world = SchedulingWorld()
     worker = world.worker(slots=1)
-    assert why(world) == ([], "it is the next one its queue hands out.")
+    assert why(world) == ([], "it is next in its queue.")
     assert why(world)[0] == [("order", "q")]
     assert len(world.claim(worker)) == 1
     (waiting,) = [one.task_id for one in world.machine.state.tasks.values() if not one.lease]
@@ -139,7 +139,7 @@ def test_a_worker_is_told_why_it_gets_nothing() -> None:
     assert explained_worker(world, worker).summary == "Worker w1: its queues have no ready tasks."
     world.submit(needs({"zone": "eu"}), type="x")
     found = explained_worker(world, worker)
-    assert found.summary.endswith("none of 1 ready tasks: it does not have label zone=eu.")
+    assert found.summary.endswith("0 of 1 ready tasks: it does not have label zone=eu.")
     world.submit(type="y")
     (queue,) = explained_worker(world, worker).queues
     assert (queue.ready, queue.takeable) == (2, 0)
@@ -149,10 +149,10 @@ def test_a_worker_is_told_why_it_gets_nothing() -> None:
     ]
     world.apply(SetWorker(types=("y",)), worker)
     assert (
-        explained_worker(world, worker).summary == "Worker w1: it can take 1 of 2 ready tasks now."
+        explained_worker(world, worker).summary == "Worker w1: it can claim 1 of 2 ready tasks now."
     )
     world.apply(DrainWorker(worker, draining=True))
-    assert "being drained" in explained_worker(world, worker).summary
+    assert "is draining" in explained_worker(world, worker).summary
 
 
 def test_a_paused_queue_holds_its_tasks_from_a_worker() -> None:
@@ -202,4 +202,4 @@ def test_too_many_kinds_of_tasks_are_not_counted() -> None:
 def test_a_worker_that_names_its_types_takes_no_task_without_one() -> None:
     world = SchedulingWorld()
     world.worker(types=("x",))
-    assert "no worker of queue 'q' handles tasks without a type;" in why(world)[1]
+    assert "no worker for queue 'q' handles tasks without a type;" in why(world)[1]

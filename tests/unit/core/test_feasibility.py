@@ -34,11 +34,14 @@ def world_with_workers() -> SchedulingWorld:
 @pytest.mark.parametrize(
     ("wanted", "said"),
     [
-        (needs({"zone": "mars"}), "no worker of queue 'q' has label zone=mars; 2 workers"),
-        (needs(resources={"gpu": 3}), "no worker of queue 'q' has 3 gpu"),
-        (needs({"zone": "eu"}, {"gpu": 1}), "no worker of queue 'q' has all that it needs"),
-        (needs(limits={"api": 3}), "it takes 3 slots of limit 'api'"),
-        (needs(limits={"usd": 6}), "it takes 6 units of budget of limit 'usd'"),
+        (needs({"zone": "mars"}), "no worker for queue 'q' has label zone=mars; 2 workers"),
+        (needs(resources={"gpu": 3}), "no worker for queue 'q' has 3 gpu"),
+        (
+            needs({"zone": "eu"}, {"gpu": 1}),
+            "no single worker for queue 'q' meets all of its requirements",
+        ),
+        (needs(limits={"api": 3}), "it needs 3 slots from limit 'api'"),
+        (needs(limits={"usd": 6}), "it needs 6 units of budget from limit 'usd'"),
     ],
 )
 def test_it_is_refused_if_that_is_asked_for(wanted: Needs, said: str) -> None:
@@ -63,7 +66,7 @@ def test_what_is_only_taken_now_is_feasible() -> None:
 def test_a_queue_without_workers_could_run_nothing() -> None:
     world = SchedulingWorld()
     submit = SubmitTasks([TaskSpec("q", b"")], refuse_infeasible=True)
-    assert "no worker of queue 'q' is connected" in text_of(world.apply(submit))
+    assert "no worker is connected to queue 'q'" in text_of(world.apply(submit))
     worker = world.worker()
     assert isinstance(world.apply(submit), Submitted)
     world.apply(DrainWorker(worker, draining=True))

@@ -227,11 +227,11 @@ def test_a_gang_says_what_it_waits_for(world: SchedulingWorld) -> None:
         assert isinstance(found, Explanation)
         return [(one.kind, one.unblocks_when) for one in found.blocked_by]
 
-    assert held(first) == [("placement", "they have room for 3")]
+    assert held(first) == [("placement", "the workers have capacity for 3 tasks")]
     assert held(after) == []
     world.worker(slots=1)
     assert held(first) == [("placement", "3 slots are free at the same time")]
-    assert held(after) == [("order", "the gang begins")]
+    assert held(after) == [("order", "the gang starts")]
     why = explain_worker(state, worker)
     assert isinstance(why, WorkerExplanation)
     assert why.queues[0].takeable == 0
@@ -255,7 +255,10 @@ def test_a_gang_names_the_limit_that_never_lets_all_of_it_begin(
     found = explain_task(world.machine.state, first, world.now_ms)
     assert isinstance(found, Explanation)
     assert [(one.kind, one.name) for one in found.blocked_by] == [("limit", "l")]
-    assert "its gang of 3 begins at once, and limit 'l' has no room for all of it" in found.summary
+    assert (
+        "its gang of 3 tasks must start together,"
+        " but limit 'l' does not have capacity for all of them" in found.summary
+    )
     seen = explain_worker(world.machine.state, worker, world.now_ms)
     assert isinstance(seen, WorkerExplanation)
     assert [one.kind for one in seen.queues[0].blocked_by] == ["limit"]

@@ -53,13 +53,13 @@ def test_raising_takes_no_revision_and_tells_once() -> None:
 
 def test_a_snapshot_of_a_later_level_is_refused_with_advice() -> None:
     row = ("meta", (2, 0, 0, 0, HIGHEST_LEVEL + 1))
-    with pytest.raises(SnapshotFormatError, match="start a newer build"):
+    with pytest.raises(SnapshotFormatError, match="upgrade this node"):
         Machine.from_rows([row])
 
 
 def test_a_command_to_a_later_level_stops_the_node() -> None:
     raw = cluster_pb2.RaiseLevelRequest(level=HIGHEST_LEVEL + 1).SerializeToString()
-    with pytest.raises(UnknownCommandError, match="start a newer build"):
+    with pytest.raises(UnknownCommandError, match="upgrade this node"):
         decode(CommandKind.RAISE_LEVEL, raw)
 
 

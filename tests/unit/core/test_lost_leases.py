@@ -131,7 +131,7 @@ def test_a_task_is_dead_with_so_many_lost_leases(options: dict[str, int], most: 
     assert world.task(task_id).state is TaskState.DEAD
     told = world.explain(task_id)
     assert told.reasons == ("FINISHED", "LOST_LEASES")
-    assert f"{most} workers were lost while they held it" in told.summary
+    assert f"it lost {most} lease" in told.summary
     # Fresh attempts come with a fresh budget.
     world.apply(RetryTask(task_id))
     assert (world.task(task_id).lost_leases, world.task(task_id).attempt) == (0, 0)
@@ -171,7 +171,7 @@ def test_a_reason_for_giving_a_task_back_is_kept_until_it_is_claimed() -> None:
     world.pass_ms(3_000)
     told = world.explain(task_id)
     assert told.reasons[:2] == ("DELAYED", "GIVEN_BACK")
-    assert "worker w gave it back 3 s ago: no handlerxx" in told.summary
+    assert "worker w released it 3 s ago: no handlerxx" in told.summary
     rows = read_rows(world.machine)
     assert read_rows(Machine.from_rows(rows)) == rows
     kept = world.machine.state.tasks[int(task_id[1:])].given_back
@@ -220,6 +220,6 @@ def test_stuck_slots_are_kept_with_the_session_from_level_1_on() -> None:
         assert read_rows(Machine.from_rows(rows)) == rows
         told = world.explain(world.submit())
         assert told.reasons == ("NEXT", "STUCK_SLOTS")
-        assert "t2, t3, t4, ... do not end" in told.summary
+        assert "t2, t3, t4, ... occupy" in told.summary
         world.apply(KeepAlive(session_id, ()))
         assert world.machine.state.sessions[session_id].stuck == ()

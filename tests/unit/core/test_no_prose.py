@@ -1,4 +1,4 @@
-"""From level 2 on no sentence is stored, and readers are told the same as before."""
+"""From level 2 on no sentence is stored, and readers learn the same as before."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ import pytest
 
 from coord.codec.envelope import encode_envelope, to_batch
 from coord.core.base.refusal import Reason, Rejected
+from coord.core.base.stored_texts import LEVEL_1_SENTENCES
 from coord.core.batch import Batch, Reply
 from coord.core.domains import REGISTRY, text_of
 from coord.core.machine import Machine, before_level_2
+from coord.core.tasks.causes import error_text, stored_error_text
 from coord.core.tasks.commands import ItemOutcomes
 from coord.core.tasks.explain import explain_task
 from coord.core.tasks.queries import list_tasks
@@ -79,7 +81,12 @@ def test_callers_are_told_the_same(twins: Twins) -> None:
     for before, after in twins.replies[1:]:  # the first one raised the level
         assert before == before_level_2(after, REGISTRY.wording)
         for was, now in zip(rejections(before), rejections(after), strict=True):
+            if now.message:  # it was refused before it reached a handler
+                assert text_of(was) == text_of(now)
+                continue
             assert text_of(was) == was.message
+            if now.reason in LEVEL_1_SENTENCES:  # reworded since: see test_stored_texts.py
+                continue
             # The earlier form, which is kept, has states in capitals.
             state = dict(now.metadata).get("state", "")
             assert was.message.replace(state, state.lower()) == text_of(now)
@@ -99,15 +106,24 @@ def test_kept_replies_hold_no_sentence(twins: Twins) -> None:
 
 def test_tasks_hold_the_cause_and_show_the_same_error(twins: Twins) -> None:
     before, after = twins.before.state, twins.after.state
-    shown = [list_tasks(state, limit=1_000) for state in (before, after)]
-    assert shown[0] == shown[1]
     with_cause = [task for task in after.tasks.values() if task.cause is not None]
     assert with_cause
+    rewordings = {error_text(task): stored_error_text(task) for task in with_cause}
+
+    def as_stored(answer: object) -> str:
+        text = repr(answer)
+        for shown, stored in rewordings.items():
+            text = text.replace(shown, stored)
+        return text
+
+    assert repr(list_tasks(before, limit=1_000)) == as_stored(list_tasks(after, limit=1_000))
     assert {task.last_error for task in with_cause} == {""}
     users = {task.last_error for task in after.tasks.values()}
     assert users <= {"", "no \u2603", "not wanted"}
     for task in with_cause:
-        assert explain_task(before, task.task_id) == explain_task(after, task.task_id)
+        assert repr(explain_task(before, task.task_id)) == as_stored(
+            explain_task(after, task.task_id)
+        )
 
 
 def test_a_restored_state_is_the_same(twins: Twins) -> None:

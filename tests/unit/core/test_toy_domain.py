@@ -218,11 +218,11 @@ def test_a_host_applies_and_restores_it() -> None:
 
 
 def test_a_build_without_it_stops_at_its_entries() -> None:
-    with pytest.raises(UnknownCommandError, match=f"kind {CounterKind.COUNT} is not known"):
+    with pytest.raises(UnknownCommandError, match=f"unknown command kind {CounterKind.COUNT}"):
         to_batch(entry(Count("a", 2)))
 
 
 def test_damaged_bytes_of_it_are_noticed() -> None:
     item = EnvelopeItem(CounterKind.COUNT, "", 0, 0, 0, b"\xff")
-    with pytest.raises(DecodeError, match="not a CountRequest"):
+    with pytest.raises(DecodeError, match="not a valid CountRequest"):
         to_batch(encode_envelope(1, 1, [item]), decode_command=decode_with_counters)

@@ -98,13 +98,13 @@ def test_refusals_say_what_to_do(some: CoreScenario) -> None:
     workflow = next(iter(queries.flow_tables(some.machine.state).workflows.values()))
     for wanted in ("open", "asks", "approval", "upgrade"):
         assert "only" in text_of(node_not_open(workflow, "a", "DONE", wanted))
-    assert "commits no facts" in text_of(bad_commit("facts", "part"))
+    assert "cannot commit facts" in text_of(bad_commit("facts", "part"))
     assert all(callable(sentence) for sentence in SENTENCES.values())
 
 
 def test_who_may_not_decide_learns_who_may(some: CoreScenario) -> None:
     workflow = next(iter(queries.flow_tables(some.machine.state).workflows.values()))
-    assert "takes the role editor or boss" in text_of(
+    assert "requires the role editor or boss" in text_of(
         others_decide(workflow, "ok", "ann", ("editor", "boss"))
     )
-    assert "somebody else has to decide" in text_of(others_decide(workflow, "ok", "ann"))
+    assert "another user must decide" in text_of(others_decide(workflow, "ok", "ann"))

@@ -80,7 +80,9 @@ async def test_a_parent_suspends_while_tasks_and_workflows_run(cluster):
     parent = await payroll.submit()
     await cluster.advance(1)
     assert await parent.status() is TaskState.SUSPENDED
-    assert "waits for its child t" in (await cluster.client.tasks.explain(parent.task_id)).summary
+    assert (
+        "is waiting for its child t" in (await cluster.client.tasks.explain(parent.task_id)).summary
+    )
     assert await parent.result() == RECEIPTS
     assert log == ["ann", "cy", "bob", "bob"]
 

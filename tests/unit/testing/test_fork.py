@@ -289,6 +289,6 @@ async def test_a_fork_does_not_let_the_starter_approve() -> None:
         await bob.fork("run", "review", new_id="same")
         await bob.fork("same", "review", new_id="changed", definition=flow)
         for user, run in (ann, "same"), (ann, "changed"), (bob, "changed"):
-            with pytest.raises(PermissionDeniedError, match="somebody else has to decide"):
+            with pytest.raises(PermissionDeniedError, match="another user must decide"):
                 await user.decide(f"{run}/review", "boss", approve=True)
         await bob.decide("same/review", "boss", approve=True)

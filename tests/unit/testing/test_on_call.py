@@ -115,7 +115,7 @@ async def test_a_list_shows_an_exhausted_budget(cluster: LocalCluster, shop: Sho
     cluster.work(shop.agent)
     handle = await flow.start()
     await cluster.advance(10)
-    stuck = "waiting for budget: limit 'tokens' has less than 6 left of its budget"
+    stuck = "waiting for budget: limit 'tokens' has less than 6 of its budget left"
     assert [one.stuck for one in await cluster.client.workflows.list()] == [stuck, stuck]
     await cluster.client.limits.set("tokens", budget=Budget(20))
     await handle.result()

@@ -207,7 +207,7 @@ async def test_mistakes_are_refused(cluster):
     deployments = cluster.client.deployments
     await work(cluster, ONE)
     for call in deployments.set("9"), deployments.move("1", "9"), deployments.move("9", "1"):
-        with pytest.raises(NotFoundError, match="version '9' is not known"):
+        with pytest.raises(NotFoundError, match="unknown version '9'"):
             await call
     with pytest.raises(InvalidArgumentError, match="no other version"):
         await deployments.set("1", 50)

@@ -169,7 +169,7 @@ async def test_a_failed_compensation_shows_in_the_parent(
     node = (await run(cluster, shop, root)).node("leaf")
     assert shop.undone == ["z+", "x+"]
     assert node.state is NodeState.COMPENSATION_FAILED
-    assert "w/leaf/1 could not be compensated" in node.error
+    assert "w/leaf/1 could not be fully compensated" in node.error
 
 
 async def test_a_child_outlasts_its_retention_while_it_may_be_undone(
@@ -185,7 +185,7 @@ async def test_a_child_outlasts_its_retention_while_it_may_be_undone(
     await cluster.advance(days=2)
     await cancelled.cancel()
     reasons = [one.reason for one in (await cancelled.explain()).nodes]
-    assert "it waits for the compensation of the workflow 'w1/leaf'" in reasons
+    assert "it is waiting for workflow 'w1/leaf' to be compensated" in reasons
     async with cluster.work(shop.agent):
         await cluster.advance(1)
     assert shop.undone == ["a+"]
@@ -255,7 +255,7 @@ async def test_a_loop_gives_each_round_the_last_result(
 @pytest.mark.parametrize(
     ("broken", "options", "error", "undone"),
     [
-        ("", {}, "3 times", ["a+++", "a++", "a+"]),
+        ("", {}, "3 iterations", ["a+++", "a++", "a+"]),
         ("a++", {}, "w/leaf/3", ["a++", "a+"]),
         ("", {"max_tasks": 2}, "max_tasks", ["a++", "a+"]),
     ],

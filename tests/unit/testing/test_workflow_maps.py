@@ -191,7 +191,7 @@ FAILURES: dict[str, tuple[Callable[..., Any], str]] = {
     "flattened text": (lambda: echo.map(echo.map(["a.txt"]).items.flatten()), "returned a str"),
     "result": (lambda: echo.map(echo.node({"a": 1})), "echo is missing or is not a JSON list"),
     "field": (lambda: echo.map(echo.node({"a": 1})["b"]), "echo.b is missing"),
-    "too many": (lambda: echo.map(echo.node([0] * 10_001).items), "exceeds the 10,000 items"),
+    "too many": (lambda: echo.map(echo.node([0] * 10_001).items), "limit of 10,000 items"),
 }
 
 
