@@ -25,8 +25,8 @@ K = ClusterKind
 def _raise_level(m: cluster_pb2.RaiseLevelRequest) -> RaiseLevel:
     if m.level > HIGHEST_LEVEL:
         raise UnknownCommandError(
-            f"feature level {m.level} is not supported by this build, which supports levels up to "
-            f"{HIGHEST_LEVEL}: start a newer build"
+            f"this build does not support feature level {m.level}, only levels up to "
+            f"{HIGHEST_LEVEL}: upgrade this node"
         )
     return RaiseLevel(m.level)
 

@@ -92,8 +92,7 @@ def _row(rows: Mapping[int, DecoderRow], kind: int) -> DecoderRow:
     row = rows.get(kind)
     if row is None:
         raise UnknownCommandError(
-            f"command kind {kind} is not known to this version; a newer one wrote it: start a "
-            "newer build"
+            f"unknown command kind {kind}, written by a newer version: upgrade this node"
         )
     return row
 
@@ -102,7 +101,7 @@ def _message(row: DecoderRow, raw: bytes) -> Message:
     try:
         return row.parse(raw)
     except ProtobufDecodeError as error:
-        raise DecodeError(f"not a {row.name}: {error}") from None
+        raise DecodeError(f"not a valid {row.name}: {error}") from None
 
 
 def decoder_rows(rows: Mapping[int, KindRow]) -> Mapping[int, DecoderRow]:

@@ -79,11 +79,11 @@ def decode_envelope(data: bytes) -> Envelope:
             f"log entry is not an envelope: {error or type(error).__name__}"
         ) from None
     if type(value) is not tuple or not value or type(value[0]) is not int:
-        raise DecodeError("log entry is not an envelope: it does not begin with a version")
+        raise DecodeError("log entry is not an envelope: it does not start with a version")
     if value[0] != VERSION:
         raise UnknownCommandError(
-            f"log entry has envelope version {value[0]}; this program knows version {VERSION}: "
-            "start a newer build"
+            f"log entry has envelope version {value[0]}, but this build supports version "
+            f"{VERSION}: upgrade this node"
         )
     if len(value) != 4 or not _is_count(value[1]) or not _is_count(value[2]):
         raise DecodeError("log entry is not an envelope: its times are missing")
@@ -162,7 +162,7 @@ def _is_count(value: Any) -> bool:
 
 def _item(value: Any) -> LogItem:
     if type(value) is not tuple or not 6 <= len(value) <= 7:
-        raise DecodeError("log entry holds a request that is not a list of six or seven")
+        raise DecodeError("log entry contains a request that is not a list of six or seven fields")
     kind, principal, session_id, sequence, acked_below, raw, *namespace = value
     if (
         type(kind) is not int
@@ -173,5 +173,5 @@ def _item(value: Any) -> LogItem:
         or type(raw) is not bytes
         or (namespace and type(namespace[0]) is not str)
     ):
-        raise DecodeError("log entry holds a request whose fields have other types")
+        raise DecodeError("log entry contains a request with fields of the wrong type")
     return NamespacedItem(*value) if namespace else EnvelopeItem(*value)

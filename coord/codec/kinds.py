@@ -61,7 +61,7 @@ def table_of(
             raise KindError(f"{said}: {', '.join(sorted(one.__name__ for one in names))}")
     for row, following in pairwise(rows):
         if row.kind == following.kind:
-            raise KindError(f"{row.kind!r} and {following.kind!r} have one number")
+            raise KindError(f"{row.kind!r} and {following.kind!r} have the same number")
     if len(rows) > len(commands):
         raise KindError("a command is in two rows")
     return {int(row.kind): row for row in rows}

@@ -95,7 +95,7 @@ def _compare_of(m: pb.Compare) -> KvCompare:
     try:
         target, result = CompareTarget(m.target), CompareResult(m.result)
     except ValueError as error:
-        raise DecodeError(f"a comparison of the transaction is not known: {error}") from None
+        raise DecodeError(f"the transaction has an unknown comparison: {error}") from None
     return KvCompare(m.key, target, result, _operand(m, target), m.range_end)
 
 

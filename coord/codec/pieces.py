@@ -81,5 +81,5 @@ class PieceUnpacker:
         """Return the value after the last piece. Raises ValueError unless the pieces held exactly
         one."""
         if len(self._values) != 1 or self._unpacker.tell() != self._fed:
-            raise ValueError("its pieces are not those of one row")
+            raise ValueError("its pieces do not belong to one row")
         return self._values[0]

@@ -179,13 +179,19 @@ def decode_snapshot(chunks: Iterable[bytes]) -> Iterator[NamedRow]:
     pieces: PieceUnpacker | None = None
     for chunk in chunks:
         if ended:
-            raise SnapshotDamagedError(f"snapshot goes on after its end, with chunk {number + 1}")
+            raise SnapshotDamagedError(
+                f"snapshot has an extra chunk {number + 1} after its end marker"
+            )
         kind, count, body = _open_chunk(chunk, number)
         if pieces is not None and kind != _PIECE:
-            raise SnapshotDamagedError(f"snapshot chunk {number} stands within a row of several")
+            raise SnapshotDamagedError(
+                f"snapshot chunk {number} interrupts a row that spans several chunks"
+            )
         if kind == _END:
             if list(_unpack(body, number)) != [(total, digest.digest())]:
-                raise SnapshotDamagedError("snapshot does not hold the rows that its end counts")
+                raise SnapshotDamagedError(
+                    "snapshot does not contain the number of rows that its end marker records"
+                )
             ended = True
             continue
         if kind == _PIECE:
@@ -199,7 +205,9 @@ def decode_snapshot(chunks: Iterable[bytes]) -> Iterator[NamedRow]:
         total += count
         number += 1
     if not ended:
-        raise SnapshotDamagedError(f"snapshot is cut off after {number} chunks: it has no end")
+        raise SnapshotDamagedError(
+            f"snapshot is truncated after {number} chunks: the end marker is missing"
+        )
 
 
 def _rows(body: memoryview, number: int, count: int) -> Iterator[NamedRow]:
@@ -211,13 +219,17 @@ def _rows(body: memoryview, number: int, count: int) -> Iterator[NamedRow]:
         for row in rows:
             yield name, row
     if found != count:
-        raise SnapshotDamagedError(f"snapshot chunk {number} holds {found} rows, not {count}")
+        raise SnapshotDamagedError(
+            f"snapshot chunk {number} contains {found} rows, expected {count}"
+        )
 
 
 def _piece(pieces: PieceUnpacker, body: memoryview, number: int, count: int) -> Iterator[NamedRow]:
     """Yield the row that this piece completes, if it does."""
     if count > 1:
-        raise SnapshotDamagedError(f"snapshot chunk {number} is a piece of {count} rows")
+        raise SnapshotDamagedError(
+            f"snapshot chunk {number} is a row fragment but claims {count} rows"
+        )
     try:
         pieces.feed(body)
         if not count:
@@ -227,7 +239,9 @@ def _piece(pieces: PieceUnpacker, body: memoryview, number: int, count: int) -> 
         raise SnapshotDamagedError(f"snapshot chunk {number} is not msgpack: {error}") from None
     name, rows = _named(group, number)
     if len(rows) != 1:
-        raise SnapshotDamagedError(f"snapshot chunk {number} ends {len(rows)} rows, not 1")
+        raise SnapshotDamagedError(
+            f"snapshot chunk {number} completes {len(rows)} rows, expected 1"
+        )
     yield name, rows[0]
 
 
@@ -240,21 +254,21 @@ def _open_chunk(chunk: bytes, expected_number: int) -> tuple[int, int, memoryvie
     """Return (kind, rows, body) of a chunk, after a check that it is complete and in its place."""
     where = f"snapshot chunk {expected_number}"
     if len(chunk) < _PREFIX_BYTES:
-        raise SnapshotDamagedError(f"{where} is cut off within its header")
+        raise SnapshotDamagedError(f"{where} is truncated within its header")
     magic, version, kind, number, rows, size = _HEAD.unpack_from(chunk)
     if magic != _MAGIC:
         raise SnapshotDamagedError(f"{where} is not a snapshot chunk")
     body = memoryview(chunk)[_PREFIX_BYTES:]
     if len(body) != size:
-        raise SnapshotDamagedError(f"{where} holds {len(body)} bytes, not {size}")
+        raise SnapshotDamagedError(f"{where} contains {len(body)} bytes, expected {size}")
     if _CRC.unpack_from(chunk, _HEAD.size)[0] != crc32(body, crc32(chunk[: _HEAD.size])):
-        raise SnapshotDamagedError(f"{where} has another checksum than its content")
+        raise SnapshotDamagedError(f"{where} has a checksum mismatch")
     if version != FORMAT or kind not in (_ROWS, _END, _PIECE):
         raise SnapshotDamagedError(
-            f"{where} has format {version}, kind {kind}; this program reads format {FORMAT}"
+            f"{where} has format {version}, kind {kind}; this build supports format {FORMAT}"
         )
     if number != expected_number:
-        raise SnapshotDamagedError(f"{where} is missing: chunk {number} came in its place")
+        raise SnapshotDamagedError(f"{where} is missing: found chunk {number} instead")
     return kind, rows, body
 
 
@@ -267,7 +281,7 @@ def _unpack(body: memoryview, number: int) -> Iterator[Any]:
         while unpacker.tell() < len(body):
             yield unpacker.unpack()
     except msgpack.OutOfData:
-        raise SnapshotDamagedError(f"snapshot chunk {number} is cut off within a row") from None
+        raise SnapshotDamagedError(f"snapshot chunk {number} is truncated within a row") from None
     except _NOT_MSGPACK as error:
         raise SnapshotDamagedError(f"snapshot chunk {number} is not msgpack: {error}") from None
 
@@ -277,4 +291,4 @@ def _named(group: Any, number: int) -> tuple[str, tuple[tuple[Any, ...], ...]]:
         rows = group[1:]
         if all(type(row) is tuple for row in rows):
             return group[0], rows
-    raise SnapshotDamagedError(f"snapshot chunk {number} holds something that is not rows")
+    raise SnapshotDamagedError(f"snapshot chunk {number} contains data that is not a list of rows")

@@ -98,7 +98,7 @@ def _waiting_claim(m: task_pb2.WaitingClaim) -> WaitingClaim:
     try:
         command = _claim(task_pb2.ClaimRequest.FromString(m.request))
     except ProtobufDecodeError as error:
-        raise DecodeError(f"not a ClaimRequest: {error}") from None
+        raise DecodeError(f"not a valid ClaimRequest: {error}") from None
     return WaitingClaim(request_id, command, principal_in(m.principal or "anonymous"))
 
 

@@ -134,7 +134,7 @@ def _lists_in(over: pb.MapSpec) -> tuple[MapList, ...]:
         kind = m.WhichOneof("is")
         if kind is None:
             raise DecodeError(
-                "a list of a map is empty: set items_of, node, input, value or flatten"
+                "a map has a list without a source: set items_of, node, input, value or flatten"
             )
         of = m.items_of or m.node or m.flatten
         found.append(MapList(int(_LISTS[kind]), of, m.input or m.field, m.value))
@@ -184,13 +184,13 @@ def _work_in(m: pb.NodeSpec) -> Work:
         return Child(
             m.workflow.digest, m.workflow.abandon, tuple(sorted(m.workflow.limits.items()))
         )
-    raise DecodeError(f"node {m.name!a} does nothing: set task, approve, wait or workflow")
+    raise DecodeError(f"node {m.name!a} has no action: set task, approve, wait or workflow")
 
 
 def _condition_in(m: pb.Condition, depth: int) -> Condition:
     kind = m.WhichOneof("is")
     if depth > _MAX_DEPTH:
-        raise DecodeError("conditions stand too deep in each other")
+        raise DecodeError("conditions are nested too deeply")
     if kind == "fact":
         fact = m.fact
         value = value_in(fact.value)

@@ -10,71 +10,76 @@ from typing import Final
 
 _KEEP: Final = "keep the data directory as it is"
 _BROKEN_DISK: Final = (
-    "look in the system's log (dmesg) and at the health of the disk (smartctl) for what is broken, "
-    f"repair that and start this node again, and {_KEEP} meanwhile; if the disk is lost, start the "
-    "node with an empty directory on another one, and it copies the state from the other nodes"
+    "check the system log (dmesg) and the disk's health (smartctl), fix the fault and restart this "
+    f"node; until then, {_KEEP}. If the disk is lost, start the node with an empty directory on "
+    "another disk, and it copies the state from the other nodes"
 )
-_NO_MEMORY: Final = "free memory on this machine, then start this node again"
+_NO_MEMORY: Final = "free memory on this machine, then restart this node"
 
 _ADVICE: Final[dict[int, str]] = {
     errno.EACCES: (
-        "let the user that runs this node read and write the data directory and all in it, and "
-        "enter the directories above it (ls -ld, chown, chmod), then start the node again"
+        "give the user that runs this node read and write access to the data directory and its "
+        "contents, and access to its parent directories (ls -ld, chown, chmod), then restart this "
+        "node"
     ),
     errno.EPERM: (
-        "find out what forbids it (an immutable attribute: lsattr; a security module: the system's "
-        "log; another owner: chown), allow it, then start this node again"
+        "find out what denies access (an immutable attribute: lsattr; a security module: the "
+        "system log; a different owner: chown), fix it, then restart this node"
     ),
     errno.EROFS: (
-        "the file system is mounted read-only: look in the system's log (dmesg) whether an error "
-        "made it so, repair that, mount it for writing, then start this node again"
+        "the file system is mounted read-only: check the system log (dmesg) for an error that "
+        "caused this, fix it, remount it read-write, then restart this node"
     ),
     errno.EMFILE: (
         "this process has too many open files: raise its limit (ulimit -n, or LimitNOFILE of its "
-        "service), then start this node again"
+        "service), then restart this node"
     ),
     errno.ENFILE: (
-        "this machine has too many open files: stop what has opened them, or raise the limit "
-        "(sysctl fs.file-max), then start this node again"
+        "this machine has too many open files: stop the processes that hold them, or raise the "
+        "limit (sysctl fs.file-max), then restart this node"
     ),
-    errno.ENOSPC: "make room on the file system, or let it grow",
-    errno.EDQUOT: "raise the quota of the user that runs this node, or remove files of that user",
-    errno.EFBIG: "raise the limit of file sizes (ulimit -f), then start this node again",
+    errno.ENOSPC: "free up disk space, or enlarge the file system",
+    errno.EDQUOT: (
+        "raise the disk quota of the user that runs this node, or delete some of that user's files"
+    ),
+    errno.EFBIG: "raise the file size limit (ulimit -f), then restart this node",
     errno.EIO: _BROKEN_DISK,
     errno.ENXIO: _BROKEN_DISK,
     errno.ENODEV: _BROKEN_DISK,
     errno.ENOENT: (
-        "it was there, or has to be: look whether the right file system is mounted, whether the "
-        "path is right, and who else removes files there, then start this node again"
+        "check that the right file system is mounted, that the path is correct and that nothing "
+        "else deletes files there, then restart this node"
     ),
     errno.ENOTDIR: (
-        "a part of this path is a file and no directory: correct the path (data_dir), or put the "
-        "file somewhere else, then start this node again"
+        "a component of this path is a file, not a directory: correct the path (data_dir) or move "
+        "the file, then restart this node"
     ),
     errno.EISDIR: (
-        "a directory is where a file has to be: put it somewhere else, put the file back if there "
-        "was one, then start this node again"
+        "a directory is in the place of a file: rename it, restore the file if there was one, "
+        "then restart this node"
     ),
     errno.ELOOP: (
-        "symbolic links on this path lead in a circle: correct them, then start this node again"
+        "the symbolic links on this path form a loop: correct them, then restart this node"
     ),
     errno.ENAMETOOLONG: "the path is too long: choose a shorter one (data_dir)",
     errno.ESTALE: (
-        "the network file system does not know this file any more: mount it anew, then start this "
-        "node again; a local disk is the better place for a data directory"
+        "the network file system reports a stale file handle: remount it, then restart this node; "
+        "a local disk is a better place for a data directory"
     ),
     errno.ETIMEDOUT: (
-        "the storage behind this file system does not answer: look at its connection, then start "
-        "this node again"
+        "the storage for this file system is not responding: check its connection, then restart "
+        "this node"
     ),
-    errno.EBUSY: "find out what uses it (fuser, lsof, mount), then start this node again",
+    errno.EBUSY: "find out what is using it (fuser, lsof, mount), then restart this node",
     errno.ENOMEM: _NO_MEMORY,
-    errno.ENOLCK: "let the file system offer locks (mount options), or use a local disk",
-    errno.EOPNOTSUPP: "use a local disk: this file system cannot do what a node needs",
+    errno.ENOLCK: "enable file locking on this file system (mount options), or use a local disk",
+    errno.EOPNOTSUPP: (
+        "use a local disk: this file system does not support an operation that the node needs"
+    ),
 }
 _OTHERWISE: Final = (
-    f"look in the system's log for the cause, and {_KEEP}: nothing says that it is damaged; start "
-    "this node again when the cause is gone"
+    f"check the system log for the cause, and {_KEEP}: there is no sign that it is damaged; "
+    "restart this node once the cause is fixed"
 )
 
 

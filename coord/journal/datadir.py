@@ -79,8 +79,8 @@ class DataDirectory:
             lock = fs.lock(f"{path}/LOCK")
         except BlockingIOError as error:
             raise DataDirectoryError(
-                f"data directory {path} is in use by another running node; stop that node, or "
-                "give this one a directory of its own"
+                f"data directory {path} is in use by another running node; stop that node, or give "
+                "this one its own directory"
             ) from error
         except OSError as error:
             reason = error.strerror or str(error)
@@ -163,9 +163,9 @@ def _check_not_copied(fs: FileSystem, file: str) -> None:
     if fs.exists(file):
         why = fs.read_at(file, 0, _MAX_REASON_BYTES).decode(errors="replace").strip()
         raise DataDirectoryError(
-            f"the other nodes know a later data directory of this node than this one: {why} If it "
-            f"is the right one nevertheless, and no other process runs as this node, remove {file} "
-            "and start the node again"
+            f"the other nodes have seen a newer data directory for this node: {why} If you are "
+            "sure that this one is right and no other process is running as this node, remove "
+            f"{file} and restart the node"
         )
 
 
@@ -181,7 +181,7 @@ def _claim(fs: FileSystem, path: str, cluster_id: str, node_id: str, wall_ms: in
         return identity
     found = sorted(_OWN_NAMES.intersection(list_directory(fs, path)))
     if found:
-        what = f"the file that says whose data this is is missing, beside {', '.join(found)}"
+        what = f"the identity file is missing, although the directory contains {', '.join(found)}"
         raise StorageDamagedError(file, -1, what)
     identity = Identity(cluster_id, node_id, wall_ms)
     replace_file(fs, file, _encode(identity))
@@ -191,13 +191,13 @@ def _claim(fs: FileSystem, path: str, cluster_id: str, node_id: str, wall_ms: in
 def _check_owner(path: str, identity: Identity, cluster_id: str, node_id: str) -> None:
     if identity.cluster_id != cluster_id:
         raise DataDirectoryError(
-            f"data directory {path} belongs to cluster {identity.cluster_id!r}, this node is "
+            f"data directory {path} belongs to cluster {identity.cluster_id!r}, but this node is "
             f"configured for cluster {cluster_id!r}; correct the cluster id, or use an empty "
             "directory"
         )
     if identity.node_id != node_id:
         raise DataDirectoryError(
-            f"data directory {path} belongs to node {identity.node_id!r}, this is node "
+            f"data directory {path} belongs to node {identity.node_id!r}, but this is node "
             f"{node_id!r}; correct the node id, or use an empty directory"
         )
 
@@ -215,13 +215,13 @@ def _decode(path: str, data: bytes) -> Identity:
         intact = crc == _checksum(values)
         found = int(values["format"])
     except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise StorageDamagedError(path, 0, "it is not intact") from error
+        raise StorageDamagedError(path, 0, "it is corrupt") from error
     if not intact:
-        raise StorageDamagedError(path, 0, "its checksum is wrong")
+        raise StorageDamagedError(path, 0, "checksum mismatch")
     if found != FORMAT_VERSION:
         raise DataDirectoryError(
-            f"{path} is of format {found}, this program reads {FORMAT_VERSION}; start the version "
-            "of this program that wrote it, or a newer one"
+            f"{path} has format {found}, but this build supports {FORMAT_VERSION}; run the version "
+            "that wrote it, or a newer one"
         )
     return Identity(**values)
 

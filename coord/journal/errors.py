@@ -6,10 +6,10 @@ ends the use of the file for good."""
 from __future__ import annotations
 
 REJOIN_ADVICE = (
-    "stop this node, move its data directory away, and start it again: it copies the state from "
-    "the other nodes by itself, and votes again only when that is safe, for which all other nodes "
-    "have to be reachable; do it on one node at a time (it is a learner in 'coord status' until it "
-    "is done), never on a majority of the nodes at once"
+    "stop this node, move its data directory away, and restart it: it copies the state from the "
+    "other nodes automatically and resumes voting when that is safe, which requires all other "
+    "nodes to be reachable. Do this on one node at a time ('coord status' shows it as a learner "
+    "until it is done), never on a majority of the nodes at once"
 )
 
 
@@ -66,7 +66,7 @@ class SyncFailedError(StorageError):
 
     def __init__(self, path: str, operation: str, reason: str, advice: str = "") -> None:
         what_to_do = f". What to do: {advice}" if advice else ""
-        text = f"{operation} of {path} failed: {reason}; the node has to stop{what_to_do}"
+        text = f"{operation} of {path} failed: {reason}; the node must stop{what_to_do}"
         super().__init__(text)
         self.path = path
         self.operation = operation
@@ -84,12 +84,12 @@ class DataDirectoryLostError(StorageError):
 
     def __init__(self, path: str, what: str) -> None:
         super().__init__(
-            f"data directory {path}: {what} while this node was running. It stops, as nothing that "
-            "it would confirm could be found again. What to do: if the directory was moved, move "
-            "it back and start the node again; if another one was put in its place, find out which "
-            "is right before starting again; if it is gone, start the node with an empty one: it "
-            "copies the state from the other nodes, and votes again when that is safe; never do "
-            "that on a majority of the nodes at once"
+            f"data directory {path}: {what} while this node was running. The node is stopping "
+            "because any write that it acknowledged now would be lost. What to do: if the "
+            "directory was moved, move it back and restart the node; if it was replaced, find out "
+            "which one is right before you restart; if it is gone, start the node with an empty "
+            "one: it copies the state from the other nodes and resumes voting when that is safe. "
+            "Never do that on a majority of the nodes at once"
         )
         self.path = path
 

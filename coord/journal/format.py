@@ -110,7 +110,9 @@ def decode_segment_header(data: bytes) -> SegmentHeader | None:
     if magic != SEGMENT_MAGIC or crc32(fields) != crc:
         return None
     if version != FORMAT_VERSION:
-        raise UnknownFormatError(f"journal format {version}, this program reads {FORMAT_VERSION}")
+        raise UnknownFormatError(
+            f"unsupported journal format {version}; this build supports {FORMAT_VERSION}"
+        )
     starts_anew = bool(flags & FLAG_STARTS_ANEW)
     return SegmentHeader(number, first_sequence, next_index, starts_anew, crc)
 
@@ -148,5 +150,5 @@ def decode_record(data: memoryview, offset: int, seed: int) -> Record | None:
     try:
         known = RecordKind(kind)
     except ValueError as error:
-        raise UnknownFormatError(f"journal record kind {kind}") from error
+        raise UnknownFormatError(f"unknown journal record kind {kind}") from error
     return Record(known, sequence, synced, index, term, body_start, end)

@@ -182,7 +182,7 @@ class Journal:
         Raises DiskFullError (definite), SyncFailedError."""
         self._check_usable()
         if index < 1:
-            raise ValueError(f"cannot cut a log at index {index}")
+            raise ValueError(f"cannot truncate the log at index {index}")
         if index >= self._next_index:
             return
         self._roll_over_before(RECORD_HEADER_BYTES)

@@ -51,7 +51,9 @@ class PeerRunsFile:
         """Replace the file durably. Raises DiskFullError or SyncFailedError, in which cases the old
         file stays, or ValueError for too many runs."""
         if len(runs) > MAX_PEERS:
-            raise ValueError(f"runs of {len(runs)} peers; {MAX_PEERS} at most")
+            raise ValueError(
+                f"cannot record the runs of {len(runs)} peers; the limit is {MAX_PEERS}"
+            )
         rows = [[peer, number, drawn] for peer, (number, drawn) in sorted(runs.items())]
         own = [list(run) for run in self.own]
         replace_file(self._fs, self.path, seal(_MAGIC, {"runs": rows, "own": own}))
@@ -61,6 +63,6 @@ def _decode(data: bytes) -> tuple[dict[str, PeerRun], tuple[PeerRun, ...]]:
     values = unseal(_MAGIC, data)
     rows, own = values["runs"], values["own"]
     if len(rows) > MAX_PEERS or len(own) > MAX_OWN_RUNS:
-        raise ValueError("it names too many runs")
+        raise ValueError("it lists too many runs")
     runs = {str(peer): (int(number), str(drawn)) for peer, number, drawn in rows}
     return runs, tuple((int(number), str(drawn)) for number, drawn in own)

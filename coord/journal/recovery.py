@@ -47,7 +47,7 @@ from coord.journal.io import (
 Entry = tuple[bytes, int, int]  # command, index, term
 
 SECTOR_BYTES = 512
-UPGRADE_ADVICE = "start the version of this program that wrote it, or a newer one"
+UPGRADE_ADVICE = "run the version that wrote it, or a newer one"
 _SEGMENT_NAME = re.compile(r"(\d{20})\.wal")
 
 
@@ -162,7 +162,7 @@ def _read_headers(fs: FileSystem, directory: str) -> list[Segment]:
         except UnknownFormatError as error:
             raise StorageDamagedError(path, 0, str(error), UPGRADE_ADVICE) from error
         if header is None or header.number != int(match[1]):
-            raise StorageDamagedError(path, 0, "the segment header is not intact")
+            raise StorageDamagedError(path, 0, "the segment header is corrupt")
         segments.append(Segment(header, path, size))
     return segments
 
@@ -190,7 +190,7 @@ def _replay_segment(
     if not state.segments:
         state.sequence, state.next_index = header.first_sequence - 1, header.next_index
     elif (header.first_sequence, header.next_index) != (state.sequence + 1, state.next_index):
-        raise StorageDamagedError(path, 0, "the segment does not continue the one before it")
+        raise StorageDamagedError(path, 0, "the segment does not continue the previous one")
     state.segments.append(segment)
     data = read_file(fs, path)
     try:
@@ -211,7 +211,7 @@ def _replay_records(state: Recovered, segment: Segment, data: bytes) -> int:
     offset, seed = SEGMENT_HEADER_BYTES, segment.header.crc
     while not segment.sealed and (record := decode_record(view, offset, seed)) is not None:
         if record.sequence != state.sequence + 1:
-            what = f"record {record.sequence} stands where {state.sequence + 1} should be"
+            what = f"found record {record.sequence}, expected record {state.sequence + 1}"
             raise StorageDamagedError(segment.path, offset, what)
         _replay_record(state, segment, record, view, offset)
         state.sequence = record.sequence
@@ -225,14 +225,14 @@ def _replay_record(
     segment.max_index = max(segment.max_index, record.index)
     if record.kind is RecordKind.ENTRY:
         if state.next_index not in {0, record.index}:
-            what = f"entry {record.index} stands where entry {state.next_index} should be"
+            what = f"found entry {record.index}, expected entry {state.next_index}"
             raise StorageDamagedError(segment.path, offset, what)
         body = bytes(view[record.body_start : record.end])
         state.entries.append((body, record.index, record.term))
         state.next_index = record.index + 1
     elif record.kind is RecordKind.TRUNCATE:
         if record.index > state.next_index:
-            what = f"a cut at {record.index} stands where the log ends at {state.next_index}"
+            what = f"found a truncation at {record.index}, but the log ends at {state.next_index}"
             raise StorageDamagedError(segment.path, offset, what)
         keep = max(0, len(state.entries) - (state.next_index - record.index))
         del state.entries[keep:]
@@ -250,9 +250,7 @@ def _check_seal(segment: Segment, following: list[Segment]) -> None:
         path = segment_path(posixpath.dirname(segment.path), segment.header.number + 1)
         raise StorageDamagedError(path, -1, "a segment of the journal is missing")
     if not segment.sealed and following and (len(following) > 1 or following[0].has_records):
-        raise StorageDamagedError(
-            segment.path, segment.size, "the end of the segment is not intact"
-        )
+        raise StorageDamagedError(segment.path, segment.size, "the end of the segment is corrupt")
 
 
 def _judge_bad_record(
@@ -265,10 +263,10 @@ def _judge_bad_record(
     for start, record in _later_records(data, offset, seed, sequence):
         first_valid = first_valid or start
         if record.synced >= sequence:
-            what = f"record {sequence} is not intact, and it was on disk once"
+            what = f"record {sequence} is corrupt, although it had been synced to disk"
             raise StorageDamagedError(path, offset, what)
     if first_valid and not _has_lost_sector(data, offset, first_valid):
-        raise StorageDamagedError(path, offset, f"record {sequence} is not intact")
+        raise StorageDamagedError(path, offset, f"record {sequence} is corrupt")
 
 
 def _later_records(
@@ -304,8 +302,8 @@ def _check_end(directory: str, state: Recovered, stopped_at: int) -> None:
     raise StorageDamagedError(
         last.path if last else directory,
         last.size if last else -1,
-        f"it ends after record {state.sequence}, and this node was stopped in order when record "
-        f"{stopped_at} was the last: its end was cut off",
+        f"it ends after record {state.sequence}, but the last record at the clean shutdown was "
+        f"{stopped_at}: the journal was truncated",
     )
 
 

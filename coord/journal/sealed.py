@@ -31,7 +31,7 @@ def sealed_size(magic: bytes, start: bytes) -> int:
         raise SealError("it is too short")
     found, _, _, length = _HEADER.unpack_from(start)
     if found != magic:
-        raise SealError("it begins with other bytes")
+        raise SealError("its magic number is wrong")
     return SEALED_OVERHEAD_BYTES + int(length)
 
 
@@ -41,10 +41,10 @@ def unseal(magic: bytes, data: bytes) -> dict[str, Any]:
         raise SealError("its length is wrong")
     (crc,) = _CRC.unpack_from(data, len(data) - _CRC.size)
     if crc32(data[: -_CRC.size]) != crc:
-        raise SealError("its checksum is wrong")
+        raise SealError("checksum mismatch")
     _, version, _, _ = _HEADER.unpack_from(data)
     if version != _VERSION:
-        raise SealError(f"its format version is {version}, this program reads {_VERSION}")
+        raise SealError(f"its format version is {version}, but this build supports {_VERSION}")
     try:
         values = msgpack.unpackb(data[_HEADER.size : -_CRC.size])
     except (ValueError, RecursionError, msgpack.UnpackException) as error:

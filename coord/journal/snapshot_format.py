@@ -69,7 +69,7 @@ def header_size(start: bytes) -> int:
     try:
         size = sealed_size(_MAGIC, start)
     except SealError as error:
-        raise SnapshotFormatError(f"the header is not intact: {error}") from error
+        raise SnapshotFormatError(f"the header is corrupt: {error}") from error
     if size > MAX_HEADER_BYTES:
         raise SnapshotFormatError(f"the header claims {size} bytes")
     return size
@@ -79,7 +79,7 @@ def decode_header(data: bytes) -> SnapshotMeta:
     try:
         return _meta(unseal(_MAGIC, data))
     except (SealError, TypeError) as error:
-        raise SnapshotFormatError(f"the header is not intact: {error}") from error
+        raise SnapshotFormatError(f"the header is corrupt: {error}") from error
 
 
 def _meta(values: dict[str, Any]) -> SnapshotMeta:
@@ -103,7 +103,9 @@ class ChunkEncoder:
     def frame(self, chunk: bytes) -> bytes:
         """Return the bytes to write before `chunk`."""
         if len(chunk) > MAX_CHUNK_BYTES:
-            raise ValueError(f"a snapshot chunk of {len(chunk)} bytes; {MAX_CHUNK_BYTES} at most")
+            raise ValueError(
+                f"a snapshot chunk of {len(chunk)} bytes exceeds the limit of {MAX_CHUNK_BYTES}"
+            )
         self._crc = crc32(chunk, crc32(_LENGTH.pack(len(chunk)), self._crc))
         self._chunks += 1
         self._bytes += len(chunk)
@@ -163,7 +165,7 @@ class SnapshotDecoder:
         chunk = self._take(_CHUNK.size + length)[_CHUNK.size :]
         self._crc = crc32(chunk, crc32(_LENGTH.pack(length), self._crc))
         if self._crc != crc:
-            raise SnapshotFormatError(f"chunk {self._chunks} is not intact")
+            raise SnapshotFormatError(f"chunk {self._chunks} is corrupt")
         self._chunks += 1
         self._bytes += length
         return chunk
@@ -173,9 +175,9 @@ class SnapshotDecoder:
             return
         counts = self._take(END_BYTES)[_CHUNK.size :]
         if crc32(counts, self._crc) != crc:
-            raise SnapshotFormatError("the end mark is not intact")
+            raise SnapshotFormatError("the end marker is corrupt")
         if _COUNTS.unpack(counts) != (self._chunks, self._bytes):
-            raise SnapshotFormatError("the end mark counts other chunks")
+            raise SnapshotFormatError("the end marker has the wrong chunk count")
         self.complete = True
 
     def _take(self, size: int) -> bytes:

@@ -126,7 +126,7 @@ class RawSnapshotWriter:
             self._verify(data)
         except SnapshotFormatError as error:
             self._file.drop()
-            raise SnapshotRejectedError(f"received snapshot refused: {error}") from error
+            raise SnapshotRejectedError(f"rejected the received snapshot: {error}") from error
         self._file.write(data)
         self._offset += len(data)
 
@@ -136,7 +136,7 @@ class RawSnapshotWriter:
         if not self._decoder.complete or self._offset != self._size:
             self._file.drop()
             what = f"{self._offset} of {self._size} bytes"
-            raise SnapshotRejectedError(f"received snapshot refused: incomplete, {what}")
+            raise SnapshotRejectedError(f"rejected the received snapshot: incomplete, {what}")
         self._file.publish()
 
     def abort(self) -> None:
@@ -148,7 +148,7 @@ class RawSnapshotWriter:
             raise SnapshotFormatError(f"it is larger than the announced {self._size} bytes")
         self._decoder.feed(data)
         if self._decoder.meta is not None and self._decoder.meta != self._meta:
-            raise SnapshotFormatError("it is not the announced one")
+            raise SnapshotFormatError("it does not match the announced snapshot")
 
 
 class SnapshotStore:
@@ -213,15 +213,17 @@ class SnapshotStore:
             offset += len(data)
             yield from chunks
         if not decoder.complete:
-            raise StorageDamagedError(path, offset, "the snapshot ends too early")
+            raise StorageDamagedError(path, offset, "the snapshot is truncated")
         if decoder.meta != meta:
-            raise StorageDamagedError(path, 0, "the snapshot is another one")
+            raise StorageDamagedError(
+                path, 0, "the file contains a different snapshot than expected"
+            )
 
     def purge(self, keep: int = 2) -> int:
         """Remove all snapshots except the newest `keep`. Return the number of removed ones. Raises
         SyncFailedError."""
         if keep < 1:
-            raise ValueError("the newest snapshot has to stay")
+            raise ValueError("the newest snapshot must be kept")
         old = self._positions()[:-keep]
         for position in old:
             remove_quietly(self._fs, self._path(*position))
@@ -246,5 +248,5 @@ class SnapshotStore:
         except SnapshotFormatError as error:
             raise StorageDamagedError(path, 0, str(error)) from error
         if path != self._path(meta.index, meta.term):
-            raise StorageDamagedError(path, 0, "the snapshot is of another position")
+            raise StorageDamagedError(path, 0, "the snapshot is for a different log position")
         return meta

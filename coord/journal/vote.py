@@ -113,7 +113,7 @@ class VoteFile:
         put_back(self._fs, directory)
         if not file_exists(self._fs, self._path):
             if self._must_exist:
-                raise StorageDamagedError(self._path, -1, "the vote of this node is missing")
+                raise StorageDamagedError(self._path, -1, "the vote file of this node is missing")
             return None
         sync_directory(self._fs, directory)
         data = read_file(self._fs, self._path)
@@ -122,7 +122,9 @@ class VoteFile:
                 return _vote_of(unseal(_OLD_MAGIC, data))
             return self._load_copies(data)
         except (SealError, KeyError, TypeError, ValueError) as error:
-            raise StorageDamagedError(self._path, 0, f"the vote is not intact: {error}") from error
+            raise StorageDamagedError(
+                self._path, 0, f"the vote file is corrupt: {error}"
+            ) from error
 
     def store(self, vote: Vote) -> None:
         """Replace the vote durably and atomically. Once the file has its two copies, this takes two
@@ -147,7 +149,7 @@ class VoteFile:
         found = [_decode(page) for page in pages]
         intact = [copy for copy in found if copy is not None]
         if not intact:
-            raise SealError("neither of its copies is")
+            raise SealError("both of its copies are damaged")
         newest = max(intact, key=lambda copy: copy.number)
         self._number = newest.number
         self._good = found.index(newest)
@@ -185,7 +187,7 @@ def _encode(vote: Vote, number: int) -> bytes:
         values |= _values_of(vote.admission)
     sealed = seal(_MAGIC, values)
     if len(sealed) > COPY_BYTES:
-        raise ValueError(f"a vote of {len(sealed)} bytes; {COPY_BYTES} at most")
+        raise ValueError(f"a vote of {len(sealed)} bytes exceeds the limit of {COPY_BYTES}")
     return sealed.ljust(COPY_BYTES, b"\0")
 
 

@@ -367,9 +367,11 @@ class ServerConfig(BaseSettings):
     @model_validator(mode="after")
     def _fits_together(self) -> ServerConfig:
         if self.data_dir is None and not self.in_memory:
-            raise ValueError("data_dir: is missing; allowed: a directory of this node's own")
+            raise ValueError("data_dir: is missing; set it to a directory that only this node uses")
         if self.in_memory and len(self.members) > 1:
-            raise ValueError("in_memory: is for one node; allowed: false with several members")
+            raise ValueError(
+                "in_memory: works only with a single node; set it to false for several members"
+            )
         self._check_times()
         if self.members:
             self._check_members()
@@ -401,8 +403,8 @@ class ServerConfig(BaseSettings):
             twice = sorted({one for one in what if what.count(one) > 1})
             if twice:
                 raise ValueError(
-                    f"members: {', '.join(twice)} is there more than once; allowed: every id and "
-                    "every address once"
+                    f"members: {', '.join(twice)} appears more than once; every id and address "
+                    "must be unique"
                 )
 
     def _fill_in_addresses(self) -> None:
@@ -419,7 +421,7 @@ class ServerConfig(BaseSettings):
         """Refuse to serve others without TLS, unless the operator has said that this is meant."""
         if self.tls_dir is not None:
             if self.insecure:
-                raise ValueError("insecure: is for nodes without TLS; allowed: false with tls_dir")
+                raise ValueError("insecure: cannot be combined with tls_dir; remove one of them")
             return
         for name in ("client_certificates", "admin_token_hash", "jwt_issuer"):
             if getattr(self, name):
@@ -431,10 +433,10 @@ class ServerConfig(BaseSettings):
             address = getattr(self, name)
             if not _is_loopback(address):
                 raise ValueError(
-                    f"{name}: found {address!r}, which other machines reach, but this node has no "
-                    "TLS; allowed: tls_dir ('coord init' makes the certificates), or a loopback "
-                    "address such as 127.0.0.1, or insecure = true (--insecure) if everybody who "
-                    "reaches it may do everything"
+                    f"{name}: {address!r} is reachable from other machines, but this node has no "
+                    "TLS; set tls_dir ('coord init' creates the certificates), use a loopback "
+                    "address such as 127.0.0.1, or set insecure = true (--insecure) to give full "
+                    "access to anyone who can connect"
                 )
 
     def jwt_rules(self) -> JwtRules | None:
@@ -479,7 +481,7 @@ def _read_file(path: Path) -> dict[str, Any]:
     except OSError as error:
         raise ConfigError([f"{path}: cannot be read: {error.strerror}"]) from None
     except ValueError as error:
-        raise ConfigError([f"{path}: is not TOML: {error}"]) from None
+        raise ConfigError([f"{path}: is not valid TOML: {error}"]) from None
     _refuse_unknown(values, f"{path}: ")
     for name in _BESIDE_THE_FILE & values.keys():
         if isinstance(values[name], str):

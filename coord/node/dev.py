@@ -54,7 +54,7 @@ _TOO_SOON_S: Final = 5.0
 _MAX_FAILED_STARTS: Final = 3
 # 0: the node was removed from the cluster. 70: it does not trust its disk or state, and has said
 # why.
-_ENDS_FOR_GOOD: Final = {0: "left the cluster", 70: "stopped itself and has said why above"}
+_ENDS_FOR_GOOD: Final = {0: "left the cluster", 70: "stopped after a fatal error (see above)"}
 
 
 class DevError(Exception):
@@ -144,7 +144,7 @@ def _kept_layout(folder: Path) -> Layout | None:
     except FileNotFoundError:
         return None
     except (OSError, ValueError, KeyError, TypeError):
-        raise DevError(f"{folder / LAYOUT_FILE} cannot be read as a file of 'coord dev'") from None
+        raise DevError(f"{folder / LAYOUT_FILE} is not a valid 'coord dev' layout file") from None
 
 
 def _new_layout(folder: Path, nodes: int | None, base_port: int | None, secure: bool) -> Layout:
@@ -166,12 +166,12 @@ def _require_same(
 ) -> None:
     """Refuse other members and addresses than those of the data, which cannot be changed."""
     if nodes not in {None, layout.nodes} or base_port not in {None, layout.base_port}:
-        advice = "leave --nodes and --base-port out, or take another --data-dir"
+        advice = "omit --nodes and --base-port, or use a different --data-dir"
         held = f"{layout.nodes} nodes at base port {layout.base_port}"
-        raise ConfigError([f"{folder} holds a cluster of {held}; {advice}"])
+        raise ConfigError([f"{folder} contains a cluster of {held}; {advice}"])
     if secure and not layout.secure:
         raise ConfigError(
-            [f"{folder} holds a cluster that is not secured; take another --data-dir"]
+            [f"{folder} contains a cluster that is not secured; use a different --data-dir"]
         )
 
 
@@ -230,7 +230,7 @@ class _DevCluster:
             await asyncio.wait((all_gone, others[-1]), return_when=asyncio.FIRST_COMPLETED)
             if self._stopping.is_set():
                 return 0
-            self._print("no node is left")
+            self._print("all nodes have stopped")
             return 1
         finally:
             self._stopping.set()
@@ -249,7 +249,7 @@ class _DevCluster:
                 _signal(process, signal.SIGTERM)
             self._leash.hold(record_of(process.pid))
             if starts:
-                self._print(f"coord dev: {node_id} is started again (process {process.pid})")
+                self._print(f"coord dev: restarted {node_id} (process {process.pid})")
             starts += 1
             await self._follow(node_id, process)
             code = await process.wait()
@@ -261,17 +261,19 @@ class _DevCluster:
                 return
 
     async def _may_start_again(self, node_id: str, code: int, failed_starts: int) -> bool:
-        how = f"was ended by {signal.Signals(-code).name}" if code < 0 else f"ended with {code}"
+        how = (
+            f"was killed by {signal.Signals(-code).name}"
+            if code < 0
+            else f"exited with code {code}"
+        )
         if code in _ENDS_FOR_GOOD:
-            self._print(f"coord dev: {node_id} {_ENDS_FOR_GOOD[code]}; it stays down")
+            self._print(f"coord dev: {node_id} {_ENDS_FOR_GOOD[code]}; it will not be restarted")
             return False
         if failed_starts >= _MAX_FAILED_STARTS:
-            self._print(f"coord dev: {node_id} {how} again; it stays down")
+            self._print(f"coord dev: {node_id} {how} again; it will not be restarted")
             return False
         wait_s = _RESTART_AFTER_S[min(failed_starts, len(_RESTART_AFTER_S) - 1)]
-        self._print(
-            f"coord dev: {node_id} {how}; the others go on, it starts again in {wait_s:g} s"
-        )
+        self._print(f"coord dev: {node_id} {how}; restarting it in {wait_s:g} s")
         with suppress(TimeoutError):
             await asyncio.wait_for(self._stopping.wait(), wait_s)
         return not self._stopping.is_set()
@@ -325,15 +327,19 @@ class _DevCluster:
             await asyncio.sleep(_LOOK_EVERY_S)
             for address in self._layout.addresses.values():
                 leader = leader or await _leader_seen_by(address, self._layout.cluster_id, access)
-        nodes = "1 node serves" if self._layout.nodes == 1 else f"{self._layout.nodes} nodes serve"
+        nodes = (
+            "1 node is running"
+            if self._layout.nodes == 1
+            else f"{self._layout.nodes} nodes are running"
+        )
         pids = ", ".join(f"{name} {process.pid}" for name, process in self._processes.items())
         for line in (
             "",
-            f"{nodes}, {leader} leads. Data: {self._folder}",
+            f"{nodes}, {leader} is the leader. Data: {self._folder}",
             "In another terminal:",
             *self._how_to_use(),
-            f"Kill a node and see the others take over; it is started again ({pids}).",
-            "Ctrl-C stops all of it.",
+            f"Kill a node to see the others take over; it restarts automatically ({pids}).",
+            "Press Ctrl-C to stop the cluster.",
             "",
         ):
             self._print(line)

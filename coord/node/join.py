@@ -37,8 +37,8 @@ _CALL_S: Final = 10.0
 _AGAIN_S: Final = 0.5
 _HUNG_UP_S: Final = 2.0
 _NEEDS_CERTIFICATE: Final = (
-    "the cluster demands certificates from clients, and a new node has none yet: make its files "
-    "with `coord init --add` (docs/operations/security.md)"
+    "the cluster requires client certificates, and a new node does not have one yet: create its "
+    "files with `coord init --add` (docs/operations/security.md)"
 )
 _JOIN: Final = "/coord.v1.Auth/Join"
 _ANY_HOSTS: Final = ("0.0.0.0", "[::]")
@@ -77,13 +77,17 @@ def join(text: str, newcomer: Newcomer, patience_s: float = PATIENCE_S) -> Path:
     if configuration.exists():
         return configuration
     if (newcomer.directory / _DATA_MARK).exists():
-        raise JoinError(f"{newcomer.directory} has data of a node; name another --data-dir")
+        raise JoinError(
+            f"{newcomer.directory} already contains a node's data; use a different --data-dir"
+        )
     try:
         token = token_in(text)
     except ValueError as error:
         raise JoinError(str(error)) from None
     if token.kind is not TokenKind.JOIN or not token.endpoints:
-        raise JoinError("this token is for clients; get one with: coord token create --node ID")
+        raise JoinError(
+            "this is a client token; create a join token with: coord token create --node ID"
+        )
     try:
         asyncio.run(_join(token, newcomer, patience_s))
     except OSError as error:
@@ -198,7 +202,7 @@ def _keep(directory: Path, places: _Places, reply: pb.JoinResponse) -> None:
     """Write the files. The configuration comes last: it says that the node has joined."""
     identity = identity_of(x509.load_pem_x509_certificate(reply.certificate))
     if identity is None:
-        raise JoinError("the cluster gave a certificate without an identity; upgrade its nodes")
+        raise JoinError("the cluster issued a certificate without an identity; upgrade its nodes")
     configuration = NodeConfiguration(
         reply.cluster_id,
         identity.name,

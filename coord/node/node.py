@@ -261,7 +261,9 @@ class Node:
             if successor is not None and successor != self.config.node_id:
                 self._log.info("node.leadership_handed_over", to=successor)
             else:
-                self._log.warning("node.leadership_not_handed_over", why="nobody took over in time")
+                self._log.warning(
+                    "node.leadership_not_handed_over", why="no other node took over in time"
+                )
         except ReplicationError as error:
             self._log.warning("node.leadership_not_handed_over", why=str(error))
         finally:
@@ -323,10 +325,12 @@ class Node:
         if configured != expected:
             self._log.error(
                 "node.moved",
-                why=f"the others look for this node at {expected}, but it is configured for "
-                f"{configured}, so they do not reach it; start it with the addresses that the "
-                "members know, or move it: 'coord member remove' it, then 'coord member add' it "
-                "with its new addresses and an empty data directory",
+                why=(
+                    f"this node is registered at {expected} but configured for {configured}, so "
+                    "the other nodes cannot reach it; start it with the registered addresses, or "
+                    "move it: run 'coord member remove', then 'coord member add' with its new "
+                    "addresses and an empty data directory"
+                ),
             )
 
     def _on_role_change(self, status: ReplicaStatus) -> None:

@@ -142,10 +142,10 @@ class NodeSecurity:
             return  # cert-manager renews when a third is left
         if left > dt.timedelta():
             event = "node.certificate_expires_soon"
-            why = f"the certificate of this node is valid for {left.days} more days"
+            why = f"this node's certificate expires in {left.days} days"
         else:
             event = "node.certificate_expired"
-            why = "the certificate of this node has expired, so nobody connects to it any more"
+            why = "this node's certificate has expired, so clients and peers can no longer connect"
         self._limiter.log(
             self._log.warning,
             event,

@@ -101,23 +101,26 @@ def decide(
     if founders and not missing and all(answers[p].founders == founders for p in peers):
         return BeginToVote()
     if own.standing is Standing.FOLLOWS:
-        return Wait("copying the log, to vote once it has all that is committed")
+        return Wait("copying the log; this node will vote once it has all committed entries")
     own_entry = latest.find(self_id)
     if own_entry is None:
-        return Wait(f"not a member; members are {', '.join(latest.ids)}: add it as one first")
+        return Wait(
+            f"this node is not a member (members: {', '.join(latest.ids)}): add it to the cluster "
+            "first"
+        )
     if own_entry.learner:
         return _join(peers, answers)
     if missing:
-        return Wait(f"waiting for an answer from {', '.join(missing)}: {_reason(virgin)}")
+        return Wait(f"waiting for a response from {', '.join(missing)}: {_reason(virgin)}")
     voters = sum(answers[peer].votes for peer in peers)
     if voters == 0:
         return _found(self_id, own, virgin, known, answers)
     quorum = len(latest.voters) // 2 + 1
     if voters < quorum:
         return Wait(
-            f"only {voters} other nodes vote, {quorum} have to: the rest are being admitted as "
-            "well, or a majority of the nodes has lost its data; in that case put back a data "
-            "directory that was moved away"
+            f"only {voters} other nodes are voting, and {quorum} are required: either the rest are "
+            "also being admitted, or a majority of the nodes have lost their data; in that case, "
+            "restore a data directory that was moved away"
         )
     return Follow(max(answers[peer].term for peer in peers))
 
@@ -141,17 +144,20 @@ def _differ_beyond_reason(answers: Mapping[str, Facts]) -> str:
     ):
         if numbers and max(numbers.values()) - min(numbers.values()) > MAX_AHEAD:
             listed = ", ".join(f"{peer} {number}" for peer, number in sorted(numbers.items()))
-            return f"the {what} of the others differ beyond reason, so one is wrong: {listed}"
+            return (
+                f"the {what} reported by the other nodes are implausibly far apart, so one must "
+                f"be wrong: {listed}"
+            )
     return ""
 
 
 def _reason(virgin: bool) -> str:
     if virgin:
         return (
-            "a node without data takes part only when all members have been reached (a new "
-            "cluster needs all its members to be up once)"
+            "a node without data can only join once it has reached all members (a new cluster "
+            "needs all of its members to be up once)"
         )
-    return "this node has not been admitted yet, for which all members have to be reached"
+    return "this node has not been admitted yet, which requires reaching all members"
 
 
 def _latest(known: Membership, answers: Mapping[str, Facts]) -> Membership:
@@ -170,7 +176,7 @@ def _join(peers: Sequence[str], answers: Mapping[str, Facts]) -> Decision:
     quorum = len(peers) // 2 + 1
     if len(voting) < quorum:
         missing = ", ".join(peer for peer in peers if peer not in voting)
-        return Wait(f"waiting for answers of {quorum} voters; none yet from {missing}")
+        return Wait(f"waiting for responses from {quorum} voters; none yet from {missing}")
     return Follow(max(answers[peer].term for peer in peers if peer in answers))
 
 
@@ -183,21 +189,21 @@ def _found(
     lists = [known, *(answers[peer].membership for peer in peers if peer in answers)]
     if not same_ids(lists):
         shown = sorted({", ".join(one.ids) for one in lists})
-        return Wait(f"the configurations of the nodes name different members: {'; '.join(shown)}")
+        return Wait(f"the nodes are configured with different members: {'; '.join(shown)}")
     strangers = [peer for peer in peers if not answers[peer].virgin]
     if strangers or not virgin:
         return Wait(
-            f"no node votes, and {', '.join(strangers or [self_id])} holds data: put back the data "
-            "directories that were moved away"
+            f"no node is voting, but {', '.join(strangers or [self_id])} has data: restore the "
+            "data directories that were moved away"
         )
     seen = tuple(sorted({self_id: own.incarnation, **_incarnations(peers, answers)}.items()))
     if not own.founders and all(answers[peer].founders in ((), seen) for peer in peers):
         return Choose(seen)
     if seen == own.founders:
-        return Wait("waiting for the other members to choose the same founders")
+        return Wait("waiting for the other members to agree on the founding members")
     return Wait(
-        "a data directory was lost while the cluster was being founded; it has no data yet: stop "
-        "all nodes, move all their data directories away, and start them again"
+        "a data directory was lost while the cluster was being bootstrapped; the cluster has no "
+        "data yet, so stop all nodes, move all their data directories away, and restart them"
     )
 
 

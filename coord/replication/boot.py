@@ -117,7 +117,7 @@ def _open(
     last = votes.load() or first
     vote = replace(last, boot_count=last.boot_count + 1)
     if votes.repaired:
-        why = "a store was not finished, or the disk damaged a copy; the other one is intact"
+        why = "one copy is incomplete or corrupt; the other one is intact"
         logger.warning("vote_copy_repaired", why=why, path=directory.vote_path)
     clean_stop = CleanStop(fs, directory.clean_stop_path)
     journal = Journal.open(
@@ -132,7 +132,7 @@ def _open(
     if found.torn_bytes:
         logger.warning(
             "journal_tail_cut",
-            why="the last write was not finished",
+            why="the last write was incomplete",
             path=found.torn_path,
             offset=found.torn_offset,
             bytes=found.torn_bytes,
@@ -150,7 +150,10 @@ def _open(
         peer_runs = PeerRunsFile(fs, directory.peers_path)
         known_runs = peer_runs.load()
         if peer_runs.damage:
-            why = f"{peer_runs.damage}; an older copy of a peer may go unnoticed once"
+            why = (
+                f"{peer_runs.damage}; a peer that was restored from an older copy may go "
+                "undetected once"
+            )
             logger.warning("peer_runs_forgotten", path=peer_runs.path, why=why)
         clean_stop.remove()
         votes.store(vote)

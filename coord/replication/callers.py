@@ -38,7 +38,9 @@ class Callers:
         if proposed_term == term:
             future.set_result(result)
         else:
-            future.set_exception(OutcomeUnknownError("another entry took its place"))
+            future.set_exception(
+                OutcomeUnknownError("the log entry was overwritten by another leader")
+            )
 
     def wake(self, applied: int) -> None:
         """Wake the readers that wait for an index up to `applied`."""

@@ -111,7 +111,7 @@ class ReplicaDriver:
             raise
         except Exception as error:
             self._failed(error)
-            raise OutcomeUnknownError("the node stopped itself") from error
+            raise OutcomeUnknownError("the node stopped after a fatal error") from error
 
     def _call(self, action: Callable[..., Any], *arguments: Any) -> Any:
         """Run an action of the replica. Return its result, or None if it failed."""

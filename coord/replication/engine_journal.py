@@ -216,10 +216,10 @@ class EngineJournal:
         if entryFrom >= len(self._entries):
             return
         if entryFrom < 1:
-            raise InvariantError("the base of the log cannot be cut off")
+            raise InvariantError("the base of the log cannot be truncated")
         first_cut = self._entries[entryFrom][1]
         if first_cut <= self.committed_index:
-            raise InvariantError(f"entry {first_cut} is committed and was to be cut off")
+            raise InvariantError(f"cannot truncate entry {first_cut}, which is committed")
         self._bytes -= sum(len(entry[0]) for entry in self._entries[entryFrom:])
         del self._entries[entryFrom:]
         self.memberships.cut_from(first_cut)
@@ -250,7 +250,7 @@ class EngineJournal:
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:  # noqa: N802, N803
         """Store term and vote. They become durable with everything written before."""
         if term < self._term:
-            raise InvariantError(f"the term fell from {self._term} to {term}")
+            raise InvariantError(f"the term decreased from {self._term} to {term}")
         if term == self._term and self._voted_for not in (None, votedForNodeId):
             raise InvariantError(f"a second vote in term {term}")
         self._term = term

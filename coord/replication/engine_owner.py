@@ -61,7 +61,7 @@ class EngineOwner:
         try:
             result = self._machine.apply(index, term, data)
         except Exception as error:
-            what = f"entry {index} of term {term} can not be applied"
+            what = f"entry {index} of term {term} cannot be applied"
             raise ApplyFailedError(f"{what} ({type(error).__name__}): {error}") from error
         self._proposals.applied(index)
         self._ports.applied(index, term, result)

@@ -48,12 +48,14 @@ class LeadershipTransfer:
         if self._engine.role is not Role.LEADER:
             raise NotLeaderError(self._engine.leader_id)
         if self._pending is not None:
-            raise ReplicationError("a leadership transfer is under way")
+            raise ReplicationError("a leadership transfer is already in progress")
         voters = self._electorate.voting_peers
         matches = {peer: self._engine.match_index(peer) for peer in voters if peer in able}
         chosen = target or pick_target(matches)
         if chosen is None or chosen not in matches:
-            raise ReplicationError(f"{target or 'no node'} can not take leadership over now")
+            raise ReplicationError(
+                f"cannot transfer leadership to {target or 'any node'} right now"
+            )
         self._pending = _Pending(chosen, self._now() + self._bound_s, done)
         self.advance()
         return chosen

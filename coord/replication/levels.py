@@ -56,6 +56,6 @@ class Levels:
 def too_low(node_id: str, level: int, required: int) -> str:
     """Return what is wrong with the build of a node, and what to do about it."""
     return (
-        f"the build of node {node_id!r} supports feature level {level}, and the cluster is at "
-        f"level {required}: upgrade {node_id!r} to a build that supports level {required}"
+        f"node {node_id!r} supports feature level {level}, but the cluster is at level {required}: "
+        f"upgrade {node_id!r} to a build that supports level {required}"
     )

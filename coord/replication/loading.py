@@ -33,7 +33,7 @@ def _load_in_place(machine: StateMachine, store: SnapshotStore, meta: SnapshotMe
 
 
 def _unusable(meta: SnapshotMeta, error: Exception) -> SnapshotUnusableError:
-    return SnapshotUnusableError(f"the snapshot at entry {meta.index} can not be loaded: {error}")
+    return SnapshotUnusableError(f"the snapshot at entry {meta.index} cannot be loaded: {error}")
 
 
 def restore(machine: StateMachine, store: SnapshotStore, meta: SnapshotMeta) -> None:

@@ -122,14 +122,14 @@ class LocalReplicator:
     async def transfer_leadership(self, target: str | None = None) -> str:
         """Raise ReplicationError: no other node could become leader."""
         self._require_leader()
-        raise ReplicationError(f"no node can take over from {self._node_id} (asked: {target})")
+        raise ReplicationError(f"no node can take over from {self._node_id} (requested: {target})")
 
     async def change_members(self, change: MembershipChange) -> tuple[Member, ...]:
         """Raise MembershipRefusedError: this node stays alone."""
         self._require_leader()
         raise MembershipRefusedError(
             MembershipRefusal.TOO_MANY_MEMBERS,
-            "a node that keeps its data in memory stays alone; give it a data_dir",
+            "an in-memory node cannot have other members; configure a data_dir",
         )
 
     @property
@@ -212,8 +212,8 @@ class LocalReplicator:
     def _die(self, error: Exception, future: asyncio.Future[object]) -> None:
         self._stopped = True
         if not future.done():
-            future.set_exception(OutcomeUnknownError("the node stopped itself"))
-        self._fail_pending(OutcomeUnknownError("the node stopped itself"))
+            future.set_exception(OutcomeUnknownError("the node stopped after a fatal error"))
+        self._fail_pending(OutcomeUnknownError("the node stopped after a fatal error"))
         for callback in self._fatal_callbacks:
             callback(error)
 

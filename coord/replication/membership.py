@@ -74,19 +74,19 @@ def encode_members(members: Iterable[Member]) -> bytes:
 def decode_members(data: bytes) -> tuple[Member, ...]:
     """Decode a list of members. Raises ValueError if it is malformed or has no voter."""
     if len(data) > MAX_ENCODED_BYTES:
-        raise ValueError(f"{len(data)} bytes are no list of members")
+        raise ValueError(f"{len(data)} bytes are not a valid member list")
     try:
         rows = msgpack.unpackb(data, max_array_len=MAX_MEMBERS, max_map_len=0, max_ext_len=0)
     except Exception as error:
-        raise ValueError(f"not a list of members: {error!r:.80}") from error
+        raise ValueError(f"not a valid member list: {error!r:.80}") from error
     if type(rows) is not list or not 1 <= len(rows) <= MAX_MEMBERS:
-        raise ValueError(f"not 1 to {MAX_MEMBERS} members")
+        raise ValueError(f"a cluster must have 1 to {MAX_MEMBERS} members")
     if not all(map(_is_row, rows)):
         raise ValueError("a member is malformed")
     members = tuple(Member(*row) for row in rows)
     ids = [member.node_id for member in members]
     if ids != sorted(set(ids)) or all(member.learner for member in members):
-        raise ValueError(f"members out of order, twice, or without a voter: {ids}")
+        raise ValueError(f"the members are unsorted, duplicated or without a voter: {ids}")
     return members
 
 
@@ -109,20 +109,26 @@ def changed(present: Membership, change: MembershipChange) -> tuple[Member, ...]
 
 def _with(present: Membership, new: Member) -> tuple[Member, ...]:
     if present.find(new.node_id) is not None:
-        refuse(MembershipRefusal.MEMBER_EXISTS, f"{new.node_id} is a member already")
+        refuse(MembershipRefusal.MEMBER_EXISTS, f"{new.node_id} is already a member")
     if len(present.members) >= MAX_MEMBERS:
-        refuse(MembershipRefusal.TOO_MANY_MEMBERS, f"{MAX_MEMBERS} members are the most there are")
+        refuse(
+            MembershipRefusal.TOO_MANY_MEMBERS, f"a cluster can have at most {MAX_MEMBERS} members"
+        )
     taken = {a for m in present.members for a in (m.peer_address, m.client_address)}
     if taken & {new.peer_address, new.client_address} or new.peer_address == new.client_address:
-        refuse(MembershipRefusal.ADDRESS_IN_USE, "a member has one of these addresses already")
+        refuse(
+            MembershipRefusal.ADDRESS_IN_USE, "another member already uses one of these addresses"
+        )
     return membership(0, (*present.members, new)).members
 
 
 def _promoted(present: Membership, node_id: str) -> tuple[Member, ...]:
     if not _known(present, node_id).learner:
-        refuse(MembershipRefusal.ALREADY_VOTER, f"{node_id} votes already")
+        refuse(MembershipRefusal.ALREADY_VOTER, f"{node_id} is already a voter")
     if len(present.voters) >= MAX_VOTERS:
-        refuse(MembershipRefusal.TOO_MANY_MEMBERS, f"{MAX_VOTERS} voters are the most there are")
+        refuse(
+            MembershipRefusal.TOO_MANY_MEMBERS, f"a cluster can have at most {MAX_VOTERS} voters"
+        )
     return tuple(replace(m, learner=False) if m.node_id == node_id else m for m in present.members)
 
 

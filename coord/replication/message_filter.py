@@ -93,8 +93,8 @@ def examine_append(append: Append, log: LogView, commit_index: int) -> Verdict:
     prev += matching
     if prev < commit_index:
         raise DivergenceError(
-            f"the leader of term {append.term} has another entry {prev + 1} than the one committed "
-            f"here (commit index {commit_index})"
+            f"entry {prev + 1} from the leader of term {append.term} differs from the one "
+            f"committed here (commit index {commit_index})"
         )
     return Verdict(_shortened(append, prev, entries[matching:], log, verified), None)
 

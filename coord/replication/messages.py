@@ -212,7 +212,7 @@ def check_message(raw: object) -> Message:
 
     Unknown fields are ignored, so that a newer version may add some."""
     if type(raw) is not dict:
-        raise InvalidMessageError(f"a message has to be a map, not {type(raw).__name__}")
+        raise InvalidMessageError(f"a message must be a map, not {type(raw).__name__}")
     kind = raw.get("type")
     if type(kind) is not str or kind not in FIELDS:
         raise InvalidMessageError(f"unknown message type {kind!r:.40}")
@@ -252,10 +252,10 @@ def _check_terms(raw: Message) -> None:
     floor = raw["prev_term"]
     for entry_term, _ in raw["entries"]:
         if entry_term < floor:
-            raise InvalidMessageError("append: the terms of its entries fall")
+            raise InvalidMessageError("append: the terms of its entries decrease")
         floor = entry_term
     if floor > raw["term"]:
-        raise InvalidMessageError("append: an entry is of a later term than its leader")
+        raise InvalidMessageError("append: an entry has a later term than its leader")
 
 
 class StampGuard:

@@ -13,7 +13,7 @@ _ADDRESS = re.compile(r"(?P<host>\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]{1,253}):(?P<p
 def checked_name(value: str) -> str:
     """Return the name. Raises ValueError if it is malformed."""
     if not _NAME.fullmatch(value):
-        raise ValueError("not a name")
+        raise ValueError("not a valid name")
     return value
 
 
@@ -21,5 +21,5 @@ def checked_address(value: str) -> str:
     """Return the address. Raises ValueError if it is malformed."""
     found = _ADDRESS.fullmatch(value)
     if not found or not 1 <= int(found["port"]) <= 65_535:
-        raise ValueError("not an address")
+        raise ValueError("not a valid address")
     return value

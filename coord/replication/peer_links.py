@@ -121,7 +121,7 @@ class PeerLinks:
         The data directory is marked as copied."""
         if self.own_run().is_new or self._driver.active is None:
             return
-        why = f"{peer_id} refuses this node: {what}. {COPY_ADVICE}."
+        why = f"{peer_id} rejected this node: {what}. {COPY_ADVICE}."
         loop = self._driver.running_loop()
         self._marking = asyncio.ensure_future(
             loop.run_in_executor(None, self._storage.mark_copied, why)
@@ -134,7 +134,7 @@ def check_own_level(levels: Levels) -> None:
     own, required = levels.own, levels.required
     if required > own:
         raise LevelTooHighError(
-            f"the cluster is at feature level {required}, and this build supports {own} at "
-            f"most: install a build that supports level {required} and start this node again; "
-            "its data directory is in order"
+            f"the cluster is at feature level {required}, but this build only supports up to level "
+            f"{own}: install a build that supports level {required} and restart this node; its "
+            "data directory is intact"
         )

@@ -20,7 +20,9 @@ class Proposals:
         """Raise BusyError if there is no room for an entry, or ValueError if it is too large."""
         settings = self._settings
         if size > settings.max_entry_bytes:
-            raise ValueError(f"an entry of {size} bytes; {settings.max_entry_bytes} max")
+            raise ValueError(
+                f"an entry of {size} bytes exceeds the limit of {settings.max_entry_bytes}"
+            )
         full = len(self._sizes) >= settings.max_pending_entries
         if full or self._total > settings.max_pending_bytes:
             raise BusyError(settings.busy_retry_after_ms)

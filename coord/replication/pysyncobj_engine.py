@@ -123,8 +123,8 @@ def check_engine() -> None:
     """Raise EngineVersionError unless the library is the proved version and has all names."""
     if VERSION != PROVED_VERSION:
         raise EngineVersionError(
-            f"PySyncObj {VERSION} is installed, this program was proved against {PROVED_VERSION} "
-            f"only; install it with: pip install pysyncobj=={PROVED_VERSION}"
+            f"PySyncObj {VERSION} is installed, but only {PROVED_VERSION} is supported; install it "
+            f"with: pip install pysyncobj=={PROVED_VERSION}"
         )
     missing = [name for name in _METHODS if not hasattr(SyncObj, _mangled(name))]
     missing += [name for name in _MODULE_NAMES if not hasattr(library, name)]
@@ -546,7 +546,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         elif kind == MEMBERS:
             self._port.engine_members(index)
         elif kind != NO_OP:
-            raise ApplyFailedError(f"entry {index} is of unknown kind {kind!r}")
+            raise ApplyFailedError(f"entry {index} has unknown kind {kind!r}")
 
     def _SyncObj__parseChangeClusterRequest(self, command: bytes) -> None:  # noqa: N802
         """Do nothing: the library's own membership changes are not used."""

@@ -133,9 +133,9 @@ class Reconfiguration:
     def _check_removed(self) -> None:
         if self._removed_by is not None:
             raise RemovedFromClusterError(
-                f"{self._self_id} was removed from the cluster, whose members are "
-                f"{', '.join(self._removed_by.ids)}; to let it take part again, move its data "
-                "directory away and add it as a new member"
+                f"{self._self_id} was removed from the cluster (members: "
+                f"{', '.join(self._removed_by.ids)}); to rejoin, move its data directory away and "
+                "add it as a new member"
             )
 
     # Changes as leader
@@ -153,12 +153,12 @@ class Reconfiguration:
         if present.index > engine.commit_index:
             refuse(
                 MembershipRefusal.CHANGE_IN_PROGRESS,
-                "another change of the members is not committed yet; try again",
+                "another membership change is still in progress; try again",
             )
         if change == Remove(self._self_id) and len(present.voters) > 1:
             refuse(
                 MembershipRefusal.LEADER_LEAVES,
-                f"{self._self_id} leads; leadership has to be handed over first",
+                f"{self._self_id} is the leader; transfer leadership first",
             )
         members = changed(present, change)
         if isinstance(change, Promote):
@@ -174,8 +174,8 @@ class Reconfiguration:
         if node_id in levels.behind():
             refuse(
                 MembershipRefusal.LEARNER_BEHIND,
-                f"the build of {node_id} supports no feature level from {levels.required} "
-                f"on, at which the cluster is: upgrade {node_id} first",
+                f"{node_id} does not support the cluster's feature level {levels.required}: "
+                f"upgrade {node_id} first",
             )
         behind = lag > MAX_LAG_ENTRIES or journal.bytes_after(match) > MAX_LAG_BYTES
         if node_id not in connected or behind or not match:
@@ -187,7 +187,7 @@ class Reconfiguration:
         if not self._could_vote(node_id):
             refuse(
                 MembershipRefusal.LEARNER_BEHIND,
-                f"{node_id} has not shown yet that it is ready to vote; try again",
+                f"{node_id} has not yet confirmed that it is ready to vote; try again",
             )
 
     def _check_majority(self, after: Membership) -> None:
@@ -204,9 +204,9 @@ class Reconfiguration:
                 )
             refuse(
                 MembershipRefusal.QUORUM_AT_RISK,
-                f"with this change {len(after.voters) // 2 + 1} of {', '.join(after.voters)} would "
-                f"have to be up, and {', '.join(missing)} can not be reached now "
-                "or can not vote yet",
+                f"this change would need a quorum of {len(after.voters) // 2 + 1} among "
+                f"{', '.join(after.voters)}, but {', '.join(missing)} cannot be reached or cannot "
+                "vote yet",
             )
 
     def _could_vote(self, peer_id: str) -> bool:

@@ -40,7 +40,7 @@ def recover_log(
     StorageDamagedError if there is a gap."""
     if snapshot is None:
         if entries and entries[0][1] != 1:
-            what = f"the log begins at entry {entries[0][1]}, and there is no snapshot before it"
+            what = f"the log starts at entry {entries[0][1]}, but no snapshot precedes it"
             raise StorageDamagedError(journal_path, -1, what)
         return RecoveredLog(list(entries), False, 1)
     index, term = snapshot
@@ -49,7 +49,7 @@ def recover_log(
         return RecoveredLog([base], True, index)
     first = entries[0][1]
     if first > index + 1:
-        what = f"the log begins at entry {first}, the latest snapshot ends at {index}"
+        what = f"the log starts at entry {first}, but the latest snapshot ends at {index}"
         raise StorageDamagedError(journal_path, -1, what)
     if first == index + 1:
         return RecoveredLog([base, *entries], False, index)

@@ -212,7 +212,7 @@ class PySyncObjReplicator:
         self._failure = error
         self._driver.detach()
         self._log.error("replica_failed", error=str(error), error_type=type(error).__name__)
-        self._give_up_all("the node stopped itself")
+        self._give_up_all("the node stopped after a fatal error")
         if self._links is not None:
             self._links.close()
         for callback in self._fatal_callbacks:

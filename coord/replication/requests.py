@@ -82,7 +82,9 @@ class Requests:
         driver.schedule_flush()  # an idle driver would notice its time-out late
         leader = await future
         if leader is None or leader != chosen:
-            what = f"{leader} took it instead" if leader else "it did not take over in time"
+            what = (
+                f"{leader} became the leader instead" if leader else "it did not take over in time"
+            )
             raise ReplicationError(f"leadership was not transferred to {chosen}: {what}")
         return leader
 

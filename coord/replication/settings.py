@@ -60,7 +60,7 @@ class ReplicationConfig:
         if self.self_id not in ids:
             raise ValueError(f"node {self.self_id!r} is not among the members {ids}")
         if any(member.learner for member in self.members):
-            raise ValueError("a cluster does not begin with learners: all members have to vote")
+            raise ValueError("a new cluster cannot start with learners: all members must be voters")
         if len(set(ids)) != len(ids):
             raise ValueError(f"two members share an id: {sorted(ids)}")
 

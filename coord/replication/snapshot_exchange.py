@@ -157,8 +157,8 @@ class SnapshotExchange:
         self._retry_at = self._ports.now() + wait_s
         why = str(error) or type(error).__name__
         self.problem = (
-            f"attempt {self._failures} to take a snapshot failed: {why}; "
-            f"the log keeps everything, and the next attempt is in {wait_s:.0f} s"
+            f"snapshot attempt {self._failures} failed: {why}; the log keeps all entries, and the "
+            f"next attempt is in {wait_s:.0f} s"
         )
 
     def _succeeded(self) -> None:

@@ -218,8 +218,8 @@ class StateCheck:
         self.problem = ""
         if others:
             self.problem = (
-                f"the state of {', '.join(others)} after entry {index} differs from that of the "
-                "majority, this node included; such a node stops itself"
+                f"the state of {', '.join(others)} after entry {index} differs from the majority, "
+                "which includes this node; a diverged node stops itself"
             )
 
     def _report_split(self, now: float) -> None:
@@ -230,19 +230,19 @@ class StateCheck:
         digests = self._digests(index)
         if judge(self._self_id, self._electorate.membership.voters, digests) is StateVerdict.SPLIT:
             self.problem = (
-                f"the states after entry {index} differ, and none is shared by a majority, so it "
-                f"is not known which is right: {_listed(digests)}. Start the members that are "
-                "missing; `coord digest` compares again"
+                f"the states after entry {index} differ and no majority agrees, so the correct one "
+                f"is unknown: {_listed(digests)}. Start the missing members, then compare again "
+                "with `coord digest`"
             )
 
 
 def _diverged(self_id: str, index: int, digests: Mapping[str, str], voters: int) -> str:
     others = {member: digest for member, digest in digests.items() if member != self_id}
     return (
-        f"the state of this node after entry {index} is not that of the majority of the {voters} "
-        f"voting members. Digest here: {digests[self_id]}; elsewhere: {_listed(others)}. Nothing "
-        "that this node holds can be relied on, so it stops. Move its data directory away and "
-        "keep it for analysis, then start the node with an empty one: it rejoins by itself"
+        f"the state of this node after entry {index} differs from the majority of the {voters} "
+        f"voting members. Digest here: {digests[self_id]}; elsewhere: {_listed(others)}. This "
+        "node's data cannot be trusted, so it is stopping. Move its data directory away and keep "
+        "it for analysis, then start the node with an empty one: it rejoins automatically"
     )
 
 

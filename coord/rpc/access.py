@@ -21,7 +21,9 @@ from coord.rpc.status import refusal
 from coord.runtime.errors import CallError, catching_up
 from coord.runtime.state_machine import ReplicatedStateMachine
 
-_NAME_IT: Final = "; this request names nothing, so it asks for all: name what it may see"
+_NAME_IT: Final = (
+    "; a request without a filter asks for everything, so limit it to what the user may see"
+)
 
 
 class Rules:

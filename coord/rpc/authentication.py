@@ -241,8 +241,8 @@ class Authenticator:
         if user_behind(self._host.state, caller.principal) is not None:
             raise problem  # the proof itself has ended
         why = (
-            f"this cluster has no user {caller.user[:80]!a}, or has disabled it: an administrator "
-            "can change that (coord user)"
+            f"user {caller.user[:80]!a} does not exist or is disabled: ask an administrator to "
+            "create or enable it (coord user)"
         )
         return self._when_known(call, lambda: None if self.problem(caller) else caller, why)
 
@@ -264,7 +264,7 @@ class Authenticator:
                     certificate.not_valid_after_utc.timestamp(),
                 )
         raise errors.unauthenticated(
-            "the certificate of this connection names no user of this cluster"
+            "the certificate of this connection does not identify a user of this cluster"
         )
 
     # ---- JWTs
@@ -273,8 +273,8 @@ class Authenticator:
         jwts = self._secrets.jwts
         if jwts is None:
             raise errors.unauthenticated(
-                "the credentials are no token of this cluster: copy all of it, from 'coord.' on "
-                "(JWTs are accepted with the setting jwt_issuer)"
+                "the credentials are not a token of this cluster: copy the whole token, starting "
+                "with 'coord.' (to accept JWTs, set jwt_issuer)"
             )
         known = self._jwts.get(_key(text)) if jwts.is_fresh else None
         if known is None:
@@ -329,7 +329,9 @@ class Authenticator:
         work is done for it. Credentials that this node knows are good all the same."""
         wait_s = self._failures.wait_s(call.peer)
         if wait_s:
-            raise errors.too_fast("too many wrong credentials came on this connection", wait_s)
+            raise errors.too_fast(
+                "too many failed authentication attempts on this connection", wait_s
+            )
 
     def _refused(self, call: Call, error: CallError) -> CallError:
         """Count and record a refusal. Return the error."""

@@ -244,7 +244,9 @@ class Call:
             await self._room.reserve(self.reader, size, until)
         except NoRoomError:
             if applied:
-                raise errors.outcome_unknown("it was done, but its answer found no room") from None
+                raise errors.outcome_unknown(
+                    "the request was applied, but there was no capacity to send its response"
+                ) from None
             raise errors.busy(RETRY_AFTER_MS) from None
         self._reserved = size
 

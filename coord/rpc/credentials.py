@@ -25,7 +25,9 @@ def credentials_in(metadata: Metadata) -> str:
         return value if isinstance(value, str) else ""
     scheme, _, text = str(value).partition(" ")
     if scheme.lower() != _BEARER:
-        raise errors.unauthenticated("the metadata authorization must be 'Bearer' and a token")
+        raise errors.unauthenticated(
+            "the authorization metadata must be 'Bearer' followed by a token"
+        )
     return text.strip()
 
 
@@ -34,7 +36,7 @@ def secret_hash_in(text: str) -> bytes | None:
     Raises CallError if the token is damaged, or is one for joining."""
     if text.startswith(_JOIN):
         raise errors.unauthenticated(
-            "this token only lets a node join (coord serve --join); it does not stand for a user"
+            "this is a join token (coord serve --join); it cannot authenticate a user"
         )
     if not text.startswith(_OURS):
         return None

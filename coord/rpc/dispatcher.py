@@ -239,7 +239,9 @@ class Dispatcher(grpc.GenericRpcHandler):
     def _check_rate(self, rates: Rates, user: str) -> None:
         wait_s = rates.take(user)
         if wait_s:
-            raise errors.too_fast(f"user {user!a} makes more calls a second than allowed", wait_s)
+            raise errors.too_fast(
+                f"user {user!a} has exceeded the limit of calls per second", wait_s
+            )
 
     def _handle(self, method: Method, call: Call) -> Awaitable[bytes]:
         """Serve a call on this node."""

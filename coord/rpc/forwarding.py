@@ -224,7 +224,9 @@ class Forwarder:
         except asyncio.CancelledError:
             if sent in channel.calls:
                 raise
-            raise _contact_lost(method, "leadership moved while the call was under way") from None
+            raise _contact_lost(
+                method, "the leader changed while the call was in progress"
+            ) from None
         finally:
             channel.calls.discard(sent)
 

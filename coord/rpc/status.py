@@ -141,7 +141,7 @@ def replication_failure(error: ReplicationError) -> CallError:
         case WriteBlockedError():
             return _blocked(error.reason)
         case OutcomeUnknownError():
-            return errors.outcome_unknown(f"the outcome is not known: {error}")
+            return errors.outcome_unknown(f"the outcome is unknown: {error}")
         case _:
             return CallError(
                 Code.UNAVAILABLE,
@@ -156,12 +156,12 @@ def _blocked(why: str) -> CallError:
         return CallError(
             Code.RESOURCE_EXHAUSTED,
             ServiceReason.DISK_FULL,
-            "writes are refused until there is room on a majority's disks",
+            "writes are rejected until a majority of the nodes have free disk space",
         )
     return CallError(
         Code.UNAVAILABLE,
         ServiceReason.WRITES_BLOCKED,
-        f"writes are refused for the moment: {why}",
+        f"writes are temporarily rejected: {why}",
         metadata={"why": why},
     )
 

@@ -13,7 +13,7 @@ import grpc
 import grpc.aio
 from google.protobuf.message import DecodeError
 
-_NOT_WELL_FORMED = "the request is not a message of this method"
+_NOT_WELL_FORMED = "the request is not a valid message for this method"
 
 
 class WellFormed:

@@ -72,7 +72,10 @@ class FirstToken(Part):
             await asyncio.sleep(_WAIT_S)
         while not knows_secret(self._state(), self._secret_hash):
             if await self._send(self._secret_hash):
-                log.info("access.first_token", why="the token in the settings is valid for admin")
+                log.info(
+                    "access.first_token",
+                    why="the token from the configuration now authenticates admin",
+                )
                 break
             await asyncio.sleep(_WAIT_S)
         self._is_known = True

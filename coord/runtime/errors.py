@@ -91,7 +91,7 @@ def no_leader() -> CallError:
     return CallError(
         Code.UNAVAILABLE,
         ServiceReason.NO_LEADER,
-        "no leader is known: the cluster has no majority, or is electing; try again",
+        "no leader: the cluster has lost its quorum or is holding an election; try again",
     )
 
 
@@ -112,7 +112,7 @@ def not_leader(leader_id: str | None, address: str) -> CallError:
     return CallError(
         Code.UNAVAILABLE,
         ServiceReason.NOT_LEADER,
-        f"not the leader; {leader_id} at {address or 'an unknown address'} is",
+        f"not the leader; the leader is {leader_id} at {address or 'an unknown address'}",
         metadata={"leader": leader_id, "leader_address": address},
     )
 
@@ -133,9 +133,9 @@ def log_too_large() -> CallError:
     return CallError(
         Code.RESOURCE_EXHAUSTED,
         ServiceReason.LOG_TOO_LARGE,
-        "the log is too large, and no snapshot has replaced it yet: until then nothing is taken "
-        "that adds to the state, while reads, completions and deletes go on; the leader's log says "
-        "whether snapshots fail, and why",
+        "the log is too large and has not been compacted by a snapshot yet, so requests that add "
+        "data are rejected; reads, completions and deletes still work. Check the leader's log for "
+        "snapshot failures",
     )
 
 
@@ -145,7 +145,7 @@ def shutting_down() -> CallError:
     return CallError(
         Code.UNAVAILABLE,
         ServiceReason.SHUTTING_DOWN,
-        "this node is shutting down; ask another",
+        "this node is shutting down; try another node",
     )
 
 
@@ -156,7 +156,7 @@ def too_stale(age_ms: int | None, max_stale_ms: int) -> CallError:
     return CallError(
         Code.UNAVAILABLE,
         ServiceReason.TOO_STALE,
-        f"what this node has is {age}; at most {max_stale_ms} ms is asked for",
+        f"this node's data is {age}, but the request allows at most {max_stale_ms} ms",
         metadata={
             "age_ms": "unknown" if age_ms is None else str(age_ms),
             "max_stale_ms": str(max_stale_ms),
@@ -179,8 +179,8 @@ def no_credentials() -> CallError:
     return CallError(
         Code.UNAUTHENTICATED,
         "UNAUTHENTICATED",
-        "this cluster is secured, and the call has no credentials: set COORD_TOKEN or "
-        "COORD_CREDENTIALS, or give the client a token",
+        "this cluster requires credentials: set COORD_TOKEN or COORD_CREDENTIALS, or pass a token "
+        "to the client",
         metadata={"credentials": "missing"},
     )
 
@@ -190,7 +190,7 @@ def wrong_password() -> CallError:
     return CallError(
         Code.UNAUTHENTICATED,
         "UNAUTHENTICATED",
-        "the user or the password is wrong",
+        "invalid user name or password",
         metadata={"credentials": "password"},
     )
 
@@ -212,7 +212,7 @@ def unknown_forwarder(node_id: str) -> CallError:
     return CallError(
         Code.UNAUTHENTICATED,
         ServiceReason.UNKNOWN_FORWARDER,
-        f"this call does not prove that node {node_id[:64]!a} has forwarded it",
+        f"cannot verify that node {node_id[:64]!a} forwarded this call",
     )
 
 
@@ -226,7 +226,7 @@ def deadline_passed() -> CallError:
     return CallError(
         Code.DEADLINE_EXCEEDED,
         ServiceReason.DEADLINE,
-        "the deadline passed before the request was logged",
+        "the deadline expired before the request was written to the log",
     )
 
 
@@ -275,8 +275,8 @@ def level_too_low(what: str, level: int, needed: int) -> CallError:
     return CallError(
         Code.FAILED_PRECONDITION,
         ServiceReason.LEVEL_TOO_LOW,
-        f"{what} needs feature level {needed}, and the cluster is at {level}: upgrade every node, "
-        f"then run `coord cluster level raise`",
+        f"{what} needs feature level {needed}, but the cluster is at level {level}: upgrade every "
+        "node, then run `coord cluster level raise`",
         metadata={"level": str(level), "needed": str(needed)},
     )
 
@@ -286,7 +286,7 @@ def members_behind(level: int, said: str) -> CallError:
     return CallError(
         Code.FAILED_PRECONDITION,
         ServiceReason.MEMBERS_BEHIND,
-        f"feature level {level} needs a build that supports it on every member: {said}",
+        f"feature level {level} must be supported by every member: {said}",
         metadata={"level": str(level)},
     )
 
@@ -296,8 +296,8 @@ def no_authority(node_id: str) -> CallError:
     return CallError(
         Code.FAILED_PRECONDITION,
         ServiceReason.NO_AUTHORITY,
-        f"the leader {node_id} has no key of the authority that fits, so it cannot take in nodes: "
-        "make the files of the new node with `coord init --add` (docs/operations/security.md)",
+        f"the leader {node_id} has no matching CA key, so it cannot issue certificates to joining "
+        "nodes: create the new node's files with `coord init --add` (docs/operations/security.md)",
     )
 
 
@@ -306,16 +306,16 @@ def internal() -> CallError:
     return CallError(
         Code.INTERNAL,
         ServiceReason.INTERNAL,
-        "internal error; the node's log says more",
+        "internal error; see the node's log for details",
         definite=False,
     )
 
 
-def response_too_large(limit: int, advice: str = "ask for less at a time") -> CallError:
+def response_too_large(limit: int, advice: str = "request less data at a time") -> CallError:
     """The error if the response would be larger than a node sends. Nothing was done."""
     return CallError(
         Code.RESOURCE_EXHAUSTED,
         ServiceReason.MESSAGE_TOO_LARGE,
-        f"the answer would be larger than {limit} bytes; {advice}",
+        f"the response would exceed {limit} bytes; {advice}",
         metadata={"limit": str(limit)},
     )

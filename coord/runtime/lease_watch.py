@@ -133,7 +133,7 @@ def what_became_of(
     if task is None or task.queue[0] != namespace:
         if fencing_token > state.revision:
             return None
-        return Lost(task_id, fencing_token, 0, "the task is not known any more")
+        return Lost(task_id, fencing_token, 0, "the task no longer exists")
     if task.token < fencing_token or (task.token == fencing_token and task.lease is not None):
         return None
     return Lost(task_id, fencing_token, int(task.state), error_text(task))

@@ -28,7 +28,7 @@ class _Limited(logging.Filter):
         if suppressed is None:
             return False
         if suppressed:
-            record.msg = f"{record.getMessage()} ({suppressed} such lines were left out)"
+            record.msg = f"{record.getMessage()} ({suppressed} similar lines suppressed)"
             record.args = ()
         return True
 

@@ -362,7 +362,7 @@ class Proposer(Generic[OutcomeT]):
         if self._waiting or self._empty_wanted:
             self._schedule_flush()
         if outcome.cancelled():
-            self._fail(requests, OutcomeUnknownError("the proposal was given up"))
+            self._fail(requests, OutcomeUnknownError("the proposal was abandoned"))
             return
         error = outcome.exception()
         if error is not None:

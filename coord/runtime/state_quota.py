@@ -96,8 +96,8 @@ def _host(member: Member) -> str:
 def _exceeded(size: int, limit: int) -> Rejected:
     return Rejected(
         Reason.QUOTA_EXCEEDED,
-        f"the state takes {size} of {limit} bytes, so nothing new is taken: delete keys or queues, "
-        "compact the history of keys, let retentions end, or raise the limit with "
-        "`coord quota set`",
+        f"the cluster's state uses {size} of {limit} bytes, so new data is rejected: delete keys "
+        "or queues, compact the key history, wait for finished tasks to expire, or raise the "
+        "limit with `coord quota set`",
         (("limit", str(limit)), ("scope", "cluster"), ("used", str(size))),
     )

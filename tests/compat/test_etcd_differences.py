@@ -173,7 +173,7 @@ ETCD_ENDS: dict[str, tuple[Call, str, str]] = {
     "unknown comparison": (
         txn(compare=[pb.Compare(key=b"a", target=9)]),  # type: ignore[arg-type]
         "INVALID_ARGUMENT",
-        "a comparison of the transaction is not known",
+        "the transaction has an unknown comparison",
     ),
 }
 

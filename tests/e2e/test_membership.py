@@ -204,6 +204,6 @@ async def test_changes_that_are_not_possible_are_refused(
         other = next(node for node in cluster.node_ids if node not in (leader, dead))
         log = cluster.log_path(leader)
         await asyncio.to_thread(wait_for_log, log, "peer_disconnected", f"peer_id={dead}")
-        with pytest.raises(FailedPreconditionError, match="can not be reached now"):
+        with pytest.raises(FailedPreconditionError, match="cannot be reached"):
             await client.cluster.remove_member(other)
         assert len(await voters(client)) == 3

@@ -40,7 +40,7 @@ CASES = {
         (*DATA, "--member", "n1=h:1,h:2", "--member", "n2=h:1,h:3"),
     ),
     "members in memory": Wrong(
-        ("in_memory", "one node"),
+        ("in_memory", "a single node"),
         ("--in-memory", "--member", "n1=h:1,h:2", "--member", "n2=h:3,h:4"),
     ),
     "heartbeat too slow": Wrong(
@@ -57,7 +57,7 @@ CASES = {
         DATA,
         file="elction_timeout_ms=1",
     ),
-    "not a file of settings": Wrong(("wrong.toml", "is not TOML"), DATA, file="node_id = "),
+    "not a file of settings": Wrong(("wrong.toml", "is not valid TOML"), DATA, file="node_id = "),
     "two mistakes": Wrong(
         ("pipeline", "log_level"), (*DATA, "--set", "pipeline=0", "--log-level", "loud")
     ),

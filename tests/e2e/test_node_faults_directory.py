@@ -111,8 +111,8 @@ async def test_a_journal_cut_off_after_a_stop_in_order_is_told(
     whole = cut_off(segment, 40)
     line = await asyncio.to_thread(serve_refused, config_of(cluster, victim))
     assert f"node {victim} cannot start: storage is damaged: {segment}" in line
-    assert "this node was stopped in order" in line
-    assert "its end was cut off" in line
+    assert "at the clean shutdown" in line
+    assert "the journal was truncated" in line
     assert "What to do: " in line
     await asyncio.to_thread(segment.write_bytes, whole)
     await asyncio.to_thread(cluster.start, victim)

@@ -136,7 +136,7 @@ async def test_a_directory_without_vote_or_identity_or_of_another_node_is_refuse
 
     with replaced(directory / "IDENTITY", None):
         line = await asyncio.to_thread(serve_refused, config)
-    assert f"{directory / 'IDENTITY'}: the file that says whose data this is is missing" in line
+    assert f"{directory / 'IDENTITY'}: the identity file is missing" in line
 
     text = config.read_text()
     other_node = next(node_id for node_id in cluster.node_ids if node_id != victim)

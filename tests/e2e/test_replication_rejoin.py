@@ -64,8 +64,8 @@ async def test_a_new_cluster_waits_for_all_its_members(default_cluster: LocalClu
         for log in logs:
             line = await asyncio.to_thread(wait_for_log, log, "replica_does_not_vote_yet")
             # The other running node may not have answered yet either.
-            assert last in line.partition("waiting for an answer from ")[2]
-            assert "all its members to be up once" in line
+            assert last in line.partition("waiting for a response from ")[2]
+            assert "all of its members to be up once" in line
         assert all("role=leader" not in log.read_text() for log in logs)
         stack.enter_context(own_process(cluster, last))
         async with Client(endpoints(cluster), name="first", timeout_ms=60_000) as client:
@@ -89,7 +89,7 @@ async def test_a_node_without_data_does_not_vote_while_a_member_is_missing(
     shutil.rmtree(cluster.data_directory(wiped))
     with own_process(cluster, wiped) as log:
         line = await asyncio.to_thread(wait_for_log, log, "replica_does_not_vote_yet")
-        assert f"waiting for an answer from {away}" in line
+        assert f"waiting for a response from {away}" in line
         assert "role=follower" not in log.read_text()
         await asyncio.to_thread(cluster.start, away)
         await eventually(lambda: "role=follower" in log.read_text(), 90, "admitted")

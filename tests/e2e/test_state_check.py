@@ -94,7 +94,11 @@ async def test_a_falsified_node_ends_with_70_and_rejoins_without_its_data(
         ended = await asyncio.to_thread(serve, config_of(cluster, hurt))
         assert ended.returncode == EXIT_FATAL, ended.stdout
         told = next(line for line in ended.stdout.splitlines() if "node.fatal" in line)
-        for words in ("DivergenceError", "is not that of the majority", "rejoins by itself"):
+        for words in (
+            "DivergenceError",
+            "differs from the majority of the",
+            "rejoins automatically",
+        ):
             assert words in told
 
         await client.kv.put("after", b"1")

@@ -310,5 +310,7 @@ async def test_a_task_waits_for_a_worker_that_has_its_handler(
 async def test_lost_leases_that_are_allowed_are_bounded(client: Client, queue: str) -> None:
     task = await client.tasks.submit(queue, max_lost_leases=1_000)
     assert (await client.tasks.get(task.task_id)).spec.max_lost_leases == 1_000
-    with pytest.raises(InvalidArgumentError, match="max_lost_leases is 1001; allowed is 0 to 1000"):
+    with pytest.raises(
+        InvalidArgumentError, match="max_lost_leases is 1001; allowed values are 0 to 1000"
+    ):
         await client.tasks.submit(queue, max_lost_leases=1_001)

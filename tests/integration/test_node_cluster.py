@@ -133,7 +133,9 @@ async def test_a_node_that_comes_back_elsewhere_is_told_of_in_status(cluster: Cl
         while not notes:
             status = await stubs.cluster.Status(cluster_pb2.StatusRequest())
             notes = [f"{one.id}: {one.note}" for one in status.members if one.note]
-    assert notes[0].startswith(f"{moved}: it runs, but does not answer at ")
+    assert notes[0].startswith(
+        f"{moved}: it is running but does not respond at its registered address "
+    )
 
 
 async def test_leadership_can_be_handed_over(cluster: Cluster) -> None:
@@ -141,7 +143,7 @@ async def test_leadership_can_be_handed_over(cluster: Cluster) -> None:
     asked = cluster.followers()[1]
     request = cluster_pb2.TransferLeaderRequest(target=target)
     transfer = partial(cluster.stubs[asked].cluster.TransferLeader, request, timeout=10)
-    answer = await once_accepted(transfer, "over now")  # it may still be an applicant
+    answer = await once_accepted(transfer, "right now")  # it may still be an applicant
     assert answer.leader == target
     await eventually(lambda: cluster.leader() == target)
     await put(cluster.stubs[asked], b"k", b"v")

@@ -91,7 +91,7 @@ def gone(processes: list[psutil.Process]) -> Callable[[], bool]:
 async def test_starts_announces_survives_a_kill_and_leaves_nothing(tmp_path: Path) -> None:
     base_port = free_base_port(3)
     async with dev(tmp_path, "--base-port", str(base_port)) as running:
-        await running.says("Ctrl-C stops")
+        await running.says("Ctrl-C to stop")
         assert re.search(r"^n1 \| .*node\.serving", running.text, re.MULTILINE)
         first = f"127.0.0.1:{base_port}"
         assert f"COORD_ENDPOINTS={first},127.0.0.1:{base_port + 1}" in running.text
@@ -101,8 +101,8 @@ async def test_starts_announces_survives_a_kill_and_leaves_nothing(tmp_path: Pat
         assert os.listdir(tmp_path)
 
         nodes[0].kill()
-        await running.says("was ended by SIGKILL; the others go on")
-        await running.says("is started again")
+        await running.says("was killed by SIGKILL; restarting it")
+        await running.says("coord dev: restarted")
         assert running.process.returncode is None
         await eventually(lambda: len(running.nodes()) == 3)
 
@@ -132,7 +132,7 @@ async def test_a_dev_that_is_killed_takes_its_nodes_and_its_temporary_files_alon
     """It is a secured one, and tells how to get in."""
     options = ("--base-port", str(free_base_port(1)), "--nodes", "1", "--secure")
     async with dev(tmp_path, *options) as running:
-        await running.says("Ctrl-C stops")
+        await running.says("Ctrl-C to stop")
         line = re.search(r"COORD_CREDENTIALS=(\S+) agentnode exec --queues", running.text)
         assert line is not None
         async with Client(credentials=line[1], use_session=False) as client:
@@ -156,6 +156,6 @@ async def test_other_nodes_or_ports_than_the_data_has_are_refused(tmp_path: Path
         async with dev(tmp_path, "--data-dir", str(data), *wrong) as running:
             await running.rest()
         assert running.process.returncode == 2
-        assert f"holds a cluster of 2 nodes at base port {base_port}" in running.text
+        assert f"contains a cluster of 2 nodes at base port {base_port}" in running.text
         assert "--data-dir" in running.text
         assert len(running.lines) == 1

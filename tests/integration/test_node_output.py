@@ -168,10 +168,10 @@ async def test_a_request_of_an_earlier_term_changes_nothing(node: LocalNode) -> 
 @pytest.mark.parametrize(
     ("numbers", "data", "message"),
     [
-        ((2, 1), b"", "must ascend"),
-        ((0,), b"", "must ascend"),
-        ((1,), bytes(output_service.MAX_CHUNK_BYTES + 1), "allowed are 65536"),
-        (range(1, output_service.MAX_CHUNKS + 2), b"", "chunks; allowed are"),
+        ((2, 1), b"", "must be ascending"),
+        ((0,), b"", "must be ascending"),
+        ((1,), bytes(output_service.MAX_CHUNK_BYTES + 1), "at most 65536 are allowed"),
+        (range(1, output_service.MAX_CHUNKS + 2), b"", "chunks; at most"),
     ],
 )
 async def test_a_request_that_breaks_a_rule_is_refused_as_a_whole(

@@ -31,7 +31,7 @@ async def test_at_start_the_node_refuses(tmp_path: Path, monkeypatch: pytest.Mon
         index = cluster.replicators["n1"].status().snapshot_index
         await cluster.stop("n1")
         monkeypatch.setattr(replication, "LogMachine", BrokenMachine)
-        with pytest.raises(SnapshotUnusableError, match=f"entry {index} can not .* a bad row"):
+        with pytest.raises(SnapshotUnusableError, match=f"entry {index} cannot .* a bad row"):
             await cluster.start("n1")
         monkeypatch.setattr(replication, "LogMachine", LogMachine)
         await cluster.start("n1")  # nothing was harmed, and the directory is not locked

@@ -118,7 +118,7 @@ async def test_leadership_is_handed_over(tmp_path: Path) -> None:
         old = leader.status().node_id
         target = next(i for i in cluster.ids if i != old)
         transfer = partial(leader.transfer_leadership, target)
-        assert await once_accepted(transfer, "over now") == target  # it may still be an applicant
+        assert await once_accepted(transfer, "right now") == target  # it may still be an applicant
         await eventually(lambda: cluster.leader_id() == target)
         await cluster.propose(b"y")
         with pytest.raises(ReplicationError):

@@ -53,7 +53,7 @@ async def test_two_that_differ_alone_go_on_and_say_so(tmp_path: Path) -> None:
             def complaints() -> list[tuple[str, str]]:
                 events = [entry for entry in entries if entry["event"] == "replica_states_differ"]
                 said = [(entry["node_id"], entry["why"]) for entry in events]
-                return [one for one in said if "none is shared by a majority" in one[1]]
+                return [one for one in said if "no majority agrees" in one[1]]
 
             await eventually(lambda: len(dict(complaints())) == 2)
             await asyncio.sleep(SETTINGS.state_check_s * 4)

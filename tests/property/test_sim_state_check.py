@@ -71,7 +71,7 @@ def test_a_corrupted_node_stops_itself_and_the_others_go_on(seed: int, victim: s
     world.run_for(FOUND_WITHIN_S)
     assert list(world.stopped) == [hurt]
     assert isinstance(world.stopped[hurt], DivergenceError)
-    assert "is not that of the majority" in str(world.stopped[hurt])
+    assert "differs from the majority of the" in str(world.stopped[hurt])
     acknowledged = world.acknowledged()
     world.run_for(2.0)
     assert world.acknowledged() > acknowledged
@@ -105,7 +105,7 @@ def test_without_a_majority_nobody_stops_and_both_complain() -> None:
         node = world.nodes[node_id]
         assert isinstance(node, HardenedNode)
         assert node.replica is not None
-        assert "none is shared by a majority" in node.replica.state_check.problem
+        assert "no majority agrees" in node.replica.state_check.problem
     world.start(world.nodes[away])
     world.run_for(FOUND_WITHIN_S)
     assert list(world.stopped) == [hurt]

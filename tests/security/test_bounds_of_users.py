@@ -23,7 +23,7 @@ async def test_calls_a_second() -> None:
         assert 20 <= sum(not isinstance(one, BaseException) for one in outcomes) < 60
         _, reason, metadata, message = await refused(_until_refused(eve))
         assert (reason, int(metadata["retry_after_ms"]) > 0) == ("BUSY", True)
-        assert "'eve' makes more calls a second than allowed" in message
+        assert "'eve' has exceeded the limit of calls per second" in message
         assert (await ann.call(WHO)).user == "ann"
 
 

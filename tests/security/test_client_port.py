@@ -96,7 +96,7 @@ async def test_nobody_but_a_node_forwards(cluster: SecureCluster) -> None:
         for key in ("", "0" * 64, keys.key_for(other), "x"):
             reason, text = await forwarded(key)
             assert reason == "UNKNOWN_FORWARDER"
-            assert "does not prove" in text
+            assert "cannot verify that node" in text
         assert (await forwarded(keys.key_for(leader), other))[0] == "UNKNOWN_FORWARDER"
         assert (await forwarded(keys.key_for(leader), "n9"))[0] == "UNKNOWN_FORWARDER"
         # The node itself is believed.

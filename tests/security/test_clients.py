@@ -228,7 +228,7 @@ async def test_a_login_is_kept_for_the_next_commands(admin: Client, tmp_path: Pa
     code, said = await _coord(home, *login, typed=PASSWORD)
     assert (code, "--fingerprint" in said) == (2, True)
     code, said = await _coord(home, *login, *fingerprint, typed="wrong horse")
-    assert (code, "password is wrong" in said) == (1, True)
+    assert (code, "invalid user name or password" in said) == (1, True)
     assert not home.exists()
     code, said = await _coord(home, *login, *fingerprint, typed=PASSWORD)
     assert (code, PASSWORD in said) == (0, False), said

@@ -113,7 +113,7 @@ async def test_the_token_of_an_etcd_client_stands_elsewhere(node: Secured) -> No
     ("text", "why"),
     [
         (new_token(TokenKind.ACCESS).text, "ask an administrator"),
-        (new_token(TokenKind.JOIN).text, "only lets a node join"),
+        (new_token(TokenKind.JOIN).text, "this is a join token"),
         ("coord.x.short", "damaged"),
         ("something else", "neither a token of this cluster nor a JWT"),
     ],
@@ -152,7 +152,7 @@ async def test_a_password_gives_a_token(node: Secured, capfd: pytest.CaptureFixt
     assert (me.user, me.expires_unix_ms > time.time() * 1_000) == ("ann", True)
     for user, wrong in (("ann", "correct horsf"), ("nobody", password), ("admin", "")):
         _, why, _, message = await refused(login(node, user, wrong))
-        assert (why, message) == ("UNAUTHENTICATED", "the user or the password is wrong")
+        assert (why, message) == ("UNAUTHENTICATED", "invalid user name or password")
     listed = await node.admin.call(f"{AUTH}ListTokens", auth_pb2.ListTokensRequest(user="ann"))
     assert [one.kind for one in listed.tokens] == ["login"]
     said = "".join(capfd.readouterr())

@@ -97,7 +97,11 @@ async def test_only_the_cluster_of_the_token_is_trusted(place: FoundedCluster) -
 async def test_what_is_no_join_token_is_not_sent(place: FoundedCluster) -> None:
     token = await place.token()
     admin = (await place.client.auth.create_token()).text
-    for text, says in ((token[:60], "damaged"), ("secret", "not a token"), (admin, "for clients")):
+    for text, says in (
+        (token[:60], "damaged"),
+        ("secret", "not a token"),
+        (admin, "this is a client token"),
+    ):
         with pytest.raises(JoinError, match=says) as caught:
             await place.join(text)
         assert text not in str(caught.value)

@@ -97,7 +97,7 @@ async def test_handshakes_without_a_good_certificate_fail(
 ) -> None:
     """TLS refuses them before a byte of the protocol is read. The node says why."""
     attackers = {
-        "shows no certificate": None,
+        "presented no certificate": None,
         "unable to get local issuer": Certificates.create(CLUSTER).issue(Holder.NODE, "n2"),
         "has expired": certificates.issue_for(Holder.NODE, "n2", -2 * HOUR, -HOUR),
         "not yet valid": certificates.issue_for(Holder.NODE, "n2", HOUR, 2 * HOUR),

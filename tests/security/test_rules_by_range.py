@@ -112,7 +112,7 @@ async def test_a_listing_needs_a_name_or_the_right_to_all(node: Secured, ann: Pe
         request = task_pb2.ListTasksRequest(queue=queue)
         _, reason, _, message = await refused(ann.call("/coord.v1.Tasks/List", request))
         assert reason == "PERMISSION_DENIED"
-        assert ("name what it may see" in message) is (queue == "")
+        assert ("limit it to what the user may see" in message) is (queue == "")
     await ann.call("/coord.v1.Locks/List", lock_pb2.ListLocksRequest(prefix="a/"))
     prefix = lock_pb2.ListLocksRequest(prefix="a")
     assert (await refused(ann.call("/coord.v1.Locks/List", prefix)))[1] == "PERMISSION_DENIED"

@@ -70,7 +70,7 @@ class _Connection(asyncio.Protocol):
         self.is_open = True
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._end(why_tls_failed(exc) if exc else "closed by the other side")
+        self._end(why_tls_failed(exc) if exc else "closed by the peer")
 
     def eof_received(self) -> bool:
         return False
@@ -187,7 +187,7 @@ class OutgoingConnection(_Connection):
     def frame_received(self, payload: memoryview) -> None:
         if self.welcomed.done():
             if payload:
-                raise FrameError("a message on a connection that carries none this way")
+                raise FrameError("unexpected message on a send-only connection")
             return
         try:
             self.level = check_answer(payload).level
@@ -204,7 +204,9 @@ class OutgoingConnection(_Connection):
     def send(self, payload: bytes, max_buffered_bytes: int) -> bool:
         """Queue one message. Return False if the buffer is full; a single message always fits."""
         if len(payload) > self._send_limit:
-            raise ValueError(f"a message of {len(payload)} bytes; {self._send_limit} at most")
+            raise ValueError(
+                f"a message of {len(payload)} bytes exceeds the limit of {self._send_limit}"
+            )
         buffered = self.buffered_bytes
         if buffered and buffered + FRAME_HEADER_BYTES + len(payload) > max_buffered_bytes:
             return False

@@ -83,14 +83,14 @@ def _unpack_large(payload: memoryview | bytes) -> Any:
         for _ in range(_bounded(unpacker.read_map_header(), _MAX_WIDTH)):
             key = unpacker.unpack()
             if type(key) is not str:
-                raise ValueError("a name was expected")
+                raise ValueError("expected a name")
             if _is_array(payload[unpacker.tell()]):
                 count = _bounded(unpacker.read_array_header(), MAX_ENTRIES)
                 message[key] = [unpacker.unpack() for _ in range(count)]
             else:
                 message[key] = unpacker.unpack()
     if unpacker.tell() != len(payload):
-        raise ValueError("there are bytes behind the message")
+        raise ValueError("trailing bytes after the message")
     return message
 
 
@@ -112,7 +112,7 @@ class _Budget:
 
 def _bounded(count: int, most: int) -> int:
     if count > most:
-        raise ValueError(f"{count} elements; {most} at most")
+        raise ValueError(f"{count} elements exceed the limit of {most}")
     return count
 
 
@@ -125,7 +125,7 @@ def _is_array(first: int) -> bool:
 
 
 def _refuse_extension(code: int, data: bytes) -> NoReturn:
-    raise ValueError(f"an extension type {code}")
+    raise ValueError(f"unexpected extension type {code}")
 
 
 class FrameReader:
@@ -156,14 +156,16 @@ class FrameReader:
         while len(view) - position >= FRAME_HEADER_BYTES:
             length, crc = _HEADER.unpack_from(view, position)
             if length > self.max_frame_bytes:
-                raise FrameError(f"a frame of {length} bytes; {self.max_frame_bytes} at most")
+                raise FrameError(
+                    f"a frame of {length} bytes exceeds the limit of {self.max_frame_bytes}"
+                )
             if len(view) - position < FRAME_HEADER_BYTES + length:
                 self._needed = FRAME_HEADER_BYTES + length
                 break
             position += FRAME_HEADER_BYTES
             payload = view[position : position + length]
             if crc32(payload) != crc:
-                raise FrameError("the checksum of a frame is wrong")
+                raise FrameError("frame checksum mismatch")
             payloads.append(payload)
             position += length
         self._rest = bytearray(view[position:])

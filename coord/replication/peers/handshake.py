@@ -19,8 +19,8 @@ MAX_RUN_ID = 64
 _MAX_ID_LENGTH = 256
 _MAX_FIELDS = 32
 _NOT_HERE = (
-    "another cluster or another node is at this address; compare cluster_id, the node ids and the "
-    "peer addresses in the configurations"
+    "a different cluster or node is at this address; check cluster_id, the node ids and the peer "
+    "addresses in each node's configuration"
 )
 
 
@@ -118,10 +118,10 @@ def decode_hello(payload: memoryview) -> Hello:
     other fields are not read."""
     values = _unpack_map(payload)
     if values.get("magic") != MAGIC:
-        raise RefusedError(Refusal.BAD_HANDSHAKE, "this is not a node of this kind")
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "this is not a coord peer connection")
     version = values.get("version")
     if version != PROTOCOL_VERSION:
-        detail = f"peer protocol {version!r} offered, {PROTOCOL_VERSION} spoken here"
+        detail = f"the peer offered protocol {version!r}, but this node uses {PROTOCOL_VERSION}"
         raise RefusedError(Refusal.WRONG_VERSION, detail[:200])
     texts = [values.get(name) for name in ("cluster", "node", "target")]
     boot_id = values.get("boot")
@@ -132,10 +132,10 @@ def decode_hello(payload: memoryview) -> Hello:
     cluster_id, node_id, target_id = map(str, texts)
     run_id, is_new, runs = values.get("run", ""), values.get("new", False), values.get("runs", [])
     if not _is_run_id(run_id) or type(is_new) is not bool or not _are_runs(runs):
-        raise RefusedError(Refusal.BAD_HANDSHAKE, "the run id is none")
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "the run id is invalid")
     forward_key = values.get("forward_key", "")
     if type(forward_key) is not str or len(forward_key) > _MAX_ID_LENGTH:
-        raise RefusedError(Refusal.BAD_HANDSHAKE, "the forwarding key is none")
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "the forwarding key is invalid")
     return Hello(
         cluster_id,
         node_id,
@@ -181,7 +181,7 @@ def check_answer(payload: memoryview) -> Welcome:
     """Return the welcome. Raises RefusedError if the connection was refused."""
     values = _unpack_map(payload)
     if values.get("magic") != MAGIC:
-        raise RefusedError(Refusal.BAD_HANDSHAKE, "the other side is not a node of this kind")
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "the peer is not a coord node")
     refusal = values.get("refused", "")
     if refusal is not None:
         members = values.get("members")
@@ -195,10 +195,14 @@ def check_hello(hello: Hello, cluster_id: str, node_id: str) -> None:
     A node that asks for another cluster or node may be a stranger, so it learns nothing about this
     one."""
     if hello.cluster_id != cluster_id:
-        detail = f"node {hello.node_id!r} is of cluster {hello.cluster_id!r}, not {cluster_id!r}"
+        detail = (
+            f"node {hello.node_id!r} belongs to cluster {hello.cluster_id!r}, not {cluster_id!r}"
+        )
         raise RefusedError(Refusal.NOT_HERE, detail, told=_NOT_HERE)
     if hello.target_id != node_id:
-        detail = f"node {hello.node_id!r} wants node {hello.target_id!r}, this is {node_id!r}"
+        detail = (
+            f"node {hello.node_id!r} expected node {hello.target_id!r}, but this is {node_id!r}"
+        )
         raise RefusedError(Refusal.NOT_HERE, detail, told=_NOT_HERE)
 
 
@@ -206,7 +210,7 @@ def _level_of(values: dict[Any, Any]) -> int:
     """Return the feature level. Builds from before the introduction of levels send none."""
     level = values.get("level", 0)
     if type(level) is not int or not 0 <= level <= MAX_LEVEL:
-        raise RefusedError(Refusal.BAD_HANDSHAKE, "the feature level is not a level")
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "the feature level is invalid")
     return level
 
 
@@ -216,5 +220,5 @@ def _unpack_map(payload: memoryview) -> dict[Any, Any]:
     except FrameError as error:
         raise RefusedError(Refusal.BAD_HANDSHAKE, str(error)[:200]) from error
     if not isinstance(values, dict):
-        raise RefusedError(Refusal.BAD_HANDSHAKE, "a map was expected")
+        raise RefusedError(Refusal.BAD_HANDSHAKE, "expected a map")
     return values

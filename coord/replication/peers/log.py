@@ -19,7 +19,7 @@ from coord.replication.peers.handshake import Hello, Refusal, RefusedError
 from coord.replication.peers.tls import why_tls_failed
 
 MAX_REMEMBERED: Final = 256
-_STRANGER: Final = "a stranger"
+_STRANGER: Final = "an unknown peer"
 
 
 class PeerLog:
@@ -66,12 +66,12 @@ class PeerLog:
         if reached:
             event = "peer_does_not_reach_us"
             why = (
-                "this node has connected to it, but it does not connect to this node: was this "
-                "node started with other addresses than the members have for it?"
+                "this node can connect to it, but it does not connect back: was this node started "
+                "with addresses that differ from its registered ones?"
             )
         else:
             event = "peer_is_elsewhere"
-            why = f"it has connected to this node, but does not answer at {address}"
+            why = f"it has connected to this node, but does not respond at {address}"
         self._say(self._log.warning, event, peer_id, why=why)
 
     def refused(

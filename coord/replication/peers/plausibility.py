@@ -187,7 +187,7 @@ class PlausibilityCheck:
 
 def _told(message_type: str, name: str, value: int, limit: int) -> str:
     return (
-        f"{message_type}: {name} {value} is beyond reason ({limit} at most can be right here), so "
-        "the message is not taken; if it is right after all (this node was away for years, or a "
-        "clock is far off), stop this node, move its data directory away and start it again"
+        f"{message_type}: {name} {value} is implausible (expected at most {limit}), so the message "
+        "was dropped; if the value is correct (this node was offline for years, or a clock is far "
+        "off), stop this node, move its data directory away and restart it"
     )

@@ -85,37 +85,37 @@ class PeerRuns:
 
 def _older(node_id: str, number: int, last: int) -> str:
     return (
-        f"node {node_id!r} was in run {last} already and comes as run {number}: its data directory "
-        f"is an older copy (a backup or machine image put back), or two processes run as "
-        f"{node_id!r}, each with a copy of it"
+        f"node {node_id!r} connected as run {number} but has already been seen in run {last}: its "
+        "data directory is an older copy (a restored backup or machine image), or two processes "
+        f"are running as {node_id!r}, each with its own copy"
     )
 
 
 def _branched(node_id: str, number: int, last: int) -> str:
     return (
-        f"node {node_id!r} comes as run {number}, and its run {last} was another one than the run "
-        f"{last} that was seen: its data directory is an older copy that was started several times"
+        f"node {node_id!r} connected as run {number}, but its run {last} is not the run {last} "
+        "that was seen before: its data directory is an older copy that was started several times"
     )
 
 
 def _clone(node_id: str, number: int) -> str:
     return (
-        f"another process was seen in run {number} of node {node_id!r}: two copies of its data "
-        "directory were started, one of which may be a backup or machine image that was put back"
+        f"a different process was seen in run {number} of node {node_id!r}: two copies of its data "
+        "directory were started, possibly one from a restored backup or machine image"
     )
 
 
 def _beyond(node_id: str, number: int, limit: int) -> str:
     return (
-        f"run {number} of node {node_id!r} is beyond reason ({limit} at most can be right): the "
-        "runs of a new data directory count from the clock, so compare the clocks of the machines"
+        f"run {number} of node {node_id!r} is implausible (expected at most {limit}): a new data "
+        "directory takes its first run number from the clock, so compare the clocks of the machines"
     )
 
 
 COPY_ADVICE = (
-    "This node stops, since it has forgotten what it promised after the copy was made. What to do: "
-    "if another process runs as this node, find out which of the two has the right directory, stop "
-    "the other and never start it again; then start the right one again. If the directory was put "
-    "back from a backup or an image, move it away and start this node with an empty one: it copies "
-    "the state from the other nodes, and votes again when that is safe"
+    "This node is stopping because it has lost the votes and writes that it acknowledged after the "
+    "copy was made. What to do: if another process is running as this node, find out which one has "
+    "the right directory, stop the other permanently, and restart the right one. If the directory "
+    "was restored from a backup or an image, move it away and start this node with an empty one: "
+    "it copies the state from the other nodes and resumes voting when that is safe"
 )

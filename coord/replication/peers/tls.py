@@ -13,27 +13,25 @@ from coord.replication.forward_keys import ForwardKeys
 from coord.replication.peers.handshake import Refusal, RefusedError
 
 RENEW_EVERY_S: Final = 4.0  # on average
-NO_TLS_HERE: Final = (
-    "the other side speaks TLS, and this node does not; give both a tls_dir, or none"
-)
+NO_TLS_HERE: Final = "the peer uses TLS, but this node does not; set tls_dir on both or on neither"
 _NO_TLS_THERE: Final = (
-    "the other side does not speak TLS, and this node does; give both a tls_dir, or none"
+    "the peer does not use TLS, but this node does; set tls_dir on both or on neither"
 )
 _IN_WORDS: Final = {
     "WRONG_VERSION_NUMBER": _NO_TLS_THERE,
     "RECORD_LAYER_FAILURE": _NO_TLS_THERE,
     "HTTP_REQUEST": _NO_TLS_THERE,
-    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the other side shows no certificate",
-    "UNSUPPORTED_PROTOCOL": "the other side does not offer TLS 1.3",
-    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the other side demands a certificate",
+    "PEER_DID_NOT_RETURN_A_CERTIFICATE": "the peer presented no certificate",
+    "UNSUPPORTED_PROTOCOL": "the peer does not support TLS 1.3",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED": "the peer requires a certificate",
     "TLSV1_ALERT_UNKNOWN_CA": (
-        "the other side does not trust the authority that signed the certificate of this node; "
-        "compare the files ca.crt"
+        "the peer does not trust the CA that signed this node's certificate; compare their ca.crt "
+        "files"
     ),
     "SSLV3_ALERT_CERTIFICATE_EXPIRED": (
-        "the other side says that the certificate of this node has expired; compare the clocks"
+        "the peer reports that this node's certificate has expired; compare their clocks"
     ),
-    "SSLV3_ALERT_BAD_CERTIFICATE": "the other side refuses the certificate of this node",
+    "SSLV3_ALERT_BAD_CERTIFICATE": "the peer rejected this node's certificate",
 }
 
 
@@ -76,7 +74,7 @@ class PeerSecurity:
     def check(self, certificate: bytes | None, node_id: str) -> None:
         """Raise RefusedError unless the certificate of the other side is the one of this node."""
         if certificate is None:
-            raise RefusedError(Refusal.NO_CERTIFICATE, "it shows no certificate", by_us=True)
+            raise RefusedError(Refusal.NO_CERTIFICATE, "it presented no certificate", by_us=True)
         wrong = self.certificates.refuse(certificate, node_id)
         if wrong is not None:
             reason, why = wrong
@@ -114,7 +112,7 @@ class CertificateWatch:
         self._old = [connection for connection in self._old if connection.is_open]
         if self._old and now >= self._renew_at:
             self._renew_at = now + RENEW_EVERY_S * self._rng.uniform(0.5, 1.5)
-            self._old.pop().abort("renewed, because an authority is not trusted any more")
+            self._old.pop().abort("reconnecting because a CA is no longer trusted")
 
 
 def certificate_of(transport: asyncio.BaseTransport) -> bytes | None:
@@ -131,8 +129,8 @@ def looks_like_tls(data: bytes) -> bool:
 def why_tls_failed(error: BaseException) -> str:
     """Return a sentence about a failed handshake, without numbers of lines in OpenSSL."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"the certificate of the other side is refused: {error.verify_message}"
+        return f"the peer's certificate was rejected: {error.verify_message}"
     if isinstance(error, ssl.SSLError):
         reason = error.reason or "unknown reason"
         return _IN_WORDS.get(reason, f"TLS failed: {reason.lower().replace('_', ' ')}")
-    return str(error) or "the other side closed the connection"
+    return str(error) or "the peer closed the connection"

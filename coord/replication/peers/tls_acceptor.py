@@ -84,7 +84,7 @@ class TlsAcceptor:
             return
         if certificate_of(secured) is None:
             secured.abort()
-            self._failed(remote, "the other side closed the connection during the handshake")
+            self._failed(remote, "the peer closed the connection during the handshake")
             return
         early.hand_over(secured, self._made())
 

@@ -317,7 +317,7 @@ class PeerTransport:
             self._outgoing_opened(peer, outgoing)
             await outgoing.closed.wait()
         finally:
-            outgoing.abort("given up")
+            outgoing.abort("abandoned")
 
     def _hello_to(self, peer: _Peer) -> Hello:
         own, security = self._own_run(), self._security
@@ -381,7 +381,9 @@ class PeerTransport:
             incoming.abort("stopped")
         unknown = [c for c in self._accepted if c.hello is None and c is not incoming]
         if len(unknown) >= MAX_UNKNOWN_CONNECTIONS:
-            min(unknown, key=lambda c: c.order).abort("too many connections before a handshake")
+            min(unknown, key=lambda c: c.order).abort(
+                "too many connections are waiting for a handshake"
+            )
         return incoming
 
     def _admit(self, incoming: Incoming, hello: Hello) -> Welcome:
@@ -518,7 +520,7 @@ class PeerTransport:
         limit_ms = limits.connect_timeout_ms if shaking_hands else limits.read_timeout_ms
         silent = (now - since) * 1000 > limit_ms
         if silent:
-            connection.abort(f"nothing heard for {limit_ms} ms")
+            connection.abort(f"nothing received for {limit_ms} ms")
         return silent
 
     def _call(self, name: str, callback: Callable[..., None], *args: Any) -> bool:

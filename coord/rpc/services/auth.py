@@ -114,7 +114,7 @@ class AuthService:
     async def submit_for_node(self, kind: AuthKind, call: Call) -> bytes:
         """Submit a command that only nodes may submit, for another node."""
         if call.principal != INTERNAL:
-            raise errors.denied("only nodes may call this")
+            raise errors.denied("only cluster nodes may call this method")
         return await self._backend.write(kind, call)
 
     # ---- listings

@@ -177,7 +177,7 @@ class ClusterService:
         replicator, leadership = self._backend.replicator, self._backend.leadership
         if target and target not in leadership.members:
             raise errors.invalid(
-                f"target is {target!a}; allowed is {', '.join(sorted(leadership.members))}",
+                f"target is {target!a}; it must be one of {', '.join(sorted(leadership.members))}",
                 "target",
             )
         if target == self._backend.node_id:
@@ -246,8 +246,8 @@ def _unreachable(member: Member, *, one_way: bool) -> pb.MemberStatus:
     """Return the status of a member that did not answer. `one_way` means that it has connected to
     this node: it runs, but not at the known address."""
     note = (
-        f"it runs, but does not answer at {member.peer_address}, where the members have it; "
-        "was it started with other addresses?"
+        f"it is running but does not respond at its registered address {member.peer_address}; was "
+        "it started with different addresses?"
     )
     return pb.MemberStatus(
         id=member.node_id,

@@ -262,7 +262,7 @@ class Backend:
         long. `grace_s` extends the call if its deadline allows that."""
         if wait_ms > LIMITS.max_duration_ms:
             raise errors.invalid(
-                f"wait_ms is {wait_ms}; allowed is 0 to {LIMITS.max_duration_ms}", "wait_ms"
+                f"wait_ms is {wait_ms}; allowed values are 0 to {LIMITS.max_duration_ms}", "wait_ms"
             )
         now = asyncio.get_running_loop().time()
         return min(now + wait_ms / 1000 + grace_s, call.expires_at - _ANSWER_MARGIN_S)

@@ -63,7 +63,7 @@ class NodeJoins:
         """Give another node a certificate for its present key."""
         member = self._backend.leadership.members.get(call.caller.forwarder or "")
         if call.principal != INTERNAL or member is None:
-            raise errors.denied("only nodes may call this")
+            raise errors.denied("only cluster nodes may call this method")
         key = _key_in(call.parse(pb.JoinRequest).certificate_request)
         return _answer(self._backend.cluster_id, await self._sign(member, key), ())
 

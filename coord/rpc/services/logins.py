@@ -38,7 +38,7 @@ class Logins:
         host = connection.rpartition(":")[0]
         wait_s = self._by_user.take(user) or self._by_host.take(host)
         if wait_s:
-            raise errors.too_fast("there were too many wrong passwords", wait_s)
+            raise errors.too_fast("too many failed login attempts", wait_s)
         if self._waiting >= MAX_WAITING:
             raise errors.busy(_RETRY_AFTER_MS)
         self._waiting += 1

@@ -71,18 +71,24 @@ class OutputService:
 def _check(request: pb.EmitRequest) -> None:
     """Raise CallError for a request that breaks a rule."""
     if len(request.items) > MAX_ITEMS:
-        raise errors.invalid(f"{len(request.items)} items; allowed are {MAX_ITEMS}", "items")
+        raise errors.invalid(
+            f"the request has {len(request.items)} items; at most {MAX_ITEMS} are allowed", "items"
+        )
     count = sum(len(item.chunks) for item in request.items)
     if count > MAX_CHUNKS:
-        raise errors.invalid(f"{count} chunks; allowed are {MAX_CHUNKS}", "items.chunks")
+        raise errors.invalid(
+            f"the request has {count} chunks; at most {MAX_CHUNKS} are allowed", "items.chunks"
+        )
     for item in request.items:
         last = 0
         for chunk in item.chunks:
             if chunk.number <= last:
-                raise errors.invalid("the numbers of chunks must ascend from 1", "chunks.number")
+                raise errors.invalid(
+                    "chunk numbers must be ascending and at least 1", "chunks.number"
+                )
             if len(chunk.data) > MAX_CHUNK_BYTES:
                 raise errors.invalid(
-                    f"a chunk has {len(chunk.data)} bytes; allowed are {MAX_CHUNK_BYTES}",
+                    f"a chunk has {len(chunk.data)} bytes; at most {MAX_CHUNK_BYTES} are allowed",
                     "chunks.data",
                 )
             last = chunk.number

@@ -114,7 +114,7 @@ class TaskWaits:
             if size > _MAX_BYTES:
                 if request.until_any and response.tasks:
                     break  # the next call gets the others
-                raise errors.response_too_large(_MAX_BYTES, "name fewer tasks at a time")
+                raise errors.response_too_large(_MAX_BYTES, "request fewer tasks at a time")
             response.tasks.append(task)
         return self._backend.show(response)
 
@@ -124,7 +124,7 @@ def _parse(call: Call) -> tuple[pb.WaitTasksRequest, list[str]]:
     task_ids = list(dict.fromkeys(request.task_ids))
     if not 1 <= len(task_ids) <= LIMITS.max_batch_items:
         raise errors.invalid(
-            f"task_ids holds {len(task_ids)}; allowed is 1 to {LIMITS.max_batch_items}",
+            f"task_ids has {len(task_ids)} items; 1 to {LIMITS.max_batch_items} are allowed",
             "task_ids",
         )
     return request, task_ids

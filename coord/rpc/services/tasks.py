@@ -94,7 +94,7 @@ class TaskService:
         most = max((spec.max_lost_leases for spec in command.tasks), default=0)
         if most > LIMITS.max_attempts:
             raise errors.invalid(
-                f"max_lost_leases is {most}; allowed is 0 to {LIMITS.max_attempts}",
+                f"max_lost_leases is {most}; allowed values are 0 to {LIMITS.max_attempts}",
                 "max_lost_leases",
             )
         if most and backend.state.level < 1:

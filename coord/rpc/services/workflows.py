@@ -282,7 +282,7 @@ def _state_wanted(number: int) -> int:
     """Return a state to look for, or 0. Raises CallError if there is no such state."""
     if number and number not in {int(one) for one in WorkflowState}:
         names = ", ".join(one.name for one in WorkflowState)
-        raise errors.invalid(f"state is {number}; the states are {names}", "state")
+        raise errors.invalid(f"state is {number}; it must be one of {names}", "state")
     return number
 
 
@@ -302,7 +302,7 @@ def _range(name: str, wanted: pb.FactRange) -> Between:
         return Between(int, low, high)
     if kinds == {str}:
         return Between(str, low, high)
-    why = "a range has one or two ends, which are whole numbers, or texts"
+    why = "a range must have one or two bounds, either integers or strings"
     raise errors.invalid(f"ranges[{name!a}]: {why}", "ranges")
 
 

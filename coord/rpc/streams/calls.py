@@ -72,7 +72,7 @@ class _ClientStream(Stream):
             self._cancel(number)
         for place, call in enumerate(batch.calls, start=1):
             if call.id in self._open:
-                raise errors.invalid(f"call {call.id} is under way", "id")
+                raise errors.invalid(f"call {call.id} is already in progress", "id")
             self._begin(call)
             if place % _BEGUN_A_TURN == 0:
                 await asyncio.sleep(0)
@@ -113,7 +113,7 @@ class _ClientStream(Stream):
             outcome = await self._answer(path, raw, context)
         except asyncio.CancelledError:
             if self._open.pop(number, None) is not None:  # not cancelled by the client
-                self._put(_failure(number, errors.outcome_unknown("the call was given up")))
+                self._put(_failure(number, errors.outcome_unknown("the call was abandoned")))
             raise
         if self._open.pop(number, None) is None:
             return

@@ -56,15 +56,17 @@ class Credit:
         was added."""
         if self.slots + slots > MAX_SLOTS:
             raise CreditError(
-                "free_slots", f"free_slots come to {self.slots + slots}; allowed are {MAX_SLOTS}"
+                "free_slots",
+                f"free_slots add up to {self.slots + slots}; at most {MAX_SLOTS} are allowed",
             )
         if len(self._sequences) + len(self._claims) + len(sequences) > MAX_SEQUENCES:
-            raise CreditError("claim_sequences", f"more than {MAX_SEQUENCES} are not used up")
+            raise CreditError("claim_sequences", f"more than {MAX_SEQUENCES} are unused")
         last = self._last_sequence
         for sequence in sequences:
             if sequence <= last:
                 raise CreditError(
-                    "claim_sequences", f"{sequence} comes after {last}; they must ascend from 1"
+                    "claim_sequences",
+                    f"{sequence} follows {last}; they must be ascending and at least 1",
                 )
             last = sequence
         self._last_sequence = last

@@ -155,7 +155,7 @@ class _ReaderStream(_OutputStream):
 
     def _begin(self, state: State, task: pb.FollowTask) -> None:
         if task.id in self._readers:
-            raise errors.invalid(f"task {task.id} is followed already", "begin.id")
+            raise errors.invalid(f"task {task.id} is already being followed", "begin.id")
         refused = self._refusal(state, task)
         if refused is not None:
             news = pb.TaskNews(id=task.id, failure=failure_message(refused))
@@ -177,7 +177,7 @@ class _ReaderStream(_OutputStream):
             return refusal(unknown)
         if task.fencing_token > state.tasks[serial_of(task.task_id)].token:
             return errors.invalid(
-                f"{task.task_id} has had no fencing token {task.fencing_token}",
+                f"{task.task_id} never had fencing token {task.fencing_token}",
                 "begin.fencing_token",
             )
         if not self._service.shares.try_take(self._owner, 1):

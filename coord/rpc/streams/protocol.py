@@ -194,7 +194,7 @@ class StreamHost:
             try:
                 message = parse(data)
             except DecodeError as error:
-                raise errors.invalid(f"not a {name}: {error}") from error
+                raise errors.invalid(f"not a valid {name}: {error}") from error
             await stream.on_message(message)
             await handle.outgoing.room()
 

@@ -219,7 +219,9 @@ class _WorkerStream(Stream):
     async def on_message(self, message: pb.WorkerMessage) -> None:
         """See `Stream.on_message`."""
         if message.HasField("hello") is (self._hello is not None):
-            raise errors.invalid("the first message, and no other, has a hello", "hello")
+            raise errors.invalid(
+                "the first message, and only the first, must contain a hello", "hello"
+            )
         self._clock = (message.clock_ms, self._loop.time())
         self._heard.set()
         if message.HasField("hello"):
@@ -241,7 +243,7 @@ class _WorkerStream(Stream):
             raise refusal(refused)
         if len(hello.held) > MAX_HELD:
             raise errors.invalid(
-                f"held has {len(hello.held)} leases; allowed are {MAX_HELD}", "hello.held"
+                f"held has {len(hello.held)} leases; at most {MAX_HELD} are allowed", "hello.held"
             )
         self._hello = hello
         self._streams.works_in(hello.session_id, self)
@@ -269,13 +271,13 @@ class _WorkerStream(Stream):
         sequence = header.sequence
         if header.session_id != self._hello.session_id or not sequence:
             raise errors.invalid(
-                "a request on this stream has the session of the hello and a sequence",
+                "a request on this stream must have a sequence and use the session from the hello",
                 f"{kind}.header",
             )
         if sequence in self._requests:
-            raise errors.invalid(f"request {sequence} is under way", f"{kind}.header")
+            raise errors.invalid(f"request {sequence} is already in progress", f"{kind}.header")
         if len(self._requests) - (_RENEWAL in self._requests) >= MAX_OPEN_REQUESTS:
-            raise errors.invalid(f"more than {MAX_OPEN_REQUESTS} requests are under way", kind)
+            raise errors.invalid(f"more than {MAX_OPEN_REQUESTS} requests are in progress", kind)
         self._requests[sequence] = self._loop.create_task(self._serve(kind, sequence, request))
 
     async def _serve(self, kind: str, sequence: int, request: Any) -> None:

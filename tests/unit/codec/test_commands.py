@@ -62,7 +62,7 @@ def test_kinds_cover_every_command_exactly_once() -> None:
     [
         ((), "no row in the codec: AcquireLock, CancelLockWait, RefreshLock, ReleaseLock"),
         ((*locks.ROWS, cluster.ROWS[0]), "no domain in the core: RaiseLevel"),
-        ((*locks.ROWS, locks.ROWS[0]), "have one number"),
+        ((*locks.ROWS, locks.ROWS[0]), "have the same number"),
         ((*locks.ROWS, locks.ROWS[0]._replace(kind=99)), "a command is in two rows"),
     ],
 )
@@ -182,18 +182,18 @@ def test_defaults() -> None:
 @pytest.mark.parametrize(
     ("kind", "data", "message"),
     [
-        (CommandKind.SUBMIT_TASKS, b"\xff", "not a SubmitRequest: "),
-        (CommandKind.SUBMIT_TASKS, b"\x12\x05ab", "not a SubmitRequest: "),
+        (CommandKind.SUBMIT_TASKS, b"\xff", "not a valid SubmitRequest: "),
+        (CommandKind.SUBMIT_TASKS, b"\x12\x05ab", "not a valid SubmitRequest: "),
         (CommandKind.PAUSE_QUEUE, b"\x12\x01\xff", "bad UTF-8"),
         (
             CommandKind.KV_TXN,
             etcd.TxnRequest(compare=[etcd.Compare(target=9)]).SerializeToString(),  # type: ignore[arg-type]
-            "a comparison of the transaction is not known: 9 is not a valid CompareTarget",
+            "the transaction has an unknown comparison: 9 is not a valid CompareTarget",
         ),
         (
             CommandKind.KV_TXN,
             etcd.TxnRequest(compare=[etcd.Compare(result=4)]).SerializeToString(),  # type: ignore[arg-type]
-            "a comparison of the transaction is not known: 4 is not a valid CompareResult",
+            "the transaction has an unknown comparison: 4 is not a valid CompareResult",
         ),
         (
             CommandKind.KV_TXN,
@@ -213,7 +213,7 @@ def test_malformed(kind: CommandKind, data: bytes, message: str) -> None:
 
 @pytest.mark.parametrize("kind", [0, 4, 29, 54, -1, 10**9])
 def test_an_unknown_kind(kind: int) -> None:
-    with pytest.raises(UnknownCommandError, match=f"kind {kind} is not known"):
+    with pytest.raises(UnknownCommandError, match=f"unknown command kind {kind}"):
         decode(kind, b"")
 
 

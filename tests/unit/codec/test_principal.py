@@ -39,7 +39,7 @@ def test_a_text_of_another_form_names_nobody(text: str) -> None:
 
 @pytest.mark.parametrize("kind", ["", "a:b"])
 def test_a_kind_that_no_text_can_name_is_refused(kind: str) -> None:
-    with pytest.raises(ValueError, match="kind of a principal"):
+    with pytest.raises(ValueError, match="invalid principal kind"):
         principal_text(Principal(kind, "ada"))
 
 

@@ -100,7 +100,9 @@ def test_order_and_repeats() -> None:
 
 def test_chunks_of_two_snapshots_do_not_mix() -> None:
     old, new = (list(chunks_of([("t", (n, b"x" * 300_000, m)) for n in range(2)])) for m in (1, 2))
-    with pytest.raises(SnapshotDamagedError, match="does not hold the rows that its end counts"):
+    with pytest.raises(
+        SnapshotDamagedError, match="does not contain the number of rows that its end marker"
+    ):
         rows_of([old[0], *new[1:]])
 
 
@@ -129,22 +131,22 @@ def test_every_flipped_bit_is_found() -> None:
     [
         ({"version": 2}, "format 2"),
         ({"kind": 4}, "kind 4"),
-        ({"kind": 3}, "chunk 0 is a piece of 4 rows"),
-        ({"kind": 3, "rows": 0}, "chunk 1 stands within a row of several"),
-        ({"kind": 3, "rows": 1}, "its pieces are not those of one row"),
-        ({"kind": 3, "rows": 1, "body": b"\x92\x01"}, "its pieces are not those of one row"),
-        ({"kind": 3, "rows": 1, "body": b"\x01\x02"}, "its pieces are not those of one row"),
+        ({"kind": 3}, "chunk 0 is a row fragment but claims 4 rows"),
+        ({"kind": 3, "rows": 0}, "chunk 1 interrupts a row that spans several chunks"),
+        ({"kind": 3, "rows": 1}, "its pieces do not belong to one row"),
+        ({"kind": 3, "rows": 1, "body": b"\x92\x01"}, "its pieces do not belong to one row"),
+        ({"kind": 3, "rows": 1, "body": b"\x01\x02"}, "its pieces do not belong to one row"),
         ({"kind": 3, "rows": 1, "body": b"\xc1"}, "is not msgpack"),
-        ({"kind": 3, "rows": 1, "body": b"\x01"}, "not rows"),
-        ({"kind": 3, "rows": 1, "body": msgpack.packb(["t"])}, "ends 0 rows, not 1"),
+        ({"kind": 3, "rows": 1, "body": b"\x01"}, "not a list of rows"),
+        ({"kind": 3, "rows": 1, "body": msgpack.packb(["t"])}, "completes 0 rows, expected 1"),
         ({"number": 1}, "chunk 0 is missing"),
-        ({"rows": 9}, "holds 4 rows, not 9"),
+        ({"rows": 9}, "contains 4 rows, expected 9"),
         ({"body": b"\xc1"}, "is not msgpack"),
-        ({"body": b"\x93\x01\x02"}, "cut off within a row"),
-        ({"body": b"\x07"}, "not rows"),
-        ({"body": b"\x90"}, "not rows"),
-        ({"body": b"\x91\x07"}, "not rows"),
-        ({"body": msgpack.packb(["t", 5])}, "not rows"),
+        ({"body": b"\x93\x01\x02"}, "truncated within a row"),
+        ({"body": b"\x07"}, "not a list of rows"),
+        ({"body": b"\x90"}, "not a list of rows"),
+        ({"body": b"\x91\x07"}, "not a list of rows"),
+        ({"body": msgpack.packb(["t", 5])}, "not a list of rows"),
         ({"body": b"\x91" * 5_000 + b"\x00"}, "is not msgpack"),
     ],
 )
@@ -160,7 +162,7 @@ def test_a_chunk_with_a_right_checksum_and_wrong_content(
 def test_a_row_cut_off_behind_all_that_were_counted() -> None:
     chunks = list(chunks_of(ROWS))
     chunks[0] = resealed(chunks[0], chunks[0][22:] + b"\x93\x01\x02")
-    with pytest.raises(SnapshotDamagedError, match="cut off within a row"):
+    with pytest.raises(SnapshotDamagedError, match="truncated within a row"):
         rows_of(chunks)
 
 

@@ -35,24 +35,24 @@ ADVICE = {
     errno.EROFS: "read-only",
     errno.EMFILE: "LimitNOFILE",
     errno.ENFILE: "fs.file-max",
-    errno.ENOSPC: "make room",
+    errno.ENOSPC: "free up disk space",
     errno.EDQUOT: "quota",
     errno.EFBIG: "ulimit -f",
     errno.EIO: "smartctl",
     errno.ENXIO: "smartctl",
     errno.ENODEV: "smartctl",
     errno.ENOENT: "right file system is mounted",
-    errno.ENOTDIR: "no directory",
-    errno.EISDIR: "a directory is where a file has to be",
-    errno.ELOOP: "circle",
+    errno.ENOTDIR: "not a directory",
+    errno.EISDIR: "a directory is in the place of a file",
+    errno.ELOOP: "form a loop",
     errno.ENAMETOOLONG: "shorter",
     errno.ESTALE: "network file system",
-    errno.ETIMEDOUT: "does not answer",
+    errno.ETIMEDOUT: "is not responding",
     errno.EBUSY: "fuser",
     errno.ENOMEM: "free memory",
-    errno.ENOLCK: "offer locks",
-    errno.EOPNOTSUPP: "cannot do what a node needs",
-    errno.EPROTO: "nothing says that it is damaged",  # one of those without advice of their own
+    errno.ENOLCK: "enable file locking",
+    errno.EOPNOTSUPP: "does not support an operation",
+    errno.EPROTO: "no sign that it is damaged",  # one of those without advice of their own
 }
 FULL = (errno.ENOSPC, errno.EDQUOT)
 # Operations of the port, and the files that one fails on when a node starts again.
@@ -261,9 +261,13 @@ async def test_a_node_that_cannot_read_its_journal_says_so_in_one_line(tmp_path:
 def test_names_that_are_in_the_way(tmp_path: Path) -> None:
     """Found out by the file system itself."""
     (tmp_path / "file").write_text("")
-    (tmp_path / "circle").symlink_to("circle")
+    (tmp_path / "form a loop").symlink_to("form a loop")
     (tmp_path / "nowhere").symlink_to(tmp_path / "missing")
-    for name, word in (("file", "no directory"), ("file/below", "no directory"), ("circle", "")):
+    for name, word in (
+        ("file", "not a directory"),
+        ("file/below", "not a directory"),
+        ("form a loop", ""),
+    ):
         with pytest.raises(DataDirectoryError) as caught:
             start(OsFileSystem(), tmp_path / name)
         assert word in str(caught.value)
@@ -275,7 +279,7 @@ def test_names_that_are_in_the_way(tmp_path: Path) -> None:
     kept = vote.read_bytes()
     vote.unlink()
     vote.mkdir()
-    with pytest.raises(StorageUnusableError, match="a directory is where a file has to be"):
+    with pytest.raises(StorageUnusableError, match="a directory is in the place of a file"):
         start(OsFileSystem(), tmp_path / "data")
     vote.rmdir()
     vote.write_bytes(kept)

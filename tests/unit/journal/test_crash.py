@@ -266,7 +266,7 @@ def test_a_failed_sync_ends_the_use_of_the_journal(code: int) -> None:
     journal.sync()
     journal.append(entries(3, 2))
     disk.fault = fail_on("fdatasync", code)
-    with pytest.raises(SyncFailedError, match="has to stop"):
+    with pytest.raises(SyncFailedError, match="must stop"):
         journal.sync()
     changes = disk.changes
     disk.fault = None

@@ -110,7 +110,7 @@ def test_chunks_are_bound_to_their_order_and_snapshot() -> None:
     dropped = data[:first] + data[second:]
     for changed in (swapped, dropped):
         disk.put(path, changed)
-        with pytest.raises(StorageDamagedError, match="not intact"):
+        with pytest.raises(StorageDamagedError, match="corrupt"):
             list(store.read_chunks(meta(11)))
 
 
@@ -118,7 +118,7 @@ def test_a_snapshot_under_another_name_is_damage() -> None:
     disk, store = stored()
     (path,) = disk.paths()
     disk.rename(path, path.replace("10-", "11-"))
-    with pytest.raises(StorageDamagedError, match="another position"):
+    with pytest.raises(StorageDamagedError, match="different log position"):
         store.latest()
 
 

@@ -104,7 +104,7 @@ def test_damage_to_both_copies_is_never_a_vote() -> None:
         disk.put(PATH, data)
         disk.flip_bit(PATH, byte * 8 + byte % 8)
         disk.flip_bit(PATH, (COPY_BYTES + (byte * 31) % used(data).stop) * 8)
-        with pytest.raises(StorageDamagedError, match="neither of its copies is"):
+        with pytest.raises(StorageDamagedError, match="both of its copies are damaged"):
             loaded(disk)
 
 
@@ -115,7 +115,7 @@ def test_every_truncation_leaves_the_vote_or_is_damage() -> None:
     for cut in (n for n in range(len(data)) if n % COPY_BYTES < padding or n % 29 == 0):
         disk.put(PATH, data[:cut])
         if cut < used(data).stop:
-            with pytest.raises(StorageDamagedError, match="not intact"):
+            with pytest.raises(StorageDamagedError, match="corrupt"):
                 loaded(disk)
         else:
             assert loaded(disk) == NEWER
@@ -156,7 +156,7 @@ def test_every_bit_flip_and_every_truncation_of_an_older_file_is_damage() -> Non
     for bit in range(len(data) * 8):
         disk.put(PATH, data)
         disk.flip_bit(PATH, bit)
-        with pytest.raises(StorageDamagedError, match="not intact"):
+        with pytest.raises(StorageDamagedError, match="corrupt"):
             loaded(disk)
     for cut in range(len(data)):
         disk.put(PATH, data[:cut])
@@ -308,7 +308,7 @@ def test_the_most_founders_fit_and_too_large_a_vote_is_refused() -> None:
     disk = stored(vote(MAX_MEMBERS))
     assert loaded(disk) == vote(MAX_MEMBERS)
     file = VoteFile(disk, PATH)
-    with pytest.raises(ValueError, match="4096 at most"):
+    with pytest.raises(ValueError, match="limit of 4096"):
         file.store(vote(60))
     assert file.load() == vote(MAX_MEMBERS)
 

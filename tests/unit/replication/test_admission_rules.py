@@ -86,7 +86,7 @@ def test_nobody_chooses_with_one_who_has_chosen_others_or_has_data() -> None:
 def test_nobody_chooses_twice() -> None:
     decision = judge(CHOSEN, n2=fresh(22), n3=fresh(3, founders=ALL))
     assert isinstance(decision, Wait)
-    assert "being founded" in decision.why
+    assert "being bootstrapped" in decision.why
 
 
 def test_a_node_rejoins_at_the_highest_term_that_all_others_answered() -> None:

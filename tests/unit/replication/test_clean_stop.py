@@ -45,7 +45,7 @@ def test_a_journal_that_is_shorter_than_at_its_stop_is_damaged() -> None:
     whole = disk.get(path)
     for missing in range(1, len(whole) - 60, 7):
         disk.put(path, whole[:-missing])
-        with pytest.raises(StorageDamagedError, match="its end was cut off") as damage:
+        with pytest.raises(StorageDamagedError, match="the journal was truncated") as damage:
             Journal.open(disk, DIRECTORY, stopped_at=end)
         assert "move its data directory away" in str(damage.value)
         assert disk.get(path) == whole[:-missing], "nothing was repaired"
@@ -81,7 +81,7 @@ def test_a_journal_cut_off_after_a_stop_in_order_refuses_to_start() -> None:
         written = disk.get(last).rstrip(b"\0")
         disk.put(last, written[:-cut])
         for _ in range(2):  # nor at the next try
-            with pytest.raises(StorageDamagedError, match=r"cut off|not intact"):
+            with pytest.raises(StorageDamagedError, match=r"truncated|corrupt"):
                 start(disk)
 
 
@@ -162,7 +162,7 @@ async def test_a_node_marks_its_stop_and_tells_a_cut_journal(tmp_path: Path) -> 
         segment = max((tmp_path / "n1" / "journal").iterdir())
         whole = segment.read_bytes()
         segment.write_bytes(whole.rstrip(b"\0")[:-5])
-        with pytest.raises(StorageDamagedError, match="stopped in order"):
+        with pytest.raises(StorageDamagedError, match="clean shutdown"):
             await cluster.start("n1")
         segment.write_bytes(whole)
         await cluster.start("n1")

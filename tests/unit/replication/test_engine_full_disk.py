@@ -251,7 +251,7 @@ def test_leadership_is_not_handed_to_a_full_disk() -> None:
     world.deliver("n3", "ack", 1, append=1, next=3, **_TAKEN)
     world.sync()
     world.deliver("n2", "seen", 1, append=1, read=0, full=True)
-    with pytest.raises(ReplicationError, match="n2 can not take leadership"):
+    with pytest.raises(ReplicationError, match="cannot transfer leadership to n2"):
         world.replica.transfer("n2", lambda _: None)
     assert world.replica.transfer(None, lambda _: None) == "n3"
 
@@ -263,7 +263,7 @@ def test_a_disk_with_room_again_may_lead() -> None:
     world.sync()
     world.deliver("n2", "seen", 1, append=1, read=0, full=True)
     world.deliver("n3", "seen", 1, append=1, read=0, full=True)
-    with pytest.raises(ReplicationError, match="no node can not take"):
+    with pytest.raises(ReplicationError, match="cannot transfer leadership to any node"):
         world.replica.transfer(None, lambda _: None)
     world.deliver("n2", "ack", 1, append=1, next=3, **_TAKEN)
     assert world.replica.transfer("n2", lambda _: None) == "n2"

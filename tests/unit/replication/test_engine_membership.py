@@ -391,5 +391,5 @@ def test_leadership_goes_to_no_learner() -> None:
     world.replica.change_members(AddLearner(N4))
     commit(world, "n2")
     world.replica.connected("n4")
-    with pytest.raises(Exception, match="n4 can not take"):
+    with pytest.raises(Exception, match="cannot transfer leadership to n4"):
         world.replica.transfer("n4", lambda _: None)

@@ -114,7 +114,7 @@ def test_entries_are_taken_up_to_the_bound(count: int) -> None:
 
 
 def test_one_entry_more_is_refused() -> None:
-    with pytest.raises(FrameError, match=f"{MAX_ENTRIES} at most"):
+    with pytest.raises(FrameError, match=f"limit of {MAX_ENTRIES}"):
         unpack(pack(entries(MAX_ENTRIES + 1)))
     assert 3 * MAX_ENTRIES <= MAX_ELEMENTS, "the bound on all elements does not come first"
 
@@ -152,7 +152,7 @@ def test_members_in_a_message_are_bounded_as_well() -> None:
     ):
         tracemalloc.start()
         try:
-            with pytest.raises(ValueError, match="members"):
+            with pytest.raises(ValueError, match="member list"):
                 decode_members(hostile)
             _, peak = tracemalloc.get_traced_memory()
         finally:

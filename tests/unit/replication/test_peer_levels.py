@@ -120,7 +120,7 @@ async def test_a_level_in_force_cuts_off_who_is_behind_and_tells_both_once() -> 
             await eventually(lambda: a.transport._accept_count >= tried + 3, what="it tries again")
             assert not a.transport.connected("c")
             assert not c.transport.connected("a")
-    advice = "supports feature level 0, and the cluster is at level 1: upgrade 'c'"
+    advice = "supports feature level 0, but the cluster is at level 1: upgrade 'c'"
     refusing = logged(entries, "peer_refused", "a")
     assert 1 <= len(refusing) <= 2, "as it dials, and as it is dialled"
     assert all(advice in reason for reason in refusing)
@@ -147,7 +147,7 @@ def test_leadership_is_not_transferred_to_a_build_that_is_behind() -> None:
     for peer, level in (("n2", 0), ("n3", 1)):
         world.replica.context.levels.heard(peer, level)
     world.replica.context.levels.require(1)
-    with pytest.raises(ReplicationError, match="n2 can not take leadership"):
+    with pytest.raises(ReplicationError, match="cannot transfer leadership to n2"):
         world.replica.transfer("n2", lambda _: None)
     assert world.replica.transfer(None, lambda _: None) == "n3"
 

@@ -211,7 +211,7 @@ def test_a_new_node_takes_a_term_only_from_answers_that_agree() -> None:
     ):
         decision = decide("n1", own, True, known, answers)
         assert isinstance(decision, Wait)
-        assert "beyond reason" in decision.why
+        assert "implausibly far apart" in decision.why
         assert "n2" in decision.why
 
 

@@ -174,7 +174,7 @@ def test_the_file_keeps_what_was_stored() -> None:
     assert again.load() == runs
     assert again.damage == ""
     assert again.own == ((1, "r1"), (2, "r2"))
-    with pytest.raises(ValueError, match="at most"):
+    with pytest.raises(ValueError, match="the limit is"):
         file.store({**runs, "one more": (1, "r")})
     assert again.load() == runs
 
@@ -248,7 +248,7 @@ async def test_a_peer_refuses_an_older_copy_and_tells_it_why() -> None:
             assert not a.transport.connected("b")
     peer_id, what = a.copied[0]
     assert peer_id == "b"
-    assert "was in run 9 already and comes as run 8" in what
+    assert "connected as run 8 but has already been seen in run 9" in what
     # It may have tried more than once by now.
     line = next(e for e in entries if e["event"] == "peer_refused" and e["node_id"] == "b")
     assert "older copy" in line["reason"]
@@ -359,7 +359,7 @@ async def an_older_copy(tmp_path: Path) -> None:
         assert "move it away and start this node with an empty one" in str(error)
         await cluster.stop("n3")
         for _ in range(3):  # each start is counted, and would pass for a later run at last
-            with pytest.raises(DataDirectoryError, match="know a later data directory"):
+            with pytest.raises(DataDirectoryError, match="have seen a newer data directory"):
                 await cluster.start("n3")
         shutil.rmtree(tmp_path / "n3")
         cluster.failures.clear()
@@ -406,10 +406,10 @@ async def a_clone(tmp_path: Path) -> None:
 def test_a_directory_that_was_copied_says_how_it_can_be_used_nevertheless(tmp_path: Path) -> None:
     path = tmp_path / "data"
     directory = DataDirectory.open(str(path), "c", "n1")
-    directory.mark_copied("n2 refuses this node." + "x" * 10_000)
+    directory.mark_copied("n2 rejected this node." + "x" * 10_000)
     directory.close()
-    with pytest.raises(DataDirectoryError, match="n2 refuses this node") as refused:
+    with pytest.raises(DataDirectoryError, match="n2 rejected this node") as refused:
         DataDirectory.open(str(path), "c", "n1")
-    assert f"remove {path}/copied and start the node again" in str(refused.value)
+    assert f"remove {path}/copied and restart the node" in str(refused.value)
     (path / "copied").unlink()
     DataDirectory.open(str(path), "c", "n1").close()

@@ -110,9 +110,9 @@ def test_what_cannot_be_encoded(failure: Exception, at_once: bool) -> None:
     assert (world.caught, world.attempts) == ([], 1)
     assert alarms_of(world.replica) == ("SNAPSHOT_FAILED",)
     why = str(failure) or type(failure).__name__
-    assert f"attempt 1 to take a snapshot failed: {why}" in world.replica.snapshots.problem
+    assert f"snapshot attempt 1 failed: {why}" in world.replica.snapshots.problem
     assert world.replica.snapshots.latest is None
-    assert world.replica.journal.first_index == 1, "the log keeps everything"
+    assert world.replica.journal.first_index == 1, "the log keeps all entries"
     assert world.machine.open_sources == 0
     assert world.disk.paths() == [], "nothing half-written is left"
     world.machine.failure = None

@@ -231,7 +231,7 @@ def test_a_node_against_a_majority_stops_and_says_what_to_do(own_last: bool) -> 
     steps[1]()
     with pytest.raises(DivergenceError) as caught:
         steps[2]()
-    for words in ("entry 4", "s0", "n2 x, n3 x", "rejoins by itself", "keep it for analysis"):
+    for words in ("entry 4", "s0", "n2 x, n3 x", "rejoins automatically", "keep it for analysis"):
         assert words in str(caught.value)
 
 
@@ -243,13 +243,13 @@ def test_without_a_majority_it_is_reported_when_the_others_had_their_time() -> N
     world.lead(4, 4, after_s=INTERVAL_S / 2)
     assert world.check.problem == ""
     world.lead(4, 4, after_s=INTERVAL_S)
-    assert "none is shared by a majority" in world.check.problem
+    assert "no majority agrees" in world.check.problem
     assert "n1 s0, n2 x" in world.check.problem
     assert world.told("check", "index") == [("n2", 4), ("n3", 4)]  # comparing goes on
     world.work()
     world.hear("n3", 4, "s0")
     assert "n2" in world.check.problem
-    assert "majority, this node included" in world.check.problem
+    assert "majority, which includes this node" in world.check.problem
 
 
 def test_other_schemes_are_not_compared() -> None:

@@ -99,7 +99,7 @@ async def test_both_sides_say_once_why_and_the_dialler_keeps_trying() -> None:
         assert other in line["reason"]
         (line,) = [e for e in logged(entries, "peer_refused_us") if e["node_id"] == node]
         assert f"of cluster '{own}'" in line["reason"]
-        assert "compare cluster_id" in line["reason"]
+        assert "check cluster_id" in line["reason"]
         assert other not in line["reason"], "the other cluster's name is not told"
 
 
@@ -382,7 +382,7 @@ async def test_a_message_over_the_frame_limit_is_an_error_of_the_caller() -> Non
     limits = TransportLimits(max_frame_bytes=1000, backoff_min_ms=5)
     async with Node("a", limits=limits) as a, Node("b", limits=limits) as b:
         await linked(a, b)
-        with pytest.raises(ValueError, match="1000 at most"):
+        with pytest.raises(ValueError, match="limit of 1000"):
             a.transport.send("b", b"x" * 1000)
         assert a.transport.send("b", b"x" * 900)
         await eventually(lambda: len(b.messages) == 1)

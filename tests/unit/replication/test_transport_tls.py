@@ -82,7 +82,7 @@ async def test_one_side_without_tls(tmp_path: Path, certificates: Certificates) 
                 said = [line for line in lines if line.get("node_id") == node_id]
                 return any(text in line.get("reason", line.get("why", "")) for line in said)
 
-            await eventually(lambda: said("b", "the other side does not speak TLS"))
-            await eventually(lambda: said("plain", "the other side speaks TLS"))
+            await eventually(lambda: said("b", "the peer does not use TLS"))
+            await eventually(lambda: said("plain", "the peer uses TLS"))
             assert not plain.transport.connected("b")
             assert not b.transport.connected("plain")

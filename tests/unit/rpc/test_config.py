@@ -81,7 +81,7 @@ def test_others_are_served_with_tls_or_on_request(listen: str) -> None:
     with pytest.raises(ConfigError) as refused:
         load_config(flags)
     (line,) = refused.value.lines
-    assert line.startswith(f"listen: found {listen!r}, which other machines reach")
+    assert line.startswith(f"listen: {listen!r} is reachable from other machines")
     assert "tls_dir" in line
     assert "--insecure" in line
     assert load_config({**flags, "insecure": True}).listen == listen
@@ -89,7 +89,7 @@ def test_others_are_served_with_tls_or_on_request(listen: str) -> None:
 
 
 MISTAKES: list[tuple[dict[str, Any], str]] = [
-    ({}, "data_dir: is missing; allowed: a directory"),
+    ({}, "data_dir: is missing; set it to a directory"),
     ({"data_dir": "/d", "nod_id": "x"}, "nod_id: is not a setting; did you mean node_id?"),
     ({"data_dir": "/d", "listen": "here"}, "listen: found 'here'; allowed: host:port"),
     ({"data_dir": "/d", "listen": "a:70000"}, "listen: found 'a:70000'; allowed: host:port"),
@@ -99,14 +99,17 @@ MISTAKES: list[tuple[dict[str, Any], str]] = [
     ({"data_dir": "/d", "node_id": "a b"}, "node_id: found 'a b'; allowed: 1 to 64 letters"),
     ({"data_dir": "/d", "members": MEMBERS, "node_id": "n9"}, "node_id: found 'n9'; allowed: one"),
     ({"data_dir": "/d", "members": "n1=a:1,x"}, "members.0.client_address: found 'x'; allowed"),
-    ({"data_dir": "/d", "members": "n1=a:1,a:2;n1=a:3,a:4"}, "members: n1 is there more than onc"),
-    ({"data_dir": "/d", "members": "n1=a:1,a:1"}, "members: a:1 is there more than once"),
-    ({"in_memory": True, "members": MEMBERS}, "in_memory: is for one node"),
+    ({"data_dir": "/d", "members": "n1=a:1,a:2;n1=a:3,a:4"}, "members: n1 appears more than onc"),
+    ({"data_dir": "/d", "members": "n1=a:1,a:1"}, "members: a:1 appears more than once"),
+    ({"in_memory": True, "members": MEMBERS}, "in_memory: works only with a single node"),
     (
         {"data_dir": "/d", "peer_listen": "me:1"},
-        "peer_listen: found 'me:1', which other machines reach",
+        "peer_listen: 'me:1' is reachable from other machines",
     ),
-    ({"data_dir": "/d", "tls_dir": "/t", "insecure": True}, "insecure: is for nodes without TLS"),
+    (
+        {"data_dir": "/d", "tls_dir": "/t", "insecure": True},
+        "insecure: cannot be combined with tls_dir",
+    ),
     ({"data_dir": "/d", "client_certificates": True}, "client_certificates: works only with TLS"),
     ({"data_dir": "/d", "admin_token_hash": "0" * 64}, "admin_token_hash: works only with TLS"),
     (
@@ -139,7 +142,7 @@ def test_unusable_files(tmp_path: Path) -> None:
         load_config({}, tmp_path / "none.toml")
     bad = tmp_path / "bad.toml"
     bad.write_text("= 1")
-    with pytest.raises(ConfigError, match="is not TOML"):
+    with pytest.raises(ConfigError, match="is not valid TOML"):
         load_config({}, bad)
     bad.write_text('dta_dir = "/d"')
     with pytest.raises(ConfigError, match="did you mean data_dir"):

@@ -114,7 +114,7 @@ def test_another_namespace_is_told_nothing_of_a_task() -> None:
     told: list[Lost | Ending] = []
     node.watch.watch(task_id, token, node.tell)
     node.watch.watch(task_id, token, told.append, namespace="other")
-    assert told == [Lost(task_id, token, 0, "the task is not known any more")]
+    assert told == [Lost(task_id, token, 0, "the task no longer exists")]
     node.apply(CancelTask(task_id, "secret"))
     assert (len(told), len(node.told)) == (1, 1)
 

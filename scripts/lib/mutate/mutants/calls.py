@@ -29,7 +29,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "given-up-proposal-told-as-definite",
         "coord/runtime/proposer.py",
-        'OutcomeUnknownError("the proposal was given up")',
+        'OutcomeUnknownError("the proposal was abandoned")',
         "BusyError(0)",
         _PROPOSER,
     ),
