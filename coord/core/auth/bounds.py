@@ -94,9 +94,7 @@ def _rule(rule: Rule, level: int) -> Rejected | None:
         return invalid("thing", f"thing must be one of {', '.join(things)}")
     first, end = rule.span
     if end is not None and end <= first:
-        return invalid(
-            "end", "end must sort after first: the range includes first and excludes end"
-        )
+        return invalid("end", "end must come after first: it is the first name behind the rule")
     return check_bytes("first", first, LIMITS.max_key_bytes) or check_bytes(
         "end", end or b"", LIMITS.max_key_bytes + 1
     )
@@ -104,15 +102,15 @@ def _rule(rule: Rule, level: int) -> Rejected | None:
 
 def _role_named(command: PutRole | DeleteRole, level: int) -> Rejected | None:
     if command.name in BUILT_IN:
-        return invalid("name", f"role {command.name} is built in: choose another name")
+        return invalid("name", f"the role {command.name} is built in: choose another name")
     return validate_name("name", command.name)
 
 
 def _create_token(command: CreateToken, level: int) -> Rejected | None:
     if bool(command.task_id) + bool(command.node_id) + command.login > 1:
-        return invalid("task_id", "a token must be for exactly one of a login, a task or a node")
+        return invalid("task_id", "a token is for one of: a login, a task, a node")
     if command.node_id and (command.user or command.roles):
-        return invalid("user", "a join token is for a node and cannot have a user or roles")
+        return invalid("user", "a join token is for a node, so it has neither a user nor roles")
     if len(command.roles) > LIMITS.max_roles_per_token:
         return too_large("roles", len(command.roles), LIMITS.max_roles_per_token, "items")
     for role in command.roles:
@@ -132,7 +130,7 @@ def _create_token(command: CreateToken, level: int) -> Rejected | None:
 
 def _hash(field: str, value: bytes) -> Rejected | None:
     if len(value) != HASH_BYTES:
-        return invalid(field, f"{field} must be a SHA-256 hash ({HASH_BYTES} bytes)")
+        return invalid(field, f"{field} must be a SHA-256 hash, which has {HASH_BYTES} bytes")
     return None
 
 

@@ -2,7 +2,10 @@
 
 Up to feature level 1, a kept reply contains the text of its refusal, and the state digest covers
 it. `LEVEL_1_SENTENCES` has that text for each refusal that is worded differently today. To reword
-another refusal that exists at level 1, first copy its text here."""
+another refusal that exists at level 1, first copy its text here.
+
+The messages of bounds checks are part of the replies that every build must reproduce from a log.
+To reword one that was released, add it to `_ENDINGS`."""
 
 from __future__ import annotations
 
@@ -12,6 +15,65 @@ from typing import Final
 from coord.core.base.refusal import Reason, Rejected
 
 _Values = Mapping[str, str]
+
+# Messages of bounds checks, by how they end. A name that the caller chose is always quoted, so it
+# cannot be mistaken for one of these endings.
+_ENDINGS: Final = {
+    "end must come after first: it is the first name behind the rule": (
+        "end must sort after first: the range includes first and excludes end"
+    ),
+    "a token is for one of: a login, a task, a node": (
+        "a token must be for exactly one of a login, a task or a node"
+    ),
+    "a join token is for a node, so it has neither a user nor roles": (
+        "a join token is for a node and cannot have a user or roles"
+    ),
+    "only a step and an effect that is done have an outcome": (
+        "only a step or a completed effect can have an outcome"
+    ),
+    "is 0, which lets nothing through for ever: pause the limit": (
+        "must not be 0, which would block tasks forever: pause the limit instead"
+    ),
+    "a limit with a budget has neither slots nor a rate: use another": (
+        "a limit with a budget cannot also have slots or a rate: use a separate limit"
+    ),
+    "concurrency_key and concurrency_limit go together": (
+        "concurrency_key and concurrency_limit must be set together"
+    ),
+    "a gang may differ in payload, idempotency_key and labels only": (
+        "the tasks of a gang may differ only in payload, idempotency_key and labels"
+    ),
+    "tasks of a gang begin on any workers, so they have no affinity_key": (
+        "the tasks of a gang cannot have an affinity_key, because they may start on any worker"
+    ),
+    "tasks of a gang have the concurrency strategy QUEUE": (
+        "the tasks of a gang must use the concurrency strategy QUEUE"
+    ),
+    "tasks with one concurrency_key could never begin": (
+        "tasks with one concurrency_key could never start"
+    ),
+    "a wait needs the name of a signal, or a time": "a wait needs a signal name or a time",
+    "it tells a repeat from a new one": "it is used to deduplicate signals",
+    "the name of a node has no slash": "a node name must not contain a slash",
+    "args is the whole input already": "args already defines the whole input",
+    "only a map has an item": "item can only be used in a map",
+    "is no kind of edge": "is not a valid edge type",
+    ": a task of a workflow has none: its node says what it works on": (
+        " cannot be set on a workflow task: the node provides it"
+    ),
+    "only waits may go on without an answer": "only a wait can continue after a timeout",
+    "signals, each once": "signals are allowed, without duplicates",
+    "only approvals have a default answer": "only an approval can have a default answer",
+    "only tasks and workflows are done once for each item": (
+        "only a task or a workflow can be mapped over items"
+    ),
+    "a workflow takes one item": "a child workflow takes one item at a time",
+    "a map has neither a loop nor args: each task gets its item": (
+        "a map cannot have a loop or args, because each task receives its item"
+    ),
+    "it tells a repeat from a new signal": "it is used to deduplicate signals",
+    "commit.releases names a lock twice": "commit.releases contains a duplicate lock",
+}
 
 
 def shown_message(rejected: Rejected) -> str:
@@ -23,6 +85,9 @@ def shown_message(rejected: Rejected) -> str:
     before, found, allowed = rejected.message.rpartition("; allowed is ")
     if found and allowed[-1:].isdigit():  # a range, not a name that the caller chose
         return f"{before}; allowed values are {allowed}"
+    for ending, shown in _ENDINGS.items():
+        if rejected.message.endswith(ending):
+            return rejected.message.removesuffix(ending) + shown
     return rejected.message
 
 

@@ -31,7 +31,7 @@ def _item(item: JournalItem) -> Rejected | None:
     if not item.key:
         return invalid("key", "key must not be empty")
     if item.outcome and item.state not in _WITH_OUTCOME:
-        return invalid("outcome", "only a step or a completed effect can have an outcome")
+        return invalid("outcome", "only a step and an effect that is done have an outcome")
     return (
         validate_name("task_id", item.task_id)
         or check_range("fencing_token", item.fencing_token, 0, MAX_TOKEN)

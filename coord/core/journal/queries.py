@@ -18,7 +18,7 @@ from coord.core.tasks.refusals import task_not_found
 
 MAX_TAIL_BYTES: Final = 65_536
 MAX_OPEN_BYTES: Final = 16_384
-_HAS_WAITED: Final = "the handler was suspended to wait"
+_HAS_WAITED: Final = "the handler has waited"
 _ENTRY_BYTES: Final = 100  # of an entry in a message, beside its key and its outcome
 
 

@@ -52,19 +52,14 @@ def _set_limit(command: SetLimit, level: int) -> Rejected | None:
 
 def _at_least_one(field: str, value: int, most: int) -> Rejected | None:
     if value == 0:
-        return invalid(
-            field,
-            f"{field} must not be 0, which would block tasks forever: pause the limit instead",
-        )
+        return invalid(field, f"{field} is 0, which lets nothing through for ever: pause the limit")
     return check_range(field, value, 1, most)
 
 
 def _budget(command: SetLimit) -> Rejected | None:
     """A budget counts its own units, and tasks say what they cost only once."""
     if command.slots is not None or command.has_rate:
-        return invalid(
-            "budget", "a limit with a budget cannot also have slots or a rate: use a separate limit"
-        )
+        return invalid("budget", "a limit with a budget has neither slots nor a rate: use another")
     return _at_least_one("budget", command.budget or 0, MAX_AMOUNT) or check_range(
         "budget_period_ms", command.budget_period_ms, 0, LIMITS.max_duration_ms
     )
@@ -138,9 +133,7 @@ def check_needs(needs: Needs) -> Rejected | None:
     if refused is not None:
         return refused
     if bool(needs.concurrency_key) != bool(needs.concurrency_limit):
-        return invalid(
-            "concurrency_limit", "concurrency_key and concurrency_limit must be set together"
-        )
+        return invalid("concurrency_limit", "concurrency_key and concurrency_limit go together")
     refused = check_range("concurrency_limit", needs.concurrency_limit, 0, _MAX_COUNT)
     if needs.concurrency_strategy:
         refused = refused or _strategy(needs)

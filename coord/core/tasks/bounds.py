@@ -99,27 +99,24 @@ def _gang(tasks: list[TaskSpec]) -> Rejected | None:
     """All tasks of a gang need the same, so that any free slots will do."""
     first, most = tasks[0], LIMITS.max_gang_tasks
     if not 2 <= len(tasks) <= most:
-        return invalid("gang", f"a gang must have 2 to {most} tasks, not {len(tasks)}")
+        return invalid("gang", f"a gang has 2 to {most} tasks, not {len(tasks)}")
     for position, task in enumerate(tasks):
         for field in _GANG_FIELDS:
             if getattr(task, field) != getattr(first, field):
-                why = "the tasks of a gang may differ only in payload, idempotency_key and labels"
+                why = "a gang may differ in payload, idempotency_key and labels only"
                 return invalid(f"tasks[{position}].{field}", f"tasks[{position}].{field}: {why}")
     needs = first.needs
     if needs is not None and needs.affinity_key:
-        return invalid(
-            "gang",
-            "the tasks of a gang cannot have an affinity_key, because they may start on any worker",
-        )
+        return invalid("gang", "tasks of a gang begin on any workers, so they have no affinity_key")
     if needs is None or not needs.concurrency_key:
         return None
     if needs.concurrency_strategy:
-        return invalid("gang", "the tasks of a gang must use the concurrency strategy QUEUE")
+        return invalid("gang", "tasks of a gang have the concurrency strategy QUEUE")
     if needs.concurrency_limit < len(tasks):
         return invalid(
             "gang",
-            f"concurrency_limit is {needs.concurrency_limit}, so a gang of {len(tasks)} tasks "
-            "with one concurrency_key could never start",
+            f"concurrency_limit is {needs.concurrency_limit}, so a gang of {len(tasks)} tasks with "
+            "one concurrency_key could never begin",
         )
     return None
 
@@ -144,9 +141,7 @@ def _labels_and_keys(command: SubmitTasks) -> Rejected | None:
 
 def _claim(command: ClaimTasks, level: int) -> Rejected | None:
     if not command.queues:
-        return invalid(
-            "queues", f"queues is empty; specify 1 to {LIMITS.max_queues_per_call} queues"
-        )
+        return invalid("queues", f"queues is empty; name 1 to {LIMITS.max_queues_per_call}")
     return (
         check_queues(command.queues)
         or check_range("max_tasks", command.max_tasks, 1, LIMITS.max_batch_items)

@@ -24,7 +24,7 @@ def _wait(command: WaitTask, level: int) -> Rejected | None:
     if command.journal_length is not None and (command.key or command.timeout_ms == 0):
         return invalid("journal_length", "journal_length needs an empty key and a timeout above 0")
     if not command.names and not command.timeout_ms:
-        return invalid("names", "a wait needs a signal name or a time")
+        return invalid("names", "a wait needs the name of a signal, or a time")
     return (
         validate_name("task_id", command.task_id)
         or check_range("fencing_token", command.fencing_token, 0, MAX_TOKEN)
@@ -36,7 +36,7 @@ def _wait(command: WaitTask, level: int) -> Rejected | None:
 
 def _names(names: tuple[str, ...]) -> Rejected | None:
     if len(names) > LIMITS.max_waited_signals:
-        return invalid("names", f"a wait can name at most {LIMITS.max_waited_signals} signals")
+        return invalid("names", f"a wait names at most {LIMITS.max_waited_signals} signals")
     for name in names:
         refused = validate_name("names", name)
         if refused is not None:
@@ -46,9 +46,7 @@ def _names(names: tuple[str, ...]) -> Rejected | None:
 
 def _signal(command: SignalTask, level: int) -> Rejected | None:
     if not command.signal_id:
-        return invalid(
-            "signal_id", "signal_id must not be empty: it is used to deduplicate signals"
-        )
+        return invalid("signal_id", "signal_id must not be empty: it tells a repeat from a new one")
     return (
         validate_name("task_id", command.task_id)
         or validate_name("name", command.name)

@@ -89,7 +89,7 @@ def check_definition(one: Definition) -> Rejected | None:
         or None
     )
     if refused is None and one.output and one.output not in {node.name for node in one.nodes}:
-        return invalid("output", f"output refers to node {one.output!a}, which does not exist")
+        return invalid("output", f"output is {one.output!a}, and there is no such node")
     return refused
 
 
@@ -100,7 +100,7 @@ def check_nodes(field: str, nodes: tuple[Node, ...]) -> Rejected | None:
     for position, node in enumerate(nodes):
         at = f"{field}[{position}]"
         if node.name in known:
-            return invalid(f"{at}.name", f"{at}.name: duplicate node name {node.name!a}")
+            return invalid(f"{at}.name", f"{at}.name: two nodes have the name {node.name!a}")
         refused = _check_node(at, node, known)
         if refused is not None:
             return refused
@@ -113,7 +113,7 @@ def check_nodes(field: str, nodes: tuple[Node, ...]) -> Rejected | None:
 
 def _check_node(at: str, node: Node, known: _Known) -> Rejected | None:
     if _SLASH in node.name:
-        return invalid(f"{at}.name", f"{at}.name: a node name must not contain a slash")
+        return invalid(f"{at}.name", f"{at}.name: the name of a node has no slash")
     if node.computed:
         refused = check_computed(f"{at}.computed", node, known)
         if refused is not None:
@@ -136,14 +136,14 @@ def _check_node(at: str, node: Node, known: _Known) -> Rejected | None:
 
 
 def _not_before(at: str, name: str, node: Node) -> Rejected:
-    return invalid(at, f"{at}: {name!a} must be a node that is defined before {node.name!a}")
+    return invalid(at, f"{at}: {name!a} is no node that stands before {node.name!a}")
 
 
 def _check_arguments(at: str, node: Node, known: _Known) -> Rejected | None:
     if len(node.input) > _MAX_ARGUMENTS:
         return too_large(at, len(node.input), _MAX_ARGUMENTS, "items")
     if node.args is not None:
-        return invalid(at, f"{at}: args already defines the whole input")
+        return invalid(at, f"{at}: args is the whole input already")
     for one in node.input:
         refused = validate_name(f"{at}.name", one.name, empty_allowed=True)
         if refused is not None:
@@ -155,7 +155,7 @@ def _check_arguments(at: str, node: Node, known: _Known) -> Rejected | None:
             if refused is not None:
                 return refused
         if one.kind == ArgumentKind.ITEM and node.map is None:
-            return invalid(at, f"{at}: item can only be used in a map")
+            return invalid(at, f"{at}: only a map has an item")
         if (
             one.kind == ArgumentKind.ITEM
             and node.map
@@ -170,14 +170,12 @@ def _check_edges(at: str, node: Node, known: _Known) -> Rejected | None:
         if name not in known:
             return _not_before(f"{at}.after", name, node)
         if on not in _EDGES:
-            return invalid(f"{at}.after", f"{at}.after: {on} is not a valid edge type")
+            return invalid(f"{at}.after", f"{at}.after: {on} is no kind of edge")
     if not 0 <= node.join <= len(node.after):
-        why = f"the join needs {node.join} edges, but the node has only {len(node.after)}"
+        why = f"{node.join} edges must hold, and there are {len(node.after)}"
         return invalid(f"{at}.join", f"{at}.join: {why}")
     if _most_held(node) < needed_of(node):
-        why = (
-            f"the join needs {needed_of(node)} edges, but that many can never be satisfied together"
-        )
+        why = f"{needed_of(node)} edges must hold, and so many never do together"
         return invalid(f"{at}.join", f"{at}.join: {why}")
     return None
 
@@ -214,14 +212,14 @@ def _check_work(at: str, does: Work) -> Rejected | None:
 def _check_task(at: str, spec: TaskSpec) -> Rejected | None:
     for name in ("payload", "idempotency_key"):
         if getattr(spec, name):
-            why = f"{at}.{name} cannot be set on a workflow task: the node provides it"
+            why = f"{at}.{name}: a task of a workflow has none: its node says what it works on"
             return invalid(f"{at}.{name}", why)
     return check_spec(spec)
 
 
 def _check_timeout(at: str, timeout_ms: int, on_timeout: int) -> Rejected | None:
     if on_timeout not in _TIMEOUTS:
-        return invalid(f"{at}.on_timeout", f"{at}.on_timeout: unknown value {on_timeout}")
+        return invalid(f"{at}.on_timeout", f"{at}.on_timeout: {on_timeout} is not known")
     return check_duration(f"{at}.timeout_ms", timeout_ms)
 
 
@@ -230,7 +228,7 @@ def _check_approval(at: str, one: Approval) -> Rejected | None:
         return too_large(f"{at}.roles", len(one.roles), LIMITS.max_bindings_per_user, "items")
     if one.on_timeout == OnTimeout.GO_ON:
         return invalid(
-            f"{at}.on_timeout", f"{at}.on_timeout: only a wait can continue after a timeout"
+            f"{at}.on_timeout", f"{at}.on_timeout: only waits may go on without an answer"
         )
     for role in one.roles:
         refused = validate_name(f"{at}.roles", role)
@@ -246,14 +244,12 @@ def _check_approval(at: str, one: Approval) -> Rejected | None:
 
 def _check_wait(at: str, one: Wait) -> Rejected | None:
     if not one.signals and not one.timeout_ms:
-        return invalid(f"{at}.signals", f"{at}: a wait needs a signal name or a time")
+        return invalid(f"{at}.signals", f"{at}: a wait needs the name of a signal, or a time")
     if len(one.signals) > LIMITS.max_waited_signals or len(set(one.signals)) < len(one.signals):
-        why = f"at most {LIMITS.max_waited_signals} signals are allowed, without duplicates"
+        why = f"at most {LIMITS.max_waited_signals} signals, each once"
         return invalid(f"{at}.signals", f"{at}.signals: {why}")
     if one.on_timeout in {OnTimeout.APPROVE, OnTimeout.REJECT}:
-        return invalid(
-            f"{at}.on_timeout", f"{at}.on_timeout: only an approval can have a default answer"
-        )
+        return invalid(f"{at}.on_timeout", f"{at}.on_timeout: only approvals have a default answer")
     for name in one.signals:
         refused = validate_name(f"{at}.signals", name)
         if refused is not None:
@@ -263,13 +259,11 @@ def _check_wait(at: str, one: Wait) -> Rejected | None:
 
 def _check_map(at: str, over: MapOver, node: Node, known: _Known) -> Rejected | None:
     if not isinstance(node.does, TaskSpec | Child):
-        return invalid(at, f"{at}: only a task or a workflow can be mapped over items")
+        return invalid(at, f"{at}: only tasks and workflows are done once for each item")
     if over.batch > 1 and not isinstance(node.does, TaskSpec):
-        return invalid(f"{at}.batch", f"{at}.batch: a child workflow takes one item at a time")
+        return invalid(f"{at}.batch", f"{at}.batch: a workflow takes one item")
     if node.loop is not None or node.args is not None:
-        return invalid(
-            at, f"{at}: a map cannot have a loop or args, because each task receives its item"
-        )
+        return invalid(at, f"{at}: a map has neither a loop nor args: each task gets its item")
     if len(over.lists) > _MAX_LISTS:
         return too_large(f"{at}.lists", len(over.lists), _MAX_LISTS, "items")
     if over.over and over.lists:
@@ -325,7 +319,7 @@ def _check_condition(
         if not is_own and fact.node not in known:
             return _not_before(at, fact.node, node)
         if fact.comparison not in _COMPARISONS:
-            return invalid(at, f"{at}: {fact.comparison} is not a valid comparison")
+            return invalid(at, f"{at}: {fact.comparison} is no comparison")
         refused = validate_name(f"{at}.name", fact.name) or _check_value(at, fact.value)
         if refused is not None:
             return refused
@@ -419,7 +413,7 @@ def _check_signals(commit: Commit) -> Rejected | None:
 def check_signal(at: str, name: str, value: bytes, signal_id: str) -> Rejected | None:
     """Return why a signal to a workflow is refused, or None."""
     if not signal_id:
-        return invalid(f"{at}id", f"{at}id must not be empty: it is used to deduplicate signals")
+        return invalid(f"{at}id", f"{at}id must not be empty: it tells a repeat from a new signal")
     return (
         validate_name(f"{at}name", name)
         or check_utf8_size(f"{at}id", signal_id, LIMITS.max_journal_key_bytes)
@@ -432,7 +426,7 @@ def _check_releases(commit: Commit) -> Rejected | None:
     if len(names) > LIMITS.max_commit_releases:
         return too_large("commit.releases", len(names), LIMITS.max_commit_releases, "items")
     if len(set(names)) < len(names):
-        return invalid("commit.releases", "commit.releases contains a duplicate lock")
+        return invalid("commit.releases", "commit.releases names a lock twice")
     for name in names:
         refused = validate_name("commit.releases.name", name)
         if refused is not None:

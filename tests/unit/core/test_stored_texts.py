@@ -92,3 +92,11 @@ def test_a_name_that_looks_like_a_range_is_not_reworded() -> None:
 )
 def test_durations_are_rounded(ms: int, text: str) -> None:
     assert duration_text(ms) == text
+
+
+def test_a_released_bounds_message_is_reworded_only_for_readers() -> None:
+    stored = "signal_id must not be empty: it tells a repeat from a new one"
+    shown = "signal_id must not be empty: it is used to deduplicate signals"
+    assert text_of(invalid("signal_id", stored)) == shown
+    quoted = f"unknown node {stored!a}"
+    assert text_of(invalid("name", quoted)) == quoted
