@@ -101,7 +101,10 @@ async def test_a_payload_that_does_not_fit_is_parked_until_a_rollback(cluster, t
     assert "does not fit handler 'send'" in explained.summary
     assert "tone" in (await cluster.client.workflows.explain(flow.workflow_id)).nodes[0].reason
     worker = (await cluster.client.workers.list())[0]
-    assert "has rejected their payloads" in (await cluster.client.workers.explain(worker.session_id)).summary
+    assert (
+        "has rejected their payloads"
+        in (await cluster.client.workers.explain(worker.session_id)).summary
+    )
     await bad.stop()
     cluster.work(GOOD.agent)
     assert [await task.result(timeout_ms=10), await flow.result(timeout_ms=10)] == ["hi", "hi"]
