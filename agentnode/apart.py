@@ -114,14 +114,17 @@ class _Apart:
         return Stopped() if self._held.cancelled.is_set() else Failed(self._how_it_died(code))
 
     def _how_it_died(self, code: int) -> str:
-        how = f"the process of the handler {how_it_ended(code)}"
+        how = f"the handler's process {how_it_ended(code)}"
         if code >= 0:
-            how += " before the handler did"
+            how += " before the handler returned"
         lost = self._held.claim.lost_leases
         if not lost:
             return how
         workers = "worker was" if lost == 1 else "workers were"
-        return f"{how}; it was run apart, as {lost} {workers} lost with this task before"
+        return (
+            f"{how}; it ran in a separate process because {lost} {workers} lost while running "
+            "this task"
+        )
 
     def _take(self, message: dict[str, Any]) -> None:
         if "outcome" in message:

@@ -71,7 +71,9 @@ async def serve(
         sys.stderr.flush()
         restart()
     if worker.running:
-        structlog.get_logger("agentnode").warning("handlers left behind", count=worker.running)
+        structlog.get_logger("agentnode").warning(
+            "handlers still running at exit", count=worker.running
+        )
         sys.stderr.flush()
         os._exit(0)
 
@@ -85,7 +87,7 @@ async def _connect(client: Client, config: WorkerConfig) -> None:
         if is_worth_repeating(error):
             nodes = ",".join(client.endpoints)
             raise ClusterUnreachableError(f"no node answers at {nodes}: {error}") from error
-        raise WorkerRefusedError(f"the cluster refuses this worker: {error}") from error
+        raise WorkerRefusedError(f"the cluster rejected this worker: {error}") from error
 
 
 @contextlib.contextmanager
@@ -107,5 +109,5 @@ async def _stop_without_parent(worker: Worker, parent_pid: int) -> None:
         return
     while os.getppid() == parent_pid:  # noqa: ASYNC110 - nothing reports a change of parent
         await asyncio.sleep(_PARENT_CHECK_S)
-    structlog.get_logger("agentnode").warning("the supervisor is gone")
+    structlog.get_logger("agentnode").warning("the supervisor has exited")
     worker.stop()

@@ -108,8 +108,8 @@ def warn_uncounted(held: HeldTask, limit: str) -> None:
     if limit not in held.spending.warned:
         held.spending.warned.add(limit)
         structlog.get_logger("agentnode.task").warning(
-            "charge counts nowhere: no budget of this name applies to the task, or the worker"
-            " lacks the right to use it",
+            "charge ignored: no budget with this name applies to the task, or the worker is not "
+            "permitted to use it",
             **held.log_fields,
             limit=limit,
         )

@@ -169,7 +169,7 @@ class ChildCall(Generic[R]):
             raise self._timed_out()
 
     def _timed_out(self) -> DeadlineError:
-        message = f"child {self.ids[0]} has not ended within the timeout"
+        message = f"child {self.ids[0]} did not finish within the timeout"
         return DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
 
     async def _await_signal(self, timeout_ms: int | None, keep_concurrency: bool) -> int | None:
@@ -269,7 +269,7 @@ class ChildCall(Generic[R]):
             await self._cancel(ids, _ABANDONED)
         except CoordError as error:
             structlog.get_logger("agentnode.task").warning(
-                "the child of a cancelled call could not be cancelled",
+                "could not cancel the child of a cancelled call",
                 **self._run.held.log_fields,
                 children=ids,
                 error=str(error),

@@ -198,4 +198,6 @@ def _blocking(work: Coroutine[Any, Any, R]) -> R:
         found: R = end.value
         return found
     work.close()
-    raise RuntimeError("two threads are waiting for the same child: use its handle in one only")
+    raise RuntimeError(
+        "two threads are waiting for the same child: use its handle in only one thread"
+    )

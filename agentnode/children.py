@@ -47,8 +47,8 @@ class Children:
         """Add the node of a task function, or those that another function adds."""
         if not self._may_spawn:
             raise RuntimeError(
-                "only a task of a workflow can add to it, and not one that compensates or is an"
-                " exit handler: submit the other task, or start a workflow"
+                "only a workflow's task can add nodes to it, and not a compensation or exit "
+                "handler: submit the other task, or start a workflow"
             )
         with drawing(self._draft):
             return getattr(function, "node", function)(*args, **kwargs)
@@ -71,7 +71,7 @@ class Children:
         is_flattened = self._place.HasField("index")
         if is_bare and is_flattened:
             raise PermanentError(
-                f"a map works on the items of {node!r}, but its task returned a {kind}: {_REMEDY}"
+                f"a map needs the items of {node!r}, but its task returned a {kind}: {_REMEDY}"
             )
         if is_bare:
             log = structlog.get_logger("agentnode.children")

@@ -48,31 +48,37 @@ app = typer.Typer(
     pretty_exceptions_enable=False,
 )
 
-Queues = Annotated[str, typer.Option("--queues", help="Queues to serve, best first: a,b,c")]
+Queues = Annotated[
+    str, typer.Option("--queues", help="Queues to serve, in order of preference: a,b,c")
+]
 OwnQueues = Annotated[
     str,
     typer.Option(
-        "--queues", help="Queues to serve, best first: a,b,c (default: those of the agent's tasks)"
+        "--queues",
+        help="Queues to serve, in order of preference: a,b,c (default: the queues of the agent's "
+        "tasks)",
     ),
 ]
-Slots = Annotated[int, typer.Option("--slots", help="Tasks at the same time, per process")]
+Slots = Annotated[int, typer.Option("--slots", help="Maximum concurrent tasks per process")]
 Label = Annotated[
-    list[str] | None, typer.Option("--label", help="key=value, shown with the worker; repeatable")
+    list[str] | None, typer.Option("--label", help="Worker label as key=value; repeatable")
 ]
 Resource = Annotated[
     list[str] | None,
-    typer.Option("--resource", help="name=number, what tasks may take of it: gpu=1; repeatable"),
+    typer.Option(
+        "--resource", help="Resource that the worker offers to tasks, such as gpu=1; repeatable"
+    ),
 ]
 Types = Annotated[
     list[str] | None,
-    typer.Option("--type", help="Take only tasks of this type; repeatable (default: all)"),
+    typer.Option("--type", help="Claim only tasks of this type; repeatable (default: all)"),
 ]
 Endpoints = Annotated[
     str,
     typer.Option(
         "--endpoints",
         envvar="COORD_ENDPOINTS",
-        help="host:port,host:port",
+        help="Cluster nodes: host:port,host:port",
         show_default=DEFAULT_ENDPOINTS,
     ),
 ]
@@ -81,7 +87,7 @@ Credentials = Annotated[
     typer.Option(
         "--credentials",
         metavar="FILE",
-        help="File with a token or a certificate (default: that in COORD_CREDENTIALS)",
+        help="File with a token or a certificate (default: COORD_CREDENTIALS)",
     ),
 ]
 Token = Annotated[
@@ -89,8 +95,8 @@ Token = Annotated[
     typer.Option(
         "--token",
         metavar="TOKEN",
-        help="Who the worker is (default: COORD_TOKEN). Others on this machine can see what stands "
-        "on a command line",
+        help="Access token (default: COORD_TOKEN). Other users of this machine can see command "
+        "lines",
     ),
 ]
 Namespace = Annotated[
@@ -99,29 +105,32 @@ Namespace = Annotated[
         "--namespace", metavar="NAME", help="Namespace of the queues (default: COORD_NAMESPACE)"
     ),
 ]
-Name = Annotated[str, typer.Option("--name", help="Who this is, for people (default: host:pid)")]
-LeaseTtl = Annotated[int, typer.Option("--lease-ttl-ms", help="Length of a task's lease")]
+Name = Annotated[str, typer.Option("--name", help="Display name of the worker (default: host:pid)")]
+LeaseTtl = Annotated[int, typer.Option("--lease-ttl-ms", help="Duration of a task's lease")]
 Drain = Annotated[
-    int, typer.Option("--drain-timeout-ms", help="What running tasks get after SIGTERM")
+    int,
+    typer.Option("--drain-timeout-ms", help="Time that running tasks get to finish after SIGTERM"),
 ]
 Connect = Annotated[
-    int, typer.Option("--connect-timeout-ms", help="How long to try for the first contact")
+    int, typer.Option("--connect-timeout-ms", help="How long to wait for the first connection")
 ]
-LogFormat = Annotated[str, typer.Option("--log-format", help="console or json")]
-LogLevel = Annotated[str, typer.Option("--log-level", help="debug, info, warning or error")]
+LogFormat = Annotated[str, typer.Option("--log-format", help="Log format: console or json")]
+LogLevel = Annotated[
+    str, typer.Option("--log-level", help="Log level: debug, info, warning or error")
+]
 Processes = Annotated[
-    int, typer.Option("--processes", help="Worker processes; crashed ones are started again")
+    int, typer.Option("--processes", help="Number of worker processes; crashed ones are restarted")
 ]
 RestartStuck = Annotated[
     int,
     typer.Option(
         "--restart-stuck-after",
         metavar="MS",
-        help="Start anew once all slots have been stuck for so long (0 = never)",
+        help="Restart after all slots have been stuck for this long (0 = never)",
     ),
 ]
 Reload = Annotated[
-    bool, typer.Option("--reload", help="Start anew when a Python file changes: for development")
+    bool, typer.Option("--reload", help="Restart when a Python file changes (for development)")
 ]
 Parent = Annotated[int, typer.Option("--parent-pid", hidden=True)]
 
@@ -151,7 +160,11 @@ def common_options(_version: Annotated[bool, version_of("agentnode")] = False) -
 @app.command()
 def run(
     module: Annotated[
-        str, typer.Argument(metavar="MODULE[:NAME]", help="Name or file.py, and an Agent in it")
+        str,
+        typer.Argument(
+            metavar="MODULE[:NAME]",
+            help="Module name or file.py, optionally followed by the name of an Agent in it",
+        ),
     ],
     queues: OwnQueues = "",
     slots: Slots = 1,
@@ -204,7 +217,9 @@ def run(
 
 @app.command("exec")
 def exec_(
-    command: Annotated[list[str], typer.Argument(metavar="-- CMD ARGS", help="One per task")],
+    command: Annotated[
+        list[str], typer.Argument(metavar="-- CMD ARGS", help="Command to run for each task")
+    ],
     queues: Queues,
     slots: Slots = 1,
     label: Label = None,
@@ -215,19 +230,24 @@ def exec_(
         typer.Option(
             "--app-version",
             metavar="VERSION",
-            help="The version of the command, as in Agent(version=...); needs --type",
+            help="Application version of the command, as in Agent(version=...); requires --type",
         ),
     ] = "",
     dialogue: Annotated[
-        bool, typer.Option("--dialogue", help="Answer the command: steps, effects, waits.")
+        bool,
+        typer.Option(
+            "--dialogue",
+            help="Let the command request steps, effects and waits, and reply on its standard "
+            "input",
+        ),
     ] = False,
     grant: Annotated[
         list[str] | None,
         typer.Option(
             "--grant",
             metavar="ROLE",
-            help="Give each command a token in COORD_TOKEN that has this role of the worker, and "
-            "ends with the attempt; repeatable",
+            help="Give each command a token in COORD_TOKEN that has this role of the worker and "
+            "expires when the attempt ends; repeatable",
         ),
     ] = None,
     endpoints: Endpoints = "",
@@ -243,7 +263,8 @@ def exec_(
     processes: Processes = 1,
     parent_pid: Parent = 0,
 ) -> None:
-    """Run a command per task: the task as JSON on its input, the result as JSON on its output."""
+    """Run a command for each task, with the task as JSON on stdin and the result as JSON on
+    stdout."""
     origin, endpoints = _reach(endpoints, credentials, token, namespace)
     process = Process(endpoints, processes, parent_pid, log_format, log_level, origin)
     config = _config(
@@ -251,7 +272,7 @@ def exec_(
     )
     _prepare(process)
     if shutil.which(command[0]) is None:
-        _stop(EXIT_USAGE, f"there is no command {command[0]!r}")
+        _stop(EXIT_USAGE, f"command not found: {command[0]!r}")
     runner = ExecRunner(
         command,
         types=type_ or (),
@@ -321,7 +342,7 @@ def _resources(pairs: Sequence[str]) -> dict[str, int]:
     found = {}
     for name, amount in _pairs("resource", pairs).items():
         if not (amount.isascii() and amount.isdecimal()):
-            raise ValueError(f"resource: {name} must be a whole number, not {amount!r}")
+            raise ValueError(f"resource: {name} must be an integer, not {amount!r}")
         found[name] = int(amount)
     return found
 

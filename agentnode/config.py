@@ -58,7 +58,7 @@ class WorkerConfig:
 
     def __post_init__(self) -> None:
         if not self.queues or not all(self.queues):
-            raise ValueError("queues: name at least one queue, as --queues a,b")
+            raise ValueError("queues: specify at least one queue, as in --queues a,b")
         for name, low, high in (
             ("slots", 1, 1_000),
             ("lease_ttl_ms", 100, 86_400_000),

@@ -119,7 +119,7 @@ class BaseContext:
             data = json.dumps(value, allow_nan=False).encode()
         if len(data) > MAX_CHECKPOINT_BYTES:
             raise ValueError(
-                f"a checkpoint has at most {MAX_CHECKPOINT_BYTES} bytes, not {len(data)}"
+                f"a checkpoint can have at most {MAX_CHECKPOINT_BYTES} bytes, not {len(data)}"
             )
         self._held.report(checkpoint=data)
         self._tell()
@@ -128,7 +128,7 @@ class BaseContext:
         """Report the handler's progress, from 0.0 to 1.0. Each report also resets the progress
         timeout."""
         if not 0 <= fraction <= 1:
-            raise ValueError(f"progress goes from 0 to 1, not {fraction}")
+            raise ValueError(f"progress must be between 0 and 1, not {fraction}")
         self._held.report(progress=round(fraction * 1000))
         self._tell()
 
@@ -221,8 +221,7 @@ class BaseContext:
     def _check_process(self) -> None:
         if os.getpid() != self._process:
             raise RuntimeError(
-                "the context of a task works in the process of its handler only, not in one that"
-                " was forked from it"
+                "a task's context can only be used in its handler's process, not in a forked one"
             )
 
     def _tell(self) -> None:
@@ -232,7 +231,7 @@ class BaseContext:
         except RuntimeError:
             # The worker is gone and its event loop is closed. Only a thread that was left over gets
             # here.
-            raise TaskCancelledError("the worker has ended") from None
+            raise TaskCancelledError("the worker has stopped") from None
 
     async def _credential(self, roles: Iterable[str]) -> str:
         wanted = [roles] if isinstance(roles, str) else list(roles)
@@ -419,11 +418,11 @@ class TaskContext(BaseContext):
             future = asyncio.run_coroutine_threadsafe(work, self._services.loop)
         except RuntimeError:
             work.close()
-            raise TaskCancelledError("the worker has ended") from None
+            raise TaskCancelledError("the worker has stopped") from None
         try:
             return future.result()
         except concurrent.futures.CancelledError:
-            raise TaskCancelledError("the worker has ended") from None
+            raise TaskCancelledError("the worker has stopped") from None
 
 
 class AsyncTaskContext(BaseContext):

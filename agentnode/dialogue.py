@@ -84,7 +84,7 @@ class Dialogue:
         if running is not None:
             _settle(running, request)
         elif len(self._requests) >= MAX_REQUESTS:
-            error = f"more than {MAX_REQUESTS} requests are under way"
+            error = f"more than {MAX_REQUESTS} requests are in flight"
             self._say({verb: subject, "error": error, "reason": "TOO_MANY"})
         else:
             answering = asyncio.ensure_future(self._answer(verb, subject, request))
@@ -138,7 +138,7 @@ class Dialogue:
 
     async def _wait(self, signals: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         if not isinstance(signals, str | list):
-            raise TypeError("a wait takes the name of a signal, or a list of names")
+            raise TypeError("a wait takes a signal name or a list of names")
         names = [signals] if isinstance(signals, str) else [_text(one) for one in signals]
         try:
             event = await self._context.wait_any(
@@ -159,7 +159,9 @@ class Dialogue:
 
     async def _credential(self, roles: Any, request: Mapping[str, Any]) -> dict[str, Any]:
         if not isinstance(roles, list):
-            raise TypeError("a credential takes a list of roles; [] is for all that the worker has")
+            raise TypeError(
+                "a credential takes a list of roles; [] means all of the worker's roles"
+            )
         return {"token": await self._context.credential([_text(role) for role in roles])}
 
     def _runner(self, verb: str, request: Mapping[str, Any]) -> Callable[[Any], Any]:
@@ -187,7 +189,7 @@ class _JsonTask(NamedTuple):
 
     def as_child(self, request: Mapping[str, Any]) -> ChildKind[Any]:
         if unknown := request.keys() - _CALL_FIELDS:
-            raise TypeError(f"a call has no field {min(unknown)!r}")
+            raise TypeError(f"unknown field {min(unknown)!r} in a call")
         payload, queue = request.get("payload"), _text(request.get("queue", self.queue))
         data = json.dumps(payload).encode() if "payload" in request else b""
         spec = TaskSpec(queue, data, type=self.type, max_attempts=request.get("max_attempts", 0))
@@ -206,7 +208,7 @@ def _json_or_text(task_id: str, result: bytes) -> Any:
 
 
 def _needs_cluster() -> None:
-    raise RuntimeError("a command can call a task only in a worker")
+    raise RuntimeError("a command can only call a task when it runs in a worker")
 
 
 def _settle(running: asyncio.Future[Any], request: Mapping[str, Any]) -> None:
@@ -217,14 +219,14 @@ def _settle(running: asyncio.Future[Any], request: Mapping[str, Any]) -> None:
     elif "error" in request:
         running.set_exception(ReportedError(str(request["error"])))
     elif request.get("undone"):
-        running.set_exception(SideEffectNotDoneError("the command says so"))
+        running.set_exception(SideEffectNotDoneError("reported by the command"))
     else:
-        running.set_exception(ValueError("an outcome was expected: null, if there is none"))
+        running.set_exception(ValueError("expected an outcome: send null if there is none"))
 
 
 def _text(value: Any) -> str:
     if not isinstance(value, str):
-        raise TypeError(f"a key is text, not {json.dumps(value)[:100]}")
+        raise TypeError(f"a key must be a string, not {json.dumps(value)[:100]}")
     return value
 
 

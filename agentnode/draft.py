@@ -63,7 +63,7 @@ def current() -> Draft:
     draft = _current.get()
     if draft is None:
         raise RuntimeError(
-            "nodes belong to a workflow: do this in a function with @agent.workflow(), or pass the"
-            " function to ctx.spawn in a task"
+            "nodes can only be created in a workflow: do this in a function decorated with "
+            "@agent.workflow(), or pass the function to ctx.spawn in a task"
         )
     return draft

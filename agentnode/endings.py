@@ -8,10 +8,10 @@ import signal
 def how_it_ended(code: int) -> str:
     """Return what an exit code says, as `Process.returncode` has it: negative for a signal."""
     if code >= 0:
-        return f"ended with exit code {code}"
+        return f"exited with code {code}"
     try:
         name = f" ({signal.Signals(-code).name})"
     except ValueError:
         name = ""
-    hint = ", as happens when memory runs out" if code == -signal.SIGKILL else ""
+    hint = ", possibly because it ran out of memory" if code == -signal.SIGKILL else ""
     return f"was killed by signal {-code}{name}{hint}"

@@ -31,7 +31,7 @@ class RetryLater(Exception):  # noqa: N818 - reads as the instruction it is
 
     def __init__(self, after_ms: Duration, message: str = "") -> None:
         self.after_ms = check_retry_ms("after_ms", to_ms(after_ms))
-        super().__init__(message or f"the handler asked to be tried again in {self.after_ms} ms")
+        super().__init__(message or f"the handler requested a retry in {self.after_ms} ms")
 
 
 class ServiceFault(Exception):  # noqa: N818 - a fault of the service, not an error of the handler
@@ -78,7 +78,7 @@ class UnfinishedSideEffectError(Exception):
         self, name: str, attempt: int, worker: str = "", begun_unix_ms: int = 0, raised: str = ""
     ) -> None:
         by = f"attempt {attempt} on {worker}" if worker else f"attempt {attempt}"
-        text = f"side effect {name!r} was begun by {by} and its outcome is not recorded"
+        text = f"side effect {name!r} was started by {by}, but its outcome was not recorded"
         cause = f" (it raised {raised})" if raised else ""
         remedy = "before a retry, make the handler catch this error or pass repeatable=True"
         super().__init__(f"{text}{cause}; {remedy}")
@@ -107,7 +107,7 @@ class StepRunningError(Exception):
     running. Give each call its own key: `ctx.step(fetch, url, key="second")`."""
 
     def __init__(self, key: str) -> None:
-        super().__init__(f"step {key!r} is running already: give each of them a key of its own")
+        super().__init__(f"step {key!r} is already running: give each call its own key")
         self.key = key
 
 

@@ -185,7 +185,7 @@ async def _in_thread(work: Callable[[], Outcome], *, name: str) -> Outcome:
             ended.set_result(outcome)
 
     def body() -> None:
-        outcome: Outcome = Failed("the handler's thread ended without an outcome")
+        outcome: Outcome = Failed("the handler's thread exited without an outcome")
         try:
             outcome = work()
         except BaseException as error:  # for example one that another thread raised in this one
@@ -200,7 +200,7 @@ async def _in_thread(work: Callable[[], Outcome], *, name: str) -> Outcome:
         in_context = contextvars.copy_context().run
         threading.Thread(target=in_context, args=(body,), name=name, daemon=True).start()
     except RuntimeError as error:
-        return Failed(f"no thread could be started for the handler: {error}")
+        return Failed(f"could not start a thread for the handler: {error}")
     return await ended
 
 

@@ -23,8 +23,8 @@ def commit_of(result: Result[Any], children: Sequence[pb.NodeSpec] = ()) -> pb.C
     be."""
     if isinstance(result.items, str | bytes | bytearray):
         raise PermanentError(
-            f"items is one {type(result.items).__name__}, which would become a task for each"
-            " character: pass a list, such as items=[value]"
+            f"items is a single {type(result.items).__name__}, which would create one task per "
+            "character: pass a list, such as items=[value]"
         )
     found = pb.Commit(children=children, items_in_result=result.items is None)
     for name, value in _checked_facts(result.facts).items():
@@ -46,14 +46,15 @@ def _data(what: str, value: Any) -> bytes:
 
 def _checked_facts(facts: Mapping[str, Any]) -> dict[str, pb.FactValue]:
     if len(facts) > MAX_FACTS:
-        raise PermanentError(f"a task has at most {MAX_FACTS} facts, not {len(facts)}")
+        raise PermanentError(f"a task can have at most {MAX_FACTS} facts, not {len(facts)}")
     found = {}
     for name, value in facts.items():
         fact = fact_value(value)
         if fact is None:
             raise PermanentError(
-                f"the fact {name!r} is {shown(value)}: facts are texts of up to {MAX_FACT_BYTES}"
-                " bytes, finite numbers, true or false; return anything else as the value"
+                f"the fact {name!r} is {shown(value)}: facts must be strings of up to "
+                f"{MAX_FACT_BYTES} bytes, finite numbers, true or false; return anything else as "
+                "the value"
             )
         found[name] = fact
     return found
@@ -63,7 +64,9 @@ def _items(items: Iterable[Any]) -> list[pb.MapItem]:
     found = []
     for number, item in enumerate(items):
         if number == MAX_ITEMS:
-            raise PermanentError(f"a task has at most {MAX_ITEMS} items: give each more to do")
+            raise PermanentError(
+                f"a task can have at most {MAX_ITEMS} items: use fewer, larger items"
+            )
         one = item if isinstance(item, Item) else Item(item)
         payload = _data(f"item {number}", one.value)
         found.append(pb.MapItem(payload=payload, fairness_key=one.fairness_key, limits=one.limits))

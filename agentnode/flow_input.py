@@ -18,7 +18,7 @@ from coord.pb.workflow_pb2 import Argument, NodeInput
 from coord.workflow.arguments import field_of, grouped, joined, json_list
 
 _PAGE: Final = 1_000
-_OF_NODE: Final = ("a result that this task works on", "let the task before it return one")
+_OF_NODE: Final = ("an upstream result", "return one from the upstream task")
 _OF_WORKFLOW: Final = ("the input of the workflow", "start it with one")
 
 Page = Sequence[bytes | None]
@@ -175,5 +175,5 @@ def _field(data: bytes, name: str, what: str, hint: str) -> bytes:
     """Return a field of a JSON object, or all of it."""
     found = field_of(data, name) if name else data
     if found is None:
-        raise PermanentError(f"{what} is no JSON object with a field {name!r}: {hint}")
+        raise PermanentError(f"{what} is not a JSON object with a field {name!r}: {hint}")
     return found

@@ -67,7 +67,7 @@ class Heartbeats:
         self._retry_at = 0.0
         self._log = structlog.get_logger("agentnode.heartbeat")
         self._outage = Outage(
-            self._log, "heartbeat failed", "heartbeats still fail", "heartbeats get through again"
+            self._log, "heartbeat failed", "heartbeats still failing", "heartbeats restored"
         )
 
     def add(self, held: HeldTask) -> None:
@@ -214,7 +214,7 @@ class Heartbeats:
         if self._keeper is not None:
             self._keeper.hear()
         if held.key in self._held and held.lease_expires <= asyncio.get_running_loop().time():
-            self._lose(held, "no heartbeat got through before its lease ended")
+            self._lose(held, "no heartbeat succeeded before its lease expired")
 
     def _lose(self, held: HeldTask, detail: str) -> None:
         self.remove(held)

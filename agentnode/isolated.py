@@ -210,7 +210,7 @@ def _client() -> Client:
 
 async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadError) -> Outcome:
     if isinstance(registry, LoadError):
-        return Failed(f"the process of the handler could not load it: {registry}")
+        return Failed(f"the handler's process could not load it: {registry}")
     services = ContextServices(
         auth=worker,
         journal=worker,

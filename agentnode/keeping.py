@@ -65,7 +65,7 @@ class KeeperProcess:
         while True:
             with contextlib.suppress(OSError):
                 await self._run_once()
-            self._log.warning("the keeper of leases has ended; it is started again")
+            self._log.warning("the lease keeper exited; restarting it")
             await asyncio.sleep(_RESTART_S)
 
     def hold(self, held: HeldTask) -> None:
@@ -168,7 +168,7 @@ class KeeperProcess:
         assert self._listener is not None
         if not self._ready:
             self._ready = True
-            self._log.info("leases are kept by a process of their own")
+            self._log.info("leases are renewed by a separate process")
         renewed = [(task_id, token) for task_id, token in message["renewed"]]
         self._listener.renewed(renewed, message["at"])
         for task_id, token, reason in message["refused"]:

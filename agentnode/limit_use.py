@@ -45,7 +45,7 @@ class Use:
                 if not is_worth_repeating(error):
                     raise
                 await asyncio.sleep(_AGAIN_S)
-        raise TaskCancelledError(f"the attempt was given up while it waited for limit {name!r}")
+        raise TaskCancelledError(f"the attempt was abandoned while waiting for limit {name!r}")
 
     @contextmanager
     def block(self) -> Iterator[None]:

@@ -76,7 +76,7 @@ def _from_module(frames: list[traceback.FrameSummary]) -> str:
 
 def _load_file(path: Path) -> ModuleType:
     if not path.is_file():
-        raise LoadError(f"there is no file {str(path)!r}")
+        raise LoadError(f"file {str(path)!r} not found")
     folder = str(path.resolve().parent)
     if folder not in sys.path:
         sys.path.insert(0, folder)
@@ -106,12 +106,12 @@ def _only(module: ModuleType) -> Registry:
     found = found or _different(vars(module).values())
     if not found:
         raise LoadError(
-            f"module {module.__name__!r} has no agent: write `agent = Agent()`, and `@agent.task()`"
-            " above the functions that are tasks"
+            f"module {module.__name__!r} has no agent: add `agent = Agent()`, and decorate each "
+            "task function with `@agent.task()`"
         )
     if len(found) > 1:
         many = f"{len(found)} agents or registries"
-        raise LoadError(f"module {module.__name__!r} has {many}: name one, as MODULE:NAME")
+        raise LoadError(f"module {module.__name__!r} has {many}: choose one with MODULE:NAME")
     return found[0]
 
 

@@ -34,7 +34,8 @@ class GuardedLoop(asyncio.AbstractEventLoop):
                 if not self._guarding:
                     raise
                 structlog.get_logger("agentnode").warning(
-                    "a task of a handler tried to end the worker", exception=type(error).__name__
+                    "an asyncio task started by a handler tried to exit the worker",
+                    exception=type(error).__name__,
                 )
                 if self._stop_asked:
                     return

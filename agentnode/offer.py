@@ -76,14 +76,18 @@ class Offer:
                 types=self._types, labels=self._labels, resources=resources, **self._version
             )
         except InvalidArgumentError as error:
-            raise WorkerRefusedError(f"the cluster refuses what it offers: {error}") from error
+            raise WorkerRefusedError(
+                f"the cluster rejected its labels or resources: {error}"
+            ) from error
         except CoordError as error:
             if is_worth_repeating(error):
                 return _RETRY_S
             if self._version:  # without the offer, it would continue runs of any version
-                raise WorkerRefusedError(f"the cluster refuses its version: {error}") from error
+                raise WorkerRefusedError(f"the cluster rejected its version: {error}") from error
             if not self.settled.is_set():
-                self._log.info("the worker goes without an offer", reason=error.reason)
+                self._log.info(
+                    "the worker continues without advertising its capabilities", reason=error.reason
+                )
             self.settled.set()
             return _REFUSED_S
         self.settled.set()

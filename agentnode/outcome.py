@@ -165,7 +165,9 @@ def members_of(error: BaseException) -> Iterator[BaseException]:
 def _retry_later(error: RetryLater) -> Failed:
     after_ms = error.after_ms
     if type(after_ms) is not int or not 0 <= after_ms <= MAX_RETRY_MS:
-        return Failed(bounded(f"RetryLater needs after_ms of 0 to {MAX_RETRY_MS} as an integer"))
+        return Failed(
+            bounded(f"RetryLater requires after_ms to be an integer from 0 to {MAX_RETRY_MS}")
+        )
     return Failed(bounded(text_of(error)), retryable=True, retry_after_ms=after_ms)
 
 
@@ -193,7 +195,7 @@ def text_of(error: BaseException) -> str:
         # `str` may return a subclass with its own methods. Its slices are plain texts.
         return str.__getitem__(str(error), slice(MAX_ERROR_BYTES))
     except BaseException as second:
-        return f"(its text cannot be had: that raised {_type_name(second)})"
+        return f"(message unavailable: converting it raised {_type_name(second)})"
 
 
 def _frames(error: BaseException) -> str:

@@ -76,7 +76,7 @@ class Handler:
             return self.form.arguments(given, context)
         except ValueError as error:
             raise PayloadMismatchError(
-                f"the payload does not fit handler {self.name!r}: {error}"
+                f"the payload is not valid for handler {self.name!r}: {error}"
             ) from None
 
     def encode(self, value: object) -> bytes:
@@ -143,7 +143,7 @@ class Registry:
 
     def __init__(self, *, version: str | None = "") -> None:
         if not isinstance(version, str | None):
-            raise TypeError(f"a version is a string, such as '2', not {version!r}")
+            raise TypeError(f"version must be a string such as '2', not {version!r}")
         self.version = version or ""
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
@@ -230,7 +230,7 @@ class Registry:
     def check(self) -> None:
         """Raise LoadError if the registry is empty or has an invalid handler."""
         if not self._handlers:
-            raise LoadError("it has no handlers: write `@agent.task()` above a function")
+            raise LoadError("it has no handlers: decorate a function with `@agent.task()`")
         for handler in self:
             handler.check()
 
@@ -246,14 +246,14 @@ def checked_aliases(aliases: Iterable[str]) -> tuple[str, ...]:
     is_list = isinstance(aliases, Iterable) and not isinstance(aliases, str)
     names = tuple(aliases) if is_list else ()
     if not is_list or not all(isinstance(name, str) and name for name in names):
-        raise TypeError(f'aliases is a list of names, such as ["old_name"], not {aliases!r}')
+        raise TypeError(f'aliases must be a list of names such as ["old_name"], not {aliases!r}')
     return tuple(dict.fromkeys(names))
 
 
 def _name_of(function: Callable[..., Any]) -> str:
     name = getattr(function, "__name__", None)
     if not isinstance(name, str):
-        raise TypeError("a handler without a name of its own is registered under one: task('name')")
+        raise TypeError("this handler has no name: register it with task('name')")
     return name
 
 
@@ -261,7 +261,7 @@ def is_async(function: Callable[..., Any]) -> bool:
     """Return whether a call is a coroutine. This also holds for an object whose call is a coroutine
     function."""
     if inspect.isasyncgenfunction(function):
-        raise TypeError("a handler returns one result; it cannot be an asynchronous generator")
+        raise TypeError("a handler must return one result; it cannot be an async generator")
     called = getattr(function, "__call__", None)  # noqa: B004 - what a call runs, not whether
     return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(called)
 

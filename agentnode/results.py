@@ -156,8 +156,8 @@ class Results(Generic[T]):
             return iter([value for value in self._here if value is not _MISSING])
         if _is_on_a_loop():
             raise RuntimeError(
-                f"these {self._count} results have to be fetched: write `async for`, or"
-                " `await results.all()`"
+                f"these {self._count} results must be fetched: use `async for` or `await "
+                "results.all()`"
             )
         assert self._loop is not None
         return iter(asyncio.run_coroutine_threadsafe(self.all(), self._loop).result())
@@ -222,7 +222,9 @@ def _as_list(results: object) -> object:
     if not isinstance(results, Results):
         return results
     if results._here is None:
-        raise ValueError("results that have to be fetched cannot be sent: send what you need")
+        raise ValueError(
+            "results that have not been fetched cannot be sent: fetch them and send the values"
+        )
     return [None if one is _MISSING else one for one in results._here]
 
 

@@ -90,7 +90,7 @@ class Settlement:
         if held.cancel_reason is CancelReason.TIMEOUT:
             outcome = Failed(f"{held.cancel_reason}: {held.cancel_detail}")
         if isinstance(outcome, Stopped):
-            outcome = Failed("the handler stopped without being told to")
+            outcome = Failed("the handler stopped unexpectedly")
         await self._store_last_checkpoint(held)
         return await self._report_failure(held, outcome)
 
@@ -127,7 +127,7 @@ class Settlement:
         # The result itself is refused, for example as too large. Another attempt would produce the
         # same one.
         return await self._report_failure(
-            held, Failed(bounded(f"the result was refused: {refusal}"), retryable=False)
+            held, Failed(bounded(f"the result was rejected: {refusal}"), retryable=False)
         )
 
     async def _complete(self, held: HeldTask, outcome: Done, **given: Any) -> None:
@@ -225,7 +225,7 @@ def _refused(refusal: CoordError | None) -> Ending | None:
         return None
     unknown = isinstance(refusal, IndefiniteError)
     return Ending(
-        "task given up, outcome unknown" if unknown else "task dropped",
+        "task abandoned, outcome unknown" if unknown else "task dropped",
         logging.WARNING,
         {"reason": refusal.reason, "error": str(refusal)},
     )

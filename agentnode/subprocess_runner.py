@@ -250,7 +250,7 @@ class _Output(asyncio.SubprocessProtocol):
         if returncode is not None and returncode < 0:
             what = f"the command was killed by signal {-returncode}"
         else:
-            what = f"the command ended with exit code {returncode}"
+            what = f"the command exited with code {returncode}"
         error, overload = bounded("\n".join([what, *self._stderr.tail])), self._stderr.overload
         if overload is not None and returncode != EXIT_PERMANENT:
             return Failed(error, True, overload.retry_after_ms, fault=True, overloaded=True)
@@ -295,7 +295,7 @@ class _StderrLines:
         if self._lines <= _MAX_LOG_LINES:
             self._context.logger.info("stderr", line=text)
         elif self._lines == _MAX_LOG_LINES + 1:
-            self._context.logger.warning("stderr goes on and is not logged any further")
+            self._context.logger.warning("further stderr output is not logged")
 
     def _control(self, text: bytes) -> None:
         try:
@@ -329,7 +329,7 @@ class _StderrLines:
 
     def _ask(self, request: dict[str, Any]) -> None:
         if self.dialogue is None:
-            raise ValueError("there are no answers without --dialogue")
+            raise ValueError("requests are only answered with --dialogue")
         self.dialogue.take(request)
 
 

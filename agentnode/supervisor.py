@@ -86,7 +86,7 @@ class Supervisor:
                     self._usage_error = True
                     self.stop()
                     return
-                self._log.warning("waiting for a change of the sources")
+                self._log.warning("waiting for source changes")
                 await self._pause(changed)
                 continue
             if loop.time() - started >= self._healthy_after_s:
@@ -122,7 +122,7 @@ class Supervisor:
         if self._changes is None:
             return
         async for name in self._changes:
-            self._log.info("the sources have changed: starting again", changed=name)
+            self._log.info("sources changed; restarting", changed=name)
             changed, self._changed = self._changed, asyncio.Event()
             changed.set()
             for child in self._children.values():

@@ -48,8 +48,8 @@ def encode(value: object, of: str, write: Callable[[object], bytes] = to_bytes) 
     if inspect.isawaitable(value):
         _close(value)
         raise PermanentError(
-            f"{of} returned something to await instead of a result: declare it with `async def`,"
-            " or await that before returning"
+            f"{of} returned an awaitable instead of a result: declare it with `async def`, or "
+            "await the value before returning"
         )
     try:
         data = write(value)
@@ -57,8 +57,8 @@ def encode(value: object, of: str, write: Callable[[object], bytes] = to_bytes) 
         raise PermanentError(f"the result of {of} cannot be stored: {text_of(error)}") from None
     if len(data) > MAX_RESULT_BYTES:
         raise PermanentError(
-            f"the result of {of} has {len(data)} bytes; at most {MAX_RESULT_BYTES}: keep it"
-            " elsewhere and return where it is"
+            f"the result of {of} has {len(data)} bytes, but the limit is {MAX_RESULT_BYTES}: "
+            "store it elsewhere and return a reference"
         )
     return data
 

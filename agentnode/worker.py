@@ -176,7 +176,7 @@ class Worker:
         if offering.done():
             offering.result()
         if not self._offer.settled.is_set() and not self._stop.is_set():
-            raise ClusterUnreachableError("no node of the cluster has taken the worker's offer")
+            raise ClusterUnreachableError("no node accepted the worker's registration")
 
     async def _serve(self, services: ContextServices, offering: asyncio.Task[None]) -> None:
         async with self._work:
@@ -208,14 +208,14 @@ class Worker:
                 since = asyncio.get_running_loop().time() - age_s
                 await self._take(HeldTask(claim, lease_start=since), services)
         except CoordError as error:
-            raise WorkerRefusedError(f"the cluster refuses to give work: {error}") from error
+            raise WorkerRefusedError(f"the cluster refused to assign work: {error}") from error
 
     async def _first_contact(self) -> None:
         try:
             async with asyncio.timeout(self._config.connect_timeout_ms / 1000):
                 await self._work.connected()
         except TimeoutError:
-            why = self._trouble or "nobody is there"
+            why = self._trouble or "no response"
             raise ClusterUnreachableError(f"no node of the cluster answers: {why}") from None
 
     def _lend_slot(self, held: HeldTask, lent: bool) -> None:
@@ -257,7 +257,7 @@ class Worker:
     def _attempt_ended(self, task: asyncio.Task[None]) -> None:
         self._attempts.discard(task)
         if not task.cancelled() and task.exception() is not None:
-            self._log.error("attempt broke", exc_info=task.exception())
+            self._log.error("attempt failed unexpectedly", exc_info=task.exception())
 
     async def _attempt(self, held: HeldTask, services: ContextServices) -> None:
         """Handle a task from its arrival until its slot is free."""
@@ -301,7 +301,7 @@ class Worker:
 
     def _restart(self) -> None:
         self._log.error(
-            "all slots are stuck: the worker ends, to be started again",
+            "all slots are stuck; the worker exits so that it can be restarted",
             task_ids=list(self._stuck.values()),
         )
         self._wants_restart = True
@@ -343,7 +343,7 @@ class Worker:
             return await self._settlement.settle(held, outcome)
         except Exception as error:
             # Whatever the handler has left behind, the task must not stay without an owner.
-            failed = Failed(f"the outcome could not be settled: {describe(error)}")
+            failed = Failed(f"the outcome could not be reported: {describe(error)}")
             return await self._settlement.settle(held, failed)
 
     async def _is_ours(self, held: HeldTask) -> bool:
@@ -380,7 +380,7 @@ class Worker:
             return Stopped()
         broken = handler.exception()
         if broken is not None:
-            return Failed(f"the attempt could not be made: {describe(broken)}")
+            return Failed(f"the attempt could not be run: {describe(broken)}")
         return handler.result()
 
     async def _drain(self, taking: asyncio.Task[None]) -> None:

@@ -30,7 +30,7 @@ HARNESS_FAILED = 2
 app = typer.Typer(
     name="chaos",
     cls=PlainGroup,
-    help="Break a cluster on purpose, and judge what its clients saw.",
+    help="Inject faults into a test cluster and check what its clients observed.",
     no_args_is_help=True,
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
@@ -41,9 +41,9 @@ app = typer.Typer(
 def root(
     _version: Annotated[bool, version_of("chaos")] = False,
 ) -> None:
-    """Break a cluster on purpose, and judge what its clients saw.
+    """Inject faults into a test cluster and check what its clients observed.
 
-    Exit codes: 0 valid, 1 invalid, 2 unknown, wrong usage or a failure of the harness."""
+    Exit codes: 0 valid, 1 invalid, 2 unknown, usage error or harness failure."""
 
 
 for command in (run, check, matrix, sim, selftest):

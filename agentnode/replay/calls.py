@@ -116,7 +116,9 @@ def effect_of(
             raise TypeError("once takes (name, function) or (function, *arguments, key=...)")
         return Call(Kind.EFFECT, check_key(name), True, Any, functions[0])
     if key is None:
-        raise TypeError("once needs a key that tells this effect from others of the task")
+        raise TypeError(
+            "once needs a key that distinguishes this effect from the task's other effects"
+        )
     return Call(Kind.EFFECT, check_key(key), True, return_type(act, key), act, args, kwargs)
 
 
@@ -146,7 +148,7 @@ def legacy_identities(call: Call) -> list[str]:
 def check_key(key: str) -> str:
     """Return the key if it is valid. Raises ValueError otherwise."""
     if not key or len(key.encode()) > MAX_KEY_BYTES:
-        raise ValueError(f"a key has 1 to {MAX_KEY_BYTES} bytes")
+        raise ValueError(f"a key must have 1 to {MAX_KEY_BYTES} bytes")
     return key
 
 
@@ -172,8 +174,8 @@ def _identity(
         text = _ENCODERS[fields].encode(parts + context)
     except (TypeError, ValueError, RecursionError) as error:
         raise PermanentError(
-            f"the arguments of {name!r} do not tell one call from another ({text_of(error)}): give"
-            " the call a key"
+            f"the arguments of {name!r} cannot identify the call ({text_of(error)}): give the "
+            "call a key"
         ) from None
     return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:16]}"
 

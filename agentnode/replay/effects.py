@@ -91,7 +91,7 @@ class Effects:
         try:
             return call.round_trip(value)
         except PermanentError as error:
-            raise PermanentError(f"an effect has happened, but {error}") from None
+            raise PermanentError(f"the effect took place, but {error}") from None
 
     def ending(self, announced: Announced, slot: Slot, outcome: bytes) -> list[JournalWrite]:
         """Return the items that record an outcome. The effect's entry keeps the number of its

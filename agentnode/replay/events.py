@@ -36,7 +36,7 @@ def duration_of(signals: Sequence[str], options: WaitOptions) -> int | None:
     duration_ms = to_ms(options.get("timeout_ms"))
     if duration_ms is None:
         if not signals:
-            raise ValueError("a wait needs the name of a signal, or a time")
+            raise ValueError("a wait needs a signal name or a timeout")
         return None
     if type(duration_ms) in (int, float) and duration_ms <= 0:
         return 0
@@ -47,5 +47,5 @@ def event_of(entry: JournalEntry, returns: Any) -> Event:
     """Return the signal that has ended a wait, with its value as the requested type. Raises
     WaitTimeoutError if none came in time."""
     if entry.state is JournalState.TIMED_OUT:
-        raise WaitTimeoutError(f"no signal came in time for the wait {entry.key!r}")
+        raise WaitTimeoutError(f"wait {entry.key!r} timed out before a signal arrived")
     return Event(entry.signal, signal_value(entry, returns))

@@ -227,7 +227,7 @@ def is_without_journal(error: Exception) -> bool:
 
 def _meaning(error: CoordError) -> Exception:
     if error.reason in LOST_REASONS:
-        return TaskCancelledError(f"the task is not held any more: {error}")
+        return TaskCancelledError(f"the worker no longer holds the task: {error}")
     if "journal" in error.metadata.get("of", ""):
-        return PermanentError(f"the journal of the task is full: {error}")
+        return PermanentError(f"the task's journal is full: {error}")
     return error

@@ -105,7 +105,7 @@ class SideEffectLedger:
     def _check_unfinished(self, name: str, found: dict[str, object], repeatable: bool) -> None:
         token, attempt = found.get("fencing_token"), found.get("attempt")
         if isinstance(token, int) and token > self._fencing_token:
-            raise TaskCancelledError("a newer attempt is at this side effect")
+            raise TaskCancelledError("a newer attempt is running this side effect")
         if not repeatable:
             raise UnfinishedSideEffectError(name, attempt if isinstance(attempt, int) else 0)
 
@@ -121,7 +121,7 @@ class SideEffectLedger:
 
     def _key(self, name: str) -> str:
         if not name or len(name.encode()) > _MAX_NAME_BYTES:
-            raise ValueError(f"a side effect's name has 1 to {_MAX_NAME_BYTES} bytes")
+            raise ValueError(f"a side effect's name must have 1 to {_MAX_NAME_BYTES} bytes")
         return f"{_PREFIX}{self._task_id}/{name}"
 
 

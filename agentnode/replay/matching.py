@@ -93,8 +93,9 @@ class Matcher:
                 return self._take(call, slot)
             if self._must_be_replayed(slot):
                 raise ReplayError(
-                    f"the recorded outcome of {call} went to another call with the same name and"
-                    " arguments: the calls came in another order than before. Give each a key="
+                    f"the recorded outcome of {call} went to another call with the same name and "
+                    "arguments, because the calls ran in a different order than before. Give each "
+                    "a key="
                 )
         for group in groups:
             counts[group] += 1
@@ -115,9 +116,9 @@ class Matcher:
                     return self._adopt(slot, request)
         if conflict:
             raise ReplayError(
-                f"{call} was recorded at another line of the same code, so the handler took another"
-                " path than before. Read the time, random numbers and outside data in steps, or"
-                " give the call a key="
+                f"{call} was recorded at another line of the same code, so the handler took a "
+                "different path than before. Read the time, random numbers and external data in "
+                "steps, or give the call a key="
             )
         return self._new(request)
 

@@ -45,7 +45,7 @@ def _write(returns: Any, value: object) -> bytes:
     try:
         return _value_type(returns).write(value)
     except ValueError as error:
-        raise ValueError(f"it does not fit its return annotation: {error}") from None
+        raise ValueError(f"it does not match its return annotation: {error}") from None
 
 
 def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
@@ -56,7 +56,7 @@ def decode_outcome(data: bytes, returns: Any, name: str) -> Any:
         return _value_type(returns).read(data)
     except ValueError as error:
         raise PermanentError(
-            f"the outcome of {name!r} does not fit its return annotation: {text_of(error)}"
+            f"the outcome of {name!r} does not match its return annotation: {text_of(error)}"
         ) from None
 
 
@@ -72,8 +72,8 @@ def signal_value(entry: JournalEntry, returns: Any) -> Any:
         return ValueType(returns, strict=False).receive(entry.outcome)
     except ValueError as error:
         raise PermanentError(
-            f"the value of signal {entry.signal!r} is not what the handler waits for:"
-            f" {text_of(error)}"
+            f"the value of signal {entry.signal!r} does not match the type that the handler "
+            f"expects: {text_of(error)}"
         ) from None
 
 

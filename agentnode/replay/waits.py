@@ -70,7 +70,7 @@ async def suspend(held: HeldTask, api: WaitsApi, request: Suspension) -> Journal
         held.settling = False
     if entry is None:
         held.lost = True
-        held.cancel_detail = "the task waits already, but its handler went on"
+        held.cancel_detail = "the task is already suspended, but its handler kept running"
     return entry
 
 

@@ -90,7 +90,10 @@ class Agent:
         if _function is not None:
             raise TypeError("write the decorator with parentheses: @agent.task()")
         if "idempotency_key" in options:
-            raise TypeError("an idempotency key is for one task: f.options(idempotency_key=...)")
+            raise TypeError(
+                "an idempotency key applies to a single submission: use "
+                "f.options(idempotency_key=...)"
+            )
         options.setdefault("queue", self._queue)
         return Declaration(
             partial(self._add, name, checked_aliases(aliases), permanent, process, options)
@@ -129,7 +132,7 @@ class Agent:
         function: Callable[..., Any],
     ) -> PlainTask[..., Any] | CoroutineTask[..., Any]:
         if not inspect.isfunction(function):
-            raise TypeError(f"a task is a function, not {function!r}")
+            raise TypeError(f"a task must be a function, not {function!r}")
         name = name or function.__name__
         try:
             awaited = is_async(function)
@@ -177,7 +180,7 @@ class WorkflowDeclaration:
         """Return the workflow that the function describes."""
         if not inspect.isfunction(function) or inspect.iscoroutinefunction(function):
             raise TypeError(
-                f"a workflow is described by a plain function (`def`), not by {function!r}"
+                f"a workflow must be defined by a plain function (`def`), not by {function!r}"
             )
         name = self._name or function.__name__
         return WorkflowFunction(

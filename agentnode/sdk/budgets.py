@@ -21,11 +21,11 @@ class Budget:
     def __init__(self, amount: int = 0, *, usd: str = "") -> None:
         if bool(amount) == bool(usd):
             raise TypeError(
-                'a budget is Budget(100_000), in units of your choice, or Budget(usd="2")'
+                'a budget must be Budget(100_000), in units of your choice, or Budget(usd="2")'
             )
         self.amount = micro(usd) if usd else amount
         if self.amount <= 0:
-            raise ValueError("a budget of 0 would let no task begin")
+            raise ValueError("a budget of 0 would prevent any task from starting")
 
     def __repr__(self) -> str:
         return f"Budget({self.amount})"
@@ -34,11 +34,13 @@ class Budget:
 def micro(money: str) -> int:
     """Convert an amount of money to millionths: `micro("0.02")` is 20,000."""
     if not isinstance(money, str):
-        raise TypeError(f'an amount of money is a text, as "0.02", not {money!r}')
+        raise TypeError(f'an amount of money must be a string such as "0.02", not {money!r}')
     try:
         found = Decimal(money) * _MICRO
     except InvalidOperation:
-        raise ValueError(f'{money!r} is no amount of money: write one as "0.02"') from None
+        raise ValueError(
+            f'{money!r} is not a valid amount of money: use a string such as "0.02"'
+        ) from None
     if not found.is_finite() or found != found.to_integral_value():
-        raise ValueError(f"{money!r} has parts of a millionth")
+        raise ValueError(f"{money!r} has more than six decimal places")
     return int(found)

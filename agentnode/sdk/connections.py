@@ -21,8 +21,8 @@ from coord.client.transport.endpoints import VARIABLE
 from coord.client.transport.stand_in import StandIn, stand_in
 
 _HELP: Final = (
-    "there is no cluster to talk to: do this inside `async with agent.connect("
-    f'"127.0.0.1:7400"):`, or set {VARIABLE}'
+    'not connected to a cluster: do this inside `async with agent.connect("127.0.0.1:7400"):`, or '
+    f"set {VARIABLE}"
 )
 
 
@@ -91,7 +91,7 @@ async def _open_session(client: Client) -> None:
         await client.open_session()
     except UnavailableError as error:
         nodes = ",".join(client.endpoints)
-        message = f"no node serves at {nodes}: {error.message}"
+        message = f"no node is available at {nodes}: {error.message}"
         raise type(error)(message, error.reason, error.metadata, error.retryable) from None
 
 

@@ -122,7 +122,7 @@ class TaskFunction(Generic[P, R]):
         self, items: Iterable[Any], args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> list[Handle[R]]:
         if isinstance(items, str | bytes):
-            raise TypeError(f"map takes several items, not one {type(items).__name__}")
+            raise TypeError(f"map takes an iterable of items, not a single {type(items).__name__}")
         function, specs = cast("TaskFunction[..., R]", self), []
         for number, item in enumerate(items):
             try:

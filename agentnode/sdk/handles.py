@@ -97,7 +97,7 @@ def task_result(kind: ValueType, task_id: str, data: bytes) -> Any:
     try:
         return kind.read(data)
     except ValueError as error:
-        raise ValueError(f"the result of task {task_id} has another type: {error}") from None
+        raise ValueError(f"the result of task {task_id} has an unexpected type: {error}") from None
 
 
 @overload
@@ -141,8 +141,8 @@ async def as_completed(
     are_children = {isinstance(one, ChildHandle) for one in distinct}
     if len(are_children) > 1:
         raise TypeError(
-            "handles of ctx.start suspend the task, and those of submit do not: wait for each kind"
-            " separately"
+            "handles from ctx.start suspend the task, but handles from submit do not: wait for "
+            "each kind separately"
         )
     in_order = in_order_of_ending if True in are_children else _in_order_of_ending
     left = len(distinct)

@@ -28,7 +28,8 @@ def key(path: str) -> Any:
     label or of `delay_ms`."""
     if not all(part.isidentifier() for part in path.split(".")):
         raise ValueError(
-            f'a key is an argument or a part of one, as "request.user_id", not {path!r}'
+            'a key must name an argument or one of its fields, such as "request.user_id", not '
+            f"{path!r}"
         )
     return ArgumentKey(path)
 
@@ -42,11 +43,11 @@ def checked_key(source: object, names: Sequence[str]) -> Key | Placeholder:
     elif callable(source):
         needed = list(inspect.signature(source).parameters)
     else:
-        raise TypeError(f'a key is key("argument") or a function, not {source!r}')
+        raise TypeError(f'a key must be key("argument") or a function, not {source!r}')
     for name in needed:
         if name not in names:
             known = ", ".join(names) or "none"
-            raise TypeError(f"{_shown(source)}: no argument is called {name!r}; there are: {known}")
+            raise TypeError(f"{_shown(source)}: no argument is named {name!r}; available: {known}")
     return source
 
 
@@ -60,7 +61,7 @@ def key_of(source: Key | str, arguments: Mapping[str, Any]) -> str:
         return ""
     if isinstance(value, bool) or not isinstance(value, str | int | UUID):
         kind = type(value).__name__
-        raise TypeError(f"{_shown(source)} is a {kind}, but a key is a text or a whole number")
+        raise TypeError(f"{_shown(source)} is a {kind}, but a key must be a string or an integer")
     return str(value)
 
 
@@ -86,4 +87,4 @@ def _part(source: ArgumentKey, arguments: Mapping[str, Any]) -> Any:
 
 
 def _shown(source: Key) -> str:
-    return f'key("{source.path}")' if isinstance(source, ArgumentKey) else "the function of a key"
+    return f'key("{source.path}")' if isinstance(source, ArgumentKey) else "the key function"

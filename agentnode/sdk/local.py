@@ -61,7 +61,7 @@ class _PlainContext(TaskContext):
         except StopIteration as end:
             found: _T = end.value
             return found
-        raise RuntimeError("a call without a cluster cannot wait")
+        raise RuntimeError("a task called without a cluster cannot wait")
 
     def _wait(self, signals: Sequence[str], returns: Any, options: WaitOptions) -> Event:
         name, duration_ms = wait_of(signals, options.get("key")), duration_of(signals, options)
@@ -128,7 +128,7 @@ class _Worker:
     async def results(
         self, workflow_id: str, node: str, *, first: int, limit: int, task: ClaimedTask
     ) -> Page:
-        raise RuntimeError("there is no workflow without a cluster")
+        raise RuntimeError("workflows require a cluster")
 
     async def create_task_token(self, task: ClaimedTask, *, roles: Sequence[str]) -> NewToken:
         """Return an empty token, as clusters do that are not secured."""
@@ -149,7 +149,7 @@ def _timed_out(key: str, signals: Sequence[str], wait_ms: int | None) -> Journal
     """End a wait immediately, because no signal can arrive."""
     if signals and wait_ms is None:
         raise RuntimeError(
-            f"nobody can send {' or '.join(signals)!r} to a task that runs without a cluster"
+            f"a task that runs without a cluster cannot receive the signal {' or '.join(signals)!r}"
         )
     return JournalEntry(1, JournalState.TIMED_OUT, split_key(key)[0], b"", 0, 1, 1, "", 0)
 

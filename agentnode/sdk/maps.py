@@ -48,7 +48,7 @@ def _checked(signature: TaskSignature, parameter: str, items: Items, batched: bo
     if "value" not in over:
         return items
     if any(isinstance(one, Item) for one in over["value"]):
-        raise TypeError("an Item has to be committed by a task: return Result(..., items=...)")
+        raise TypeError("an Item must be committed by a task: return Result(..., items=...)")
     if batched:
         return each(signature.as_json(parameter, over["value"]))
     return each([signature.as_json(parameter, one) for one in over["value"]])

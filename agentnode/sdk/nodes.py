@@ -292,8 +292,8 @@ def _refuse_inside(value: object) -> None:
     for one in inside:
         if isinstance(one, Placeholder):
             raise TypeError(
-                f"{one.what} is inside of another value, which cannot be sent yet: make it an"
-                " argument of its own"
+                f"{one.what} is nested inside another value, which is not supported: pass it as a "
+                "separate argument"
             )
         _refuse_inside(one)
 

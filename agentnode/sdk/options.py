@@ -21,12 +21,12 @@ from coord.client.tasks.needs import strategy_of
 from coord.workflow.expressions import Placeholder
 
 _NOT_HERE: Final = {
-    "payload": "the payload is made of the arguments",
-    "payload_form": "it follows from the signature",
-    "type": "the type of a task is its name: write name=",
-    "timeout": "write attempt_timeout_ms= or total_timeout_ms=",
-    "timeout_ms": "write attempt_timeout_ms= or total_timeout_ms=",
-    "retries": "write retry=Retry(max_attempts)",
+    "payload": "the payload is built from the arguments",
+    "payload_form": "it is derived from the signature",
+    "type": "a task's type is its name: use name=",
+    "timeout": "use attempt_timeout_ms= or total_timeout_ms=",
+    "timeout_ms": "use attempt_timeout_ms= or total_timeout_ms=",
+    "retries": "use retry=Retry(max_attempts)",
 }
 HEDGE: Final = "hedge_after_ms"
 _NO_FIELDS: Final = frozenset({"rate", HEDGE})  # of `TaskSpec`
@@ -133,7 +133,9 @@ def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, 
 def _delay_ms(value: Any) -> int:
     delay_ms: object = 0 if value is None else to_ms(value)
     if isinstance(delay_ms, bool) or not isinstance(delay_ms, int | float) or delay_ms < 0:
-        raise TypeError(f"delay_ms is a timedelta or milliseconds, 0 or more, not {value!r}")
+        raise TypeError(
+            f"delay_ms must be a non-negative timedelta or number of milliseconds, not {value!r}"
+        )
     return math.ceil(delay_ms)
 
 
@@ -174,26 +176,29 @@ def _concurrency(value: object, task_name: str) -> dict[str, Any]:
 def _hedge_ms(value: Any) -> int:
     after_ms: object = to_ms(value)
     if not isinstance(after_ms, int) or isinstance(after_ms, bool) or after_ms < 0:
-        raise TypeError(f"{HEDGE} is a timedelta or whole milliseconds, 0 or more, not {value!r}")
+        raise TypeError(
+            f"{HEDGE} must be a non-negative timedelta or whole number of milliseconds, not "
+            f"{value!r}"
+        )
     return after_ms
 
 
 def _check_limit(limit: int) -> None:
     if limit == 0:
-        raise ValueError("a concurrency of 0 would let no task run")
+        raise ValueError("a concurrency of 0 would prevent any task from running")
 
 
 def _instance(name: str, value: object, kind: type[_T]) -> _T:
     if not isinstance(value, kind):
-        raise TypeError(f"{name} is a {kind.__name__}, not {value!r}")
+        raise TypeError(f"{name} must be a {kind.__name__}, not {value!r}")
     return value
 
 
 def _not_fixed(source: object) -> object:
     if isinstance(source, str):
         raise TypeError(
-            f'{source!r} would be one key for all tasks: write key("{source}") for an argument, or'
-            " give the option concurrency_key, fairness_key or affinity_key"
+            f'{source!r} would give all tasks the same key: write key("{source}") to use an '
+            "argument, or set the option concurrency_key, fairness_key or affinity_key"
         )
     return source
 
@@ -214,12 +219,12 @@ def _checked(name: str, value: object, arguments: Sequence[str]) -> object:
                 **{label: checked_key(one, arguments) for label, one in computed.items()},
             }
     if name in _NOT_HERE:
-        raise TypeError(f"there is no option {name!r}: {_NOT_HERE[name]}")
+        raise TypeError(f"unknown option {name!r}: {_NOT_HERE[name]}")
     adapter = _adapters().get(name)
     if adapter is None:
         near = difflib.get_close_matches(name, [*FunctionOptions.__annotations__], 1)
         hint = f"; did you mean {near[0]!r}?" if near else ""
-        raise TypeError(f"there is no option {name!r}{hint}")
+        raise TypeError(f"unknown option {name!r}{hint}")
     try:
         return adapter.validate_python(option_value(name, value), strict=True)
     except pydantic.ValidationError as error:

@@ -84,7 +84,9 @@ class TaskSignature:
         """Return an argument as plain data. Raises TypeError for one that is not JSON."""
         kind = self._types[name]
         if kind.is_raw or isinstance(value, bytes):
-            raise TypeError("bytes can be the only argument: send text, or where the bytes are")
+            raise TypeError(
+                "bytes must be the only argument: send a string, or a reference to the bytes"
+            )
         data = self._written(name, kind.write, value)
         self._written(name, kind.receive, data)
         return json.loads(data)
@@ -132,7 +134,7 @@ class TaskSignature:
             return write(value)
         except Exception as error:
             is_bytes = isinstance(value, bytes) and self._single is None
-            hint = "; bytes can be the only argument" if is_bytes else ""
+            hint = "; bytes must be the only argument" if is_bytes else ""
             raise TypeError(
                 f"the argument {name!r} cannot be sent: {text_of(error)}{hint}"
             ) from None
@@ -209,7 +211,7 @@ class TaskSignature:
             if _is_results(self._hints[name]):
                 return Results(value.values)
             if None in value.values and typing.get_args(self._hints[name]) == (bytes,):
-                raise ValueError(f"a result for {name!r} is missing: take Results[bytes]")
+                raise ValueError(f"a result for {name!r} is missing: annotate it as Results[bytes]")
             return value.values
         if isinstance(value, Given):
             (kind,) = typing.get_args(self._hints[name]) or (Any,)
@@ -220,7 +222,7 @@ class TaskSignature:
 
     def result(self, value: object) -> bytes:
         if isinstance(value, bytes) and not self.result_type.is_raw:
-            raise TypeError("a function that returns bytes says so: `-> bytes`")
+            raise TypeError("a function that returns bytes must be annotated with `-> bytes`")
         return self.result_type.write(value)
 
     def with_context(self, context: object, args: Sequence[object]) -> Sequence[object]:
@@ -270,7 +272,7 @@ def _is_list_of_bytes(annotation: object) -> bool:
 def _takes_context(function: Callable[..., Any], parameters: Sequence[Parameter]) -> bool:
     first, *others = [_is_context(function, one) for one in parameters] or [False]
     if any(others):
-        raise TypeError("the context comes first: def task(ctx: Context, ...)")
+        raise TypeError("the context must be the first parameter: def task(ctx: Context, ...)")
     return first
 
 
@@ -289,14 +291,16 @@ def _is_context(function: Callable[..., Any], parameter: Parameter) -> bool:
     if not (isinstance(kind, type) and issubclass(kind, BaseContext)):
         return False
     if kind is TaskContext and is_async(function):
-        raise TypeError("the context of a coroutine is a Context, not a TaskContext")
+        raise TypeError("an async task takes a Context, not a TaskContext")
     return True
 
 
 def _check_kinds(parameters: Sequence[Parameter]) -> None:
     if parameters and parameters[0].name == "self":
-        raise TypeError("a task is a function of its own, not a method")
+        raise TypeError("a task must be a plain function, not a method")
     for one in parameters:
         if one.kind in {Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD}:
             shown = one.replace(annotation=Parameter.empty)
-            raise TypeError(f"a task names its parameters: take a list or a dict, not {shown}")
+            raise TypeError(
+                f"a task's parameters must be named: take a list or a dict instead of {shown}"
+            )

@@ -67,7 +67,7 @@ def workflow_options(options: WorkflowOptions) -> dict[str, Any]:
     known = WorkflowOptions.__annotations__
     if unknown := options.keys() - known.keys():
         name = min(unknown)
-        raise TypeError(f"there is no option {name!r}{did_you_mean(name, known)}")
+        raise TypeError(f"unknown option {name!r}{did_you_mean(name, known)}")
     guards = {name: options[name] for name in _GUARDS if name in options}
     found: dict[str, Any] = {"deadline_ms": to_ms(options.get("deadline", 0))}
     found |= _cleanup_options(options)
@@ -84,7 +84,9 @@ def _cleanup_options(options: Mapping[str, Any]) -> dict[str, Any]:
             found[name], rates = handler.as_handler(name)
             found["rates"] |= rates
         elif handler is not None:
-            raise TypeError(f"{name} must be a function with @agent.task(), not {handler!r}")
+            raise TypeError(
+                f"{name} must be a function decorated with @agent.task(), not {handler!r}"
+            )
     return found
 
 
@@ -303,7 +305,7 @@ class WorkflowFunction(Generic[P, R]):
             output = self.function(**inputs)
         if output is not None and not isinstance(output, Node):
             raise TypeError(
-                f"workflow {self.name!r} returns {output!r}: return the node whose result is that"
-                " of the workflow, or nothing"
+                f"workflow {self.name!r} returns {output!r}: return the node that produces the "
+                "workflow's result, or nothing"
             )
         return draft, output

@@ -260,11 +260,11 @@ def workflow_result(kind: ValueType, workflow_id: str, data: bytes) -> Any:
     except ValueError as error:
         if data:
             raise ValueError(
-                f"the result of workflow {workflow_id} has another type: {error}"
+                f"the result of workflow {workflow_id} has an unexpected type: {error}"
             ) from None
     raise WorkflowFailedError(
-        f"workflow {workflow_id} is completed without a result: the node that gives it was "
-        "skipped, or returned nothing",
+        f"workflow {workflow_id} completed without a result: its output node was skipped or "
+        "returned nothing",
         workflow_id=workflow_id,
         state=WorkflowState.COMPLETED.name,
         last_error="",

@@ -38,24 +38,34 @@ def register(app: typer.Typer) -> None:
 
 
 def check_history(
-    history: Annotated[Path, typer.Argument(metavar="HISTORY", help="A history.jsonl.")],
+    history: Annotated[
+        Path, typer.Argument(metavar="HISTORY", help="The history.jsonl file of a run.")
+    ],
     model: Annotated[
-        str, typer.Option(metavar="MODEL", help=f"One of {', '.join(sorted(CHECKERS))}.")
+        str,
+        typer.Option(
+            metavar="MODEL", help=f"Consistency model: one of {', '.join(sorted(CHECKERS))}."
+        ),
     ],
     workload: Annotated[
         str,
         typer.Option(
             metavar="NAME",
-            help="Judge only this workload's calls.",
+            help="Check only this workload's calls.",
             show_default="all workloads of that model",
         ),
     ] = "",
     max_seconds: Annotated[
         float,
-        decimal("--max-seconds", low=0.001, metavar="S", help='Then the verdict is "unknown".'),
+        decimal(
+            "--max-seconds",
+            low=0.001,
+            metavar="S",
+            help='Time limit, after which the verdict is "unknown".',
+        ),
     ] = 60.0,
 ) -> None:
-    """Judge a recorded history again."""
+    """Check a recorded history."""
     if model not in CHECKERS:
         fail(f"unknown model {model!r}; choose one of: {', '.join(sorted(CHECKERS))}")
     try:
@@ -66,7 +76,7 @@ def check_history(
     except (HistoryError, ValueError) as error:
         fail(f"{history}: {error}")
     except (KeyError, TypeError, AttributeError) as error:
-        fail(f"{history}: these are no calls of model {model}: {error!r}")
+        fail(f"{history}: these calls do not fit model {model}: {error!r}")
     raise typer.Exit(EXIT_CODE[valid])
 
 
@@ -78,12 +88,14 @@ def _chosen(events: list[HistoryEvent], model: str, workload: str) -> list[Histo
     named = {event.workload for event in events if event.workload}
     if workload:
         if workload not in named:
-            raise ValueError(f"has no workload {workload!r}; it has: {', '.join(sorted(named))}")
+            raise ValueError(f"has no workload {workload!r}; available: {', '.join(sorted(named))}")
         return of_workload(events, workload)
     models = REGISTERS if model in REGISTERS else {model}
     wanted = {n for n in named if n in WORKLOADS and WORKLOADS[n].checker in models}
     if named and not wanted:
-        raise ValueError(f"has no workload of model {model}; it has: {', '.join(sorted(named))}")
+        raise ValueError(
+            f"has no workload for model {model}; available: {', '.join(sorted(named))}"
+        )
     if not wanted:
         return events
     return [event for event in events if event.workload in wanted or event.process == NEMESIS]
@@ -133,7 +145,7 @@ def show_keys(verdict: LinearizableVerdict) -> None:
 def show_excerpt(printer: Printer, key: KeyVerdict) -> None:
     """Print the operations around the one that fits nowhere, in the order of their calls."""
     printer.line("")
-    printer.line(f"key {key.key}: no order fits these")
+    printer.line(f"key {key.key}: no valid order exists for these operations")
     printer.table(
         ("process", Column("operation", wraps=True), "from", "to"),
         [

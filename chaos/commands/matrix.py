@@ -29,64 +29,66 @@ def register(app: typer.Typer) -> None:
 
 def matrix(
     budget: Annotated[
-        float, decimal("--budget", metavar="S", help="Seconds for all runs together.")
+        float, decimal("--budget", metavar="S", help="Total time budget in seconds.")
     ] = 600.0,
-    nodes: Annotated[
-        str, typer.Option(metavar="N,...", help="How many nodes; each number is tried.")
-    ] = "3",
+    nodes: Annotated[str, typer.Option(metavar="N,...", help="Cluster sizes to test.")] = "3",
     workload: Annotated[
         str,
         typer.Option(
             metavar="NAME,...",
-            help="As of `chaos run`; '+' between those of one run; all means each alone.",
+            help="As in `chaos run`. Join workloads with '+' to run them together; all runs each "
+            "one separately.",
         ),
     ] = "all",
     nemesis: Annotated[
         str,
         typer.Option(
             metavar="NAME,...",
-            help="As of `chaos run`; each alternative is a row; all means each.",
+            help="As in `chaos run`. Each alternative is one row; all selects every nemesis.",
         ),
     ] = "all",
     network: Annotated[
-        str, typer.Option(metavar="NAME,...", help=f"Of {', '.join(NETWORKS)}.")
+        str, typer.Option(metavar="NAME,...", help=f"Networks to test: {', '.join(NETWORKS)}.")
     ] = "proxy",
     duration: Annotated[
         float,
-        decimal("--duration", low=1, metavar="S", help="Seconds under load of each run."),
+        decimal("--duration", low=1, metavar="S", help="Seconds under load per run."),
     ] = 15.0,
     secure: Annotated[
-        bool, typer.Option("--secure", help="With TLS, credentials and rules.")
+        bool, typer.Option("--secure", help="Enable TLS, authentication and access control.")
     ] = False,
     again: Annotated[
         bool,
         typer.Option(
-            "--again", help="Repeat the cells that were not valid. The worst verdict still counts."
+            "--again", help="Rerun the cells that were not valid. The worst verdict still counts."
         ),
     ] = False,
-    jobs: Annotated[int, whole("--jobs", low=1, high=16, help="Runs at the same time.")] = 1,
-    seed: Annotated[int, whole("--seed", help="Decides the order, and each run's seed.")] = 0,
+    jobs: Annotated[int, whole("--jobs", low=1, high=16, help="Number of parallel runs.")] = 1,
+    seed: Annotated[
+        int, whole("--seed", help="Seed for the order of the runs and for each run's own seed.")
+    ] = 0,
     out: Annotated[
-        Path, typer.Option(metavar="DIR", help="Results go there, and those there count.")
+        Path,
+        typer.Option(metavar="DIR", help="Output directory. Results already in it are reused."),
     ] = Path("out", "matrix"),
     document: Annotated[
         Path | None,
         typer.Option(
-            metavar="FILE", help="Write index.md there too, with its picture in img/ beside it."
+            metavar="FILE",
+            help="Also write index.md to this path, with its image in img/ next to it.",
         ),
     ] = None,
 ) -> None:
-    """Run every nemesis against every workload until the budget is used up.
+    """Run every nemesis against every workload until the time budget is spent.
 
-    A later call with the same --out continues where this one stopped. Exit codes: 0 if every run
-    so far is valid, 1 if one is invalid, 2 if one is unknown or there is none.
-    """
+    Run it again with the same --out to resume. Exit codes: 0 if every run so far is valid, 1 if any
+    is invalid, 2 if any is unknown or there are no runs."""
     cells = order(cells_of(nodes, workload, nemesis, network, duration, secure=secure), seed)
     console = Console(emoji=False)
     wanted = set(cells)
     before = worst_per_cell(load(out))
     done = sum(one.cell in wanted and (one.valid is True or not again) for one in before)
-    console.print(f"{len(cells)} runs, {done} of them done before; {budget:g} s", highlight=False)
+    console.print(f"{len(cells)} runs, {done} already done; budget {budget:g} s", highlight=False)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat SIGTERM like Ctrl-C
     try:
         with closing(run_cells(cells, out, seed, budget, jobs=jobs, again=again)) as results_so_far:
@@ -149,7 +151,7 @@ def _counts(text: str) -> list[int]:
     except ValueError:
         counts = []
     if not counts or not all(1 <= count <= 7 for count in counts):
-        fail(f"--nodes takes numbers from 1 to 7 with ',' between, not {text!r}")
+        fail(f"--nodes must be comma-separated numbers from 1 to 7, not {text!r}")
     return counts
 
 

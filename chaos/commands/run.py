@@ -42,25 +42,25 @@ def register(app: typer.Typer) -> None:
 
 
 def run(
-    nodes: Annotated[int, whole("--nodes", low=1, high=7, help="How many nodes.")] = 3,
+    nodes: Annotated[int, whole("--nodes", low=1, high=7, help="Number of nodes.")] = 3,
     workload: Annotated[
         str,
-        typer.Option(metavar="NAME,...", help=f"Of {', '.join(WORKLOADS)}; or all."),
+        typer.Option(metavar="NAME,...", help=f"Workloads to run: {', '.join(WORKLOADS)}; or all."),
     ] = "register",
     nemesis: Annotated[
         str,
         typer.Option(
             metavar="NAME,...",
-            help=f"Of {', '.join(NEMESES)}; or all, or none. ',' stands between alternatives, "
-            "'+' between faults at the same time, ':' before a variant (kill:leader).",
+            help=f"Faults to inject: {', '.join(NEMESES)}; or all, or none. Separate alternatives "
+            "with ',', concurrent faults with '+', and a variant with ':' (kill:leader).",
         ),
     ] = "kill",
     network: Annotated[
         str,
         typer.Option(
             metavar="proxy|netns",
-            help="proxy: loopback and proxies, no privileges; netns: a network namespace for each "
-            "node, needs root.",
+            help="proxy: loopback proxies, no privileges needed; netns: one network namespace per "
+            "node, requires root.",
         ),
     ] = "proxy",
     duration: Annotated[
@@ -68,20 +68,16 @@ def run(
     ] = 60.0,
     seed: Annotated[
         int | None,
-        whole("--seed", help="Decides all that is drawn.", show_default="a new one"),
+        whole("--seed", help="Seed for all random choices.", show_default="random"),
     ] = None,
     out: Annotated[
         Path | None,
-        typer.Option(metavar="DIR", help="Results go there.", show_default="out/chaos/TIME"),
+        typer.Option(metavar="DIR", help="Output directory.", show_default="out/chaos/TIME"),
     ] = None,
-    clients: Annotated[
-        int, whole("--clients", low=1, high=200, help="How many for each workload.")
-    ] = 6,
-    rate: Annotated[
-        float, decimal("--rate", low=1, help="Calls a second of each workload.")
-    ] = 60.0,
+    clients: Annotated[int, whole("--clients", low=1, high=200, help="Clients per workload.")] = 6,
+    rate: Annotated[float, decimal("--rate", low=1, help="Calls per second per workload.")] = 60.0,
     timeout_ms: Annotated[
-        int, whole("--timeout-ms", low=100, help="How long a call may take.")
+        int, whole("--timeout-ms", low=100, help="Timeout for each call.")
     ] = 4_000,
     quiet: Annotated[
         str, typer.Option(metavar="MIN:MAX", help="Seconds between faults.")
@@ -92,7 +88,7 @@ def run(
             "--interval",
             low=1,
             metavar="S",
-            help="Seconds from the beginning of a fault to the next one's, instead of --quiet.",
+            help="Seconds from the start of one fault to the start of the next; replaces --quiet.",
             show_default=False,
         ),
     ] = None,
@@ -102,19 +98,19 @@ def run(
             "--min-available",
             high=1,
             metavar="SHARE",
-            help="Writes must succeed in this share of 100 ms windows.",
+            help="Fraction of 100 ms windows in which a write must succeed.",
         ),
     ] = 0.0,
     setting: Annotated[
         list[str] | None,
         typer.Option(
             metavar="NAME=VALUE",
-            help="Of every node, as in its configuration file; may be repeated "
-            "(snapshot_entries=100 makes it write and send snapshots all the time).",
+            help="Configuration setting for every node; repeatable. For example, "
+            "snapshot_entries=100 makes nodes write and send snapshots constantly.",
         ),
     ] = None,
     secure: Annotated[
-        bool, typer.Option("--secure", help="With TLS, credentials and rules.")
+        bool, typer.Option("--secure", help="Enable TLS, authentication and access control.")
     ] = False,
     check_seconds: Annotated[
         float,
@@ -122,14 +118,13 @@ def run(
             "--check-seconds",
             low=1,
             metavar="S",
-            help='How long a checker may take; then its verdict is "unknown".',
+            help='Time limit for each checker, after which its verdict is "unknown".',
         ),
     ] = 60.0,
 ) -> None:
-    """Run workloads and faults against a cluster of real processes on this machine, and judge.
+    """Run workloads and faults against a local cluster of real processes, and check the history.
 
-    Exit codes: 0 if every promise held, 1 if one was broken, 2 if there is no verdict.
-    """
+    Exit codes: 0 if every guarantee held, 1 if one was violated, 2 if there is no verdict."""
     seed = random.SystemRandom().randrange(MAX_SEED) if seed is None else seed
     out = out or Path("out", "chaos") / datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
     try:
@@ -186,7 +181,7 @@ async def _run(options: RunOptions, console: Console) -> RunRecord:
         try:
             return await task
         except asyncio.CancelledError:
-            fail("interrupted; every process was stopped, nothing was judged")
+            fail("interrupted; all processes were stopped, and the history was not checked")
         finally:
             for number in (signal.SIGINT, signal.SIGTERM):
                 loop.remove_signal_handler(number)
@@ -251,7 +246,7 @@ def lacks(name: str, workloads: Iterable[str]) -> frozenset[str]:
     """
     network = NETWORKS.get(name)
     if network is None:
-        fail(f"no network {name!r}; choose from: {', '.join(NETWORKS)}")
+        fail(f"unknown network {name!r}; choose from: {', '.join(NETWORKS)}")
     if reason := network.why_not():
         fail(reason)
     has_agents = any(WORKLOADS[one].agents for one in workloads)
@@ -264,7 +259,7 @@ def workload_names(text: str) -> tuple[str, ...]:
     names = tuple(WORKLOADS) if text == "all" else tuple(one.strip() for one in text.split(","))
     for name in names:
         if name not in WORKLOADS:
-            fail(f"no workload {name!r}; choose from: {', '.join(WORKLOADS)}, all")
+            fail(f"unknown workload {name!r}; choose from: {', '.join(WORKLOADS)}, all")
     return tuple(dict.fromkeys(names))
 
 
@@ -275,5 +270,5 @@ def _range(text: str) -> tuple[float, float]:
     except ValueError:
         fail(f"--quiet takes MIN:MAX in seconds, not {text!r}")
     if not 0 <= found[0] <= found[1]:
-        fail(f"--quiet takes MIN:MAX in seconds, MIN not above MAX, not {text!r}")
+        fail(f"--quiet takes MIN:MAX in seconds with MIN <= MAX, not {text!r}")
     return found

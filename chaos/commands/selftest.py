@@ -35,15 +35,17 @@ def register(app: typer.Typer) -> None:
 def selftest(
     seconds: Annotated[
         float,
-        decimal("--seconds", low=0.2, metavar="S", help="For each store and workload."),
+        decimal("--seconds", low=0.2, metavar="S", help="Seconds per store and workload."),
     ] = 2.0,
-    seed: Annotated[int, whole("--seed", help="Decides all that is drawn.")] = 0,
+    seed: Annotated[int, whole("--seed", help="Seed for all random choices.")] = 0,
 ) -> None:
-    """Run every workload on a correct store in memory and on broken ones, and the register workload
-    on real processes of stock PySyncObj whose leader is cut off.
+    """Test the checkers against stores that are known to be correct or broken.
 
-    Exit codes: 0 if the checkers caught every broken store and accepted the correct one, else 1.
-    """
+    Every workload runs on a correct in-memory store and on broken ones. The register workload also
+    runs on unmodified PySyncObj processes whose leader is partitioned.
+
+    Exit codes: 0 if the checkers caught every broken store and accepted the correct one, otherwise
+    1."""
     rows = []
     good = True
     for store, workload, expected, result in asyncio.run(_all(seconds, seed)):
@@ -53,7 +55,7 @@ def selftest(
         rows.append((store, workload, word(result.valid), "yes" if right else "NO", first))
     printer = Printer({**STYLES, "yes": "green", "NO": "bold red"})
     printer.table(COLUMNS, rows)
-    printer.line("what is broken was caught" if good else "the checkers cannot be trusted")
+    printer.line("every broken store was caught" if good else "the checkers cannot be trusted")
     raise typer.Exit(0 if good else 1)
 
 

@@ -25,19 +25,21 @@ def register(app: typer.Typer) -> None:
 
 
 def simulate_seeds(
-    seeds: Annotated[str, typer.Option(metavar="A:B", help="From A up to, but not, B.")] = "0:100",
+    seeds: Annotated[
+        str, typer.Option(metavar="A:B", help="Range of seeds, from A up to but excluding B.")
+    ] = "0:100",
     engine: Annotated[
-        str, typer.Option(metavar="|".join(ENGINES), help="What replicates.")
+        str, typer.Option(metavar="|".join(ENGINES), help="Replication engine.")
     ] = HARDENED,
     nodes: Annotated[
-        int, whole("--nodes", low=MIN_NODES, high=MAX_NODES, help="How many nodes.")
+        int, whole("--nodes", low=MIN_NODES, high=MAX_NODES, help="Number of nodes.")
     ] = 3,
     profile: Annotated[
         str,
         typer.Option(
             metavar="PROFILE",
-            help=f"Kinds of faults: {', '.join(PROFILES)}.",
-            show_default="the seed chooses",
+            help=f"Fault profile: {', '.join(PROFILES)}.",
+            show_default="chosen by the seed",
         ),
     ] = "",
     level: Annotated[
@@ -51,26 +53,29 @@ def simulate_seeds(
     ] = None,
     keep: Annotated[
         str,
-        typer.Option(metavar="N,...|none", help="Of one seed's faults only these."),
+        typer.Option(
+            metavar="N,...|none", help="Inject only these faults; requires a single seed."
+        ),
     ] = "",
-    jobs: Annotated[int, whole("--jobs", help="Processes; 0 means one per core.")] = 0,
+    jobs: Annotated[int, whole("--jobs", help="Number of processes; 0 means one per core.")] = 0,
     shorten: Annotated[
-        bool, typer.Option("--shrink", help="Shorten the fault lists of failing seeds.")
+        bool, typer.Option("--shrink", help="Minimize the fault lists of failing seeds.")
     ] = False,
     json_file: Annotated[
         Path | None,
-        typer.Option("--json", metavar="FILE", help="Write the account of all seeds here."),
+        typer.Option("--json", metavar="FILE", help="Write a summary of all seeds to this file."),
     ] = None,
     history: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="Write the history of one seed here, as JSON lines."),
+        typer.Option(
+            metavar="FILE", help="Write the history of a single seed to this file, as JSON lines."
+        ),
     ] = None,
 ) -> None:
-    """Run a simulated cluster under faults and check every promise.
+    """Run a simulated cluster under faults and check every guarantee.
 
-    The same seed gives the same history everywhere, byte for byte. Exit codes: 0 if every promise
-    held, 1 if one was broken, 2 for wrong usage.
-    """
+    A seed produces the same history on every machine, byte for byte. Exit codes: 0 if every
+    guarantee held, 1 if one was violated, 2 for a usage error."""
     if engine not in ENGINES:
         fail(f"unknown engine {engine!r}; choose one of: {', '.join(ENGINES)}")
     if profile and profile not in PROFILES:
@@ -82,11 +87,11 @@ def simulate_seeds(
     ]
     if keep:
         if len(plans) != 1:
-            fail("--keep goes with one seed")
+            fail("--keep requires a single seed")
         plans = [plans[0].keeping(_numbers(keep, len(plans[0].faults)))]
     if history is not None:
         if len(plans) != 1:
-            fail("--history goes with one seed")
+            fail("--history requires a single seed")
         _write_history(plans[0], history)
     _run(plans, jobs or os.cpu_count() or 1, json_file, shorten=shorten)
 
@@ -114,7 +119,9 @@ def _told(report: SeedReport, *, shorten: bool) -> SeedReport:
     typer.echo(f"  {report.plan.replay()}")
     if shorten:
         shorter = shrink(report.plan, lambda plan: run_one(plan).failure is not None)
-        typer.echo(f"  {len(shorter.faults)} of {len(report.plan.faults)} faults are enough:")
+        typer.echo(
+            f"  {len(shorter.faults)} of {len(report.plan.faults)} faults reproduce the failure:"
+        )
         typer.echo(f"  {shorter.replay()}")
     return report
 
@@ -130,9 +137,9 @@ def _range(text: str) -> range:
     try:
         chosen = range(int(first), int(end))
     except ValueError:
-        fail(f"--seeds takes A:B, two whole numbers, not {text!r}")
+        fail(f"--seeds must be A:B with two integers, not {text!r}")
     if not chosen or chosen.start < 0:
-        fail(f"--seeds {text}: there is no seed in it")
+        fail(f"--seeds {text}: the range is empty")
     return chosen
 
 
@@ -142,7 +149,7 @@ def _numbers(text: str, count: int) -> tuple[int, ...]:
     try:
         numbers = tuple(sorted({int(word) for word in text.split(",")}))
     except ValueError:
-        fail(f"--keep takes numbers with commas, not {text!r}")
+        fail(f"--keep must be comma-separated numbers, not {text!r}")
     if not 0 <= numbers[0] <= numbers[-1] < count:
-        fail(f"--keep: this seed has the faults 0 to {count - 1}")
+        fail(f"--keep: this seed's faults are numbered 0 to {count - 1}")
     return numbers

@@ -51,7 +51,7 @@ def _lines(console: Console) -> Callable[[Run], None]:
 
 def _counts(run: Run) -> str:
     done = count(run.recorder.events)
-    return f"{done['ok']} ok, {done['fail']} failed, {done['info']} open or unknown"
+    return f"{done['ok']} ok, {done['fail']} failed, {done['info']} pending or unknown"
 
 
 def _fault(run: Run) -> str:
@@ -102,9 +102,9 @@ def show_summary(console: Console, record: RunRecord, judgement: Judgement, repl
     found = judgement.availability
     hit = sum(effect.unavailable_ms > 0 for effect in judgement.effects)
     console.print(
-        f"faults: {len(judgement.effects)}, {hit} of them kept writes out; writes in "
-        f"{found.share:.1%} of {found.windows:,} windows of 100 ms; without one at most "
-        f"{found.longest_ms} ms, 99.9 % of the times at most {found.quantile_ms(0.999):.0f} ms",
+        f"faults: {len(judgement.effects)}, {hit} of them blocked writes; writes succeeded in "
+        f"{found.share:.1%} of {found.windows:,} windows of 100 ms; longest gap "
+        f"{found.longest_ms} ms, 99.9th percentile {found.quantile_ms(0.999):.0f} ms",
         highlight=False,
         soft_wrap=True,
     )

@@ -30,7 +30,7 @@ def period_ms(text: str, what: str) -> int:
     length_ms = int(found[1] or 1) * _UNITS_MS[found[2]] if found else 0
     if not length_ms:
         raise CommandError(
-            f"{what} must be a period such as 500ms, 10s, 5min, 1h, 7d, not {text!r}", USAGE
+            f"{what} must be a duration such as 500ms, 10s, 5min, 1h or 7d, not {text!r}", USAGE
         )
     return length_ms
 
@@ -46,8 +46,8 @@ def rate(text: str, burst: int) -> Rate:
     """Return a rate: 10/s, 500/min, 100/h, 5000/10s."""
     found = _RATE.fullmatch(text.strip())
     if found is None or not int(found[1]):
-        raise CommandError(f"--rate must be such as 10/s, 500/min or 100/10s, not {text!r}", USAGE)
-    return Rate(int(found[1]), period_ms(found[2], "what is behind the / of --rate"), burst)
+        raise CommandError(f"--rate must look like 10/s, 500/min or 100/10s, not {text!r}", USAGE)
+    return Rate(int(found[1]), period_ms(found[2], "the period of --rate"), burst)
 
 
 def unix_ms(text: str, what: str) -> int:
@@ -60,8 +60,8 @@ def unix_ms(text: str, what: str) -> int:
         moment = None
     if moment is None or moment.tzinfo is None:
         raise CommandError(
-            f"{what} must be a time with its zone, such as 2026-01-31T18:00Z or "
-            f"2026-01-31T18:00+01:00, or milliseconds since 1970, not {text!r}",
+            f"{what} must be a time with a time zone, such as 2026-01-31T18:00Z or "
+            f"2026-01-31T18:00+01:00, or Unix time in milliseconds, not {text!r}",
             USAGE,
         )
     return int(moment.timestamp() * 1_000)
@@ -73,7 +73,7 @@ def amounts(arguments: Iterable[str], what: str) -> dict[str, int]:
     for name, text in pairs(arguments, what).items():
         number = int(text) if re.fullmatch(r"[0-9]{1,16}", text) else 0
         if not 1 <= number <= AMOUNT:
-            raise CommandError(f"{what} {name} must be a whole number above 0, not {text!r}", USAGE)
+            raise CommandError(f"{what} {name} must be a positive integer, not {text!r}", USAGE)
         found[name] = number
     return found
 

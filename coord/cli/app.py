@@ -91,8 +91,7 @@ def common_options(
     namespace: NamespaceOption = None,
     _version: Annotated[bool, version_of("coord")] = False,
 ) -> None:
-    """Read the options before the command's name. They hold for the command, but those after its
-    name override them."""
+    """Read the options before the command's name. The same options after its name override them."""
     endpoints = endpoints or os.environ.get("COORD_ENDPOINTS")
     ctx.obj = Common(endpoints, output, timeout_ms, token, credentials, namespace)
 

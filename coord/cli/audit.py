@@ -19,10 +19,10 @@ from coord.terminal.options import whole
 from coord.terminal.text import counted
 from coord.textfiles import read_lines
 
-app = group("audit", "The audit log: administrative and refused calls.")
+app = group("audit", "Audit log of administrative and denied calls.")
 
 After = Annotated[
-    int, whole("--after", metavar="NUMBER", help="Only records behind this one.", high=2**63)
+    int, whole("--after", metavar="NUMBER", help="Show only records after this one.", high=2**63)
 ]
 PAGE = 1_000
 
@@ -30,10 +30,12 @@ PAGE = 1_000
 @remote(app, "list")
 async def list_audit(
     cli: Remote,
-    limit: Annotated[int, whole("--limit", low=1, high=100_000, help="At most so many.")] = 1_000,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=100_000, help="Maximum number of results.")
+    ] = 1_000,
     after: After = 0,
 ) -> None:
-    """List records, oldest first."""
+    """List audit records, oldest first."""
     records: list[AuditRecord] = []
     async with cli.client(use_session=False) as client, aclosing(_records(client, after)) as found:
         async for _, record in found:
@@ -73,9 +75,9 @@ async def list_audit(
 
 @remote(app, "export")
 async def export(cli: Remote, after: After = 0) -> None:
-    """Write all records to standard output, a line of JSON each.
+    """Write all audit records to standard output as JSON lines.
 
-    `coord audit verify FILE` checks them. The first line also has the hash before it."""
+    `coord audit verify FILE` checks an export. The first line also contains the preceding hash."""
     async with cli.client(use_session=False) as client, aclosing(_records(client, after)) as found:
         async for previous_hash, record in found:
             line = _json(record)
@@ -89,10 +91,13 @@ async def verify(
     cli: Remote,
     file: Annotated[
         Path | None,
-        typer.Argument(metavar="[FILE]", help="What `audit export` has written (default: ask)."),
+        typer.Argument(
+            metavar="[FILE]",
+            help="File written by `coord audit export` (default: read from the cluster).",
+        ),
     ] = None,
 ) -> None:
-    """Check that no record was changed, added or removed: each has a hash of the one before."""
+    """Verify the hash chain, which shows that no record was changed, added or removed."""
     chain = _Chain()
     if file is not None:
         for previous_hash, record in _exported(file):
@@ -104,15 +109,15 @@ async def verify(
     if cli.out.is_json:
         cli.out.json({"valid": True, "records": chain.count, "last_hash": chain.hash.hex()})
     else:
-        cli.out.line(f"{counted(chain.count, 'record')}, each follows from the one before")
+        cli.out.line(f"{counted(chain.count, 'record')}, hash chain intact")
         if chain.first > 1:
             cli.out.line(_gone_before(chain.first))
 
 
 def _gone_before(first: int) -> str:
     return (
-        f"records before {first} are not here: the cluster keeps the latest ones; "
-        "`coord audit export` saves them while they are there"
+        f"records before {first} are no longer available: the cluster keeps only the latest ones; "
+        "run `coord audit export` regularly to save them"
     )
 
 
@@ -132,8 +137,8 @@ class _Chain:
             self.hash, self._number = previous_hash or b"", record.number - 1
         if record.number != self._number + 1 or not record.follows(self.hash):
             raise CommandError(
-                f"record {record.number} does not follow from record {self._number}: one of them"
-                " was changed, or what stood between them was removed"
+                f"the hash chain is broken between records {self._number} and {record.number}: "
+                "one of them was changed, or records between them were removed"
             )
         self.count += 1
         self.hash, self._number = record.hash, record.number
@@ -163,7 +168,7 @@ def _exported(path: Path) -> Iterator[tuple[bytes | None, AuditRecord]]:
             yield previous_hash and bytes.fromhex(previous_hash), record
         except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
             raise CommandError(
-                f"line {number} of {path} is not a record of `coord audit export`", USAGE
+                f"line {number} of {path} is not a record written by `coord audit export`", USAGE
             ) from None
 
 

@@ -17,22 +17,25 @@ _SERIAL = re.compile(r"(serial=)?(0x)?([0-9A-Fa-f:]{1,59})")
 async def revoke(
     cli: Remote,
     serial: Annotated[
-        str, typer.Argument(metavar="SERIAL", help="As `openssl x509 -serial -noout` prints it.")
+        str,
+        typer.Argument(
+            metavar="SERIAL", help="Serial number, as printed by `openssl x509 -serial -noout`."
+        ),
     ],
     until: Annotated[
         str | None,
         typer.Option(
             "--until",
             metavar="TIME",
-            help="When the certificate expires; it is remembered for so long.",
+            help="Expiry time of the certificate. The revocation is kept until then.",
             show_default="in ten years",
         ),
     ] = None,
 ) -> None:
-    """Refuse a certificate from now on, on all nodes."""
+    """Revoke a certificate on all nodes."""
     found = _SERIAL.fullmatch(serial.strip())
     if found is None:
-        raise CommandError(f"a serial number is hexadecimal, not {serial!r}", USAGE)
+        raise CommandError(f"the serial number must be hexadecimal, not {serial!r}", USAGE)
     number = found[3].replace(":", "").lower()
     until_unix_ms = unix_ms(until, "--until") if until else 0
     async with cli.client() as client:
@@ -40,4 +43,4 @@ async def revoke(
     if cli.out.is_json:
         cli.out.json({"serial": number, "revoked": True})
     else:
-        cli.out.line(f"certificate {number} is refused from now on")
+        cli.out.line(f"certificate {number} is revoked")

@@ -8,14 +8,16 @@ from coord.cli.remote import Remote, group, remote
 from coord.client import FeatureLevel
 from coord.terminal.options import whole
 
-app = group("cluster", "What holds for the cluster as a whole.")
-level_app = group("level", "The feature level: which rules and commands the cluster follows.")
+app = group("cluster", "Cluster settings.")
+level_app = group(
+    "level", "The feature level, which determines the rules and commands that the cluster supports."
+)
 app.add_typer(level_app)
 
 
 @remote(level_app, "show")
 async def show(cli: Remote) -> None:
-    """Show the level in force, and the levels that the members' builds support."""
+    """Show the current feature level and the levels that each member supports."""
     async with cli.client() as client:
         _show(cli, await client.cluster.level())
 
@@ -25,12 +27,14 @@ async def raise_level(
     cli: Remote,
     level: Annotated[
         int,
-        whole("--to", high=1_000, metavar="LEVEL", help="0 means the highest supported."),
+        whole(
+            "--to", high=1_000, metavar="LEVEL", help="Target level; 0 means the highest supported."
+        ),
     ] = 0,
 ) -> None:
-    """Raise the level once every node runs a build that supports it.
+    """Raise the feature level once every node runs a version that supports it.
 
-    There is no way back: from then on, the cluster refuses older builds, and they cannot read the
+    This cannot be undone: the cluster then rejects older versions, and they cannot read its
     data."""
     async with cli.client() as client:
         _show(cli, await client.cluster.raise_level(level))
@@ -41,7 +45,7 @@ def _show(cli: Remote, found: FeatureLevel) -> None:
         members = [{"id": node, "highest": highest} for node, highest in found.members.items()]
         cli.out.json({"level": found.level, "highest": found.highest, "members": members})
         return
-    cli.out.line(f"level {found.level}; the leader's build supports levels up to {found.highest}")
+    cli.out.line(f"level {found.level}; the leader supports levels up to {found.highest}")
     cli.out.table(
         ("node", "supports"),
         [(node, "not connected" if top is None else top) for node, top in found.members.items()],

@@ -52,7 +52,7 @@ def demo(
     require_posix("coord demo")
     if nodes < 3 and not no_kill:
         raise CommandError(
-            "a cluster of fewer than 3 nodes cannot survive its leader; add --no-kill", USAGE
+            "a cluster of fewer than 3 nodes cannot survive losing its leader; add --no-kill", USAGE
         )
     from coord.demo.run import DemoError, Options, run_demo
     from coord.demo.screen import Screen

@@ -27,9 +27,11 @@ _COLUMNS: Final = (
 )
 _POLL_S: Final = 0.2
 
-app = group("deployment", "Application versions: see their work, roll out, roll back.")
+app = group("deployment", "Application versions: inspect, roll out and roll back.")
 
-Version = Annotated[str, typer.Argument(metavar="VERSION", help="As in Agent(version=...).")]
+Version = Annotated[
+    str, typer.Argument(metavar="VERSION", help="Application version, as in Agent(version=...).")
+]
 
 
 @remote(app, "list")
@@ -54,7 +56,8 @@ async def set_version(
             "--share",
             high=100,
             metavar="PERCENT",
-            help="Its percentage of new runs. The rest goes to the version that had them.",
+            help="Percentage of new runs for this version. The rest stays with the previous "
+            "version.",
         ),
     ] = 100,
     move_from: Annotated[
@@ -70,7 +73,7 @@ async def set_version(
         whole(
             "--wait-ms",
             high=3_600_000,
-            help="How long to wait for the first worker of a version that is not known yet.",
+            help="How long to wait for the first worker of a new version.",
         ),
     ] = 10_000,
 ) -> None:
@@ -111,12 +114,13 @@ async def unset(cli: Remote, version: Version) -> None:
 @remote(app, "move")
 async def move(
     cli: Remote,
-    source: Annotated[str, typer.Argument(metavar="FROM", help="The version that they have.")],
+    source: Annotated[str, typer.Argument(metavar="FROM", help="Current version of the runs.")],
     target: Annotated[
-        str, typer.Argument(metavar="[TO]", help="Their new version.", show_default=False)
+        str, typer.Argument(metavar="[TO]", help="New version of the runs.", show_default=False)
     ] = "",
     unpin: Annotated[
-        bool, typer.Option("--unpin", help="Instead of TO: let any worker continue them.")
+        bool,
+        typer.Option("--unpin", help="Let any worker continue the runs, instead of naming TO."),
     ] = False,
     workflow_id: Annotated[
         str,
@@ -136,7 +140,7 @@ async def move(
 ) -> None:
     """Move existing runs to another version. Running attempts finish where they are."""
     if bool(target) == unpin:
-        raise CommandError("give either the version to move to, or --unpin", USAGE)
+        raise CommandError("specify either a target version or --unpin", USAGE)
     async with cli.client() as client:
         await client.deployments.move(source, target, workflow_id=workflow_id, task_id=task_id)
         found = await client.deployments.list()

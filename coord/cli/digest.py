@@ -20,10 +20,10 @@ def register(app: typer.Typer) -> None:
 
 
 async def compare(cli: Remote) -> None:
-    """Compare the states of all nodes.
+    """Compare the state digests of all nodes.
 
-    The command waits for a short time until all nodes that answer have applied the same index. Exit
-    1 when states differ, or when the nodes did not reach one index."""
+    The command waits briefly until all reachable nodes have applied the same index. It exits with 1
+    if the states differ or the nodes do not reach the same index."""
     async with cli.client() as client:
         nodes = await at_one_index(client)
     answered = [node for node in nodes if node.error is None]
@@ -35,7 +35,9 @@ async def compare(cli: Remote) -> None:
     if differing:
         raise CommandError(f"the states differ at index {differing[0]}")
     if equal is None:
-        raise CommandError("the nodes did not reach one index; nothing can be said")
+        raise CommandError(
+            "the nodes did not reach the same index, so their states cannot be compared; try again"
+        )
 
 
 def show(cli: Remote, nodes: Sequence[NodeDigest], *, equal: bool | None) -> None:

@@ -38,4 +38,4 @@ def explain(error: CoordError) -> CommandError:
         return CommandError(message, REFUSED)
     if error.definite:  # a read, which has no outcome besides its answer
         return CommandError(message, UNREACHABLE)
-    return CommandError(f"{message}; it may have happened nevertheless", UNREACHABLE)
+    return CommandError(f"{message}; the request may still have taken effect", UNREACHABLE)

@@ -34,7 +34,7 @@ def register(app: typer.Typer) -> None:
 
 
 async def whoami(cli: Remote) -> None:
-    """Show who you are to the cluster, and what roles you have."""
+    """Show your identity and roles."""
     async with cli.client(use_session=False) as client:
         found = await client.auth.whoami()
     if cli.out.is_json:
@@ -49,12 +49,12 @@ async def whoami(cli: Remote) -> None:
             }
         )
     elif found.method == "anonymous":
-        cli.out.line("nobody in particular: the cluster is not secured, and everybody may do all")
+        cli.out.line("anonymous: the cluster is not secured, so every client has full access")
     else:
         cli.out.facts(
             {
                 "user": found.user,
-                "known by": found.method,
+                "authenticated by": found.method,
                 "roles": ", ".join(map(str, found.bindings)),
                 "token": found.token_id,
                 "limited to": ", ".join(found.token_roles),
@@ -74,8 +74,9 @@ async def login(
         typer.Option(
             "--fingerprint",
             metavar="TEXT",
-            help="That of the cluster's authority, which stands behind the first dot of its "
-            "tokens. Without it, you are asked whether the one found is right.",
+            help="Fingerprint of the cluster's certificate authority (CA): the part after the "
+            "first dot of any token. If omitted, you are asked to confirm the one that the "
+            "cluster presents.",
         ),
     ] = "",
     out: Annotated[
@@ -83,14 +84,14 @@ async def login(
         typer.Option(
             "--out",
             metavar="FILE",
-            help="Where to keep the credentials.",
+            help="File to save the credentials in.",
             show_default="~/.config/coord/credentials.toml",
         ),
     ] = None,
 ) -> None:
-    """Log in with a password, and keep the token that you get for it in a file.
+    """Log in with a password and save the resulting token to a file.
 
-    The password is asked for, or read from standard input."""
+    The command prompts for the password, or reads it from standard input."""
     ttl_ms = period_ms(ttl, "--ttl")
     known = cli.origin.read()
     if not known.roots:
@@ -99,7 +100,7 @@ async def login(
         roots = await roots_of(address, fingerprint, server_name=known.server_name)
         known = replace(known, roots=roots)
     known = replace(known, token="", endpoints=cli.endpoints)
-    password = ask_password(f"Password of {user}: ")
+    password = ask_password(f"Password for {user}: ")
     async with cli.client(credentials=known, use_session=False) as client:
         token = await client.auth.login(user, password, ttl_ms=ttl_ms)
     known = replace(known, token=token.text)  # nodes may demand the certificate from this client
@@ -111,7 +112,10 @@ async def login(
     if cli.out.is_json:
         cli.out.json({"user": user, "file": str(path), "expires_unix_ms": token.expires_unix_ms})
     else:
-        cli.out.line(f"you are {user} until {moment(token.expires_unix_ms)}; kept in {path}")
+        cli.out.line(
+            f"logged in as {user} until {moment(token.expires_unix_ms)}; credentials saved to "
+            f"{path}"
+        )
     _warn_of_others(out)
 
 
@@ -139,14 +143,14 @@ async def _confirmed(address: str) -> str:
     found = await unverified_fingerprint(address)
     if not sys.stdin.isatty():
         raise CommandError(
-            "the authority of the cluster is not known here: give its --fingerprint, or a file with"
-            " it by --credentials",
+            "the cluster's certificate authority (CA) is unknown: pass --fingerprint, or a file "
+            "that contains the CA with --credentials",
             USAGE,
         )
-    note(f"The authority of the cluster at {address} has the fingerprint {found}.")
-    note("It must be the one behind the first dot of any token of this cluster.")
-    if not typer.confirm("Is it right?", err=True):
-        raise CommandError("nothing was sent")
+    note(f"The certificate authority (CA) of the cluster at {address} has the fingerprint {found}.")
+    note("It must match the part after the first dot of any token for this cluster.")
+    if not typer.confirm("Does it match?", err=True):
+        raise CommandError("login cancelled; the password was not sent")
     return found
 
 
@@ -154,4 +158,4 @@ def _warn_of_others(out: Path | None) -> None:
     """Say it when other credentials come before those that were just written."""
     others = [name for name in SECRET_VARIABLES if os.environ.get(name)]
     if others and out is None:
-        note(f"{others[0]} is set and comes first: unset it to use this login")
+        note(f"{others[0]} is set and takes precedence: unset it to use this login")

@@ -15,7 +15,7 @@ from coord.terminal.help import PlainCommand
 from coord.terminal.options import whole
 
 DirectoryOption = Annotated[
-    Path, typer.Option("--dir", metavar="DIR", help="Where the files of the cluster are.")
+    Path, typer.Option("--dir", metavar="DIR", help="Directory for the cluster's files.")
 ]
 DaysOption = Annotated[
     int | None,
@@ -29,7 +29,7 @@ DaysOption = Annotated[
 ]
 KEEP: Final = "7d"
 
-certificates = group("certificate", "Certificates of people and programs.")
+certificates = group("certificate", "Client certificates for people and programs.")
 remote(certificates, "revoke")(certificate.revoke)
 
 
@@ -45,39 +45,40 @@ def init(
         str | None,
         typer.Option(
             metavar="ID=HOST[:PORT],...",
-            help="The nodes and where they run; or a number: that many on this machine.",
+            help="Node ids and hosts, or a number of nodes to run on this machine.",
             show_default="3",
         ),
     ] = None,
     cluster_id: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="The name of the cluster.", show_default="coord"),
+        typer.Option(metavar="NAME", help="Cluster name.", show_default="coord"),
     ] = None,
     client_certificates: Annotated[
-        bool, typer.Option("--client-certificates", help="Clients need certificates too.")
+        bool, typer.Option("--client-certificates", help="Require client certificates.")
     ] = False,
     offline_authority: Annotated[
         bool,
         typer.Option(
             "--offline-authority",
-            help="Do not give the key of the authority to the nodes: they cannot take in others.",
+            help="Keep the key of the certificate authority (CA) off the nodes. They then cannot "
+            "admit new nodes with join tokens.",
         ),
     ] = False,
     add: Annotated[
         str | None,
-        typer.Option(metavar="ID=HOST[:PORT]", help="Make the files of one more node."),
+        typer.Option(metavar="ID=HOST[:PORT]", help="Create the files for an additional node."),
     ] = None,
     renew: Annotated[
-        bool, typer.Option("--renew", help="Replace all certificates; the authority stays.")
+        bool, typer.Option("--renew", help="Renew all certificates and keep the CA.")
     ] = False,
     new_authority: Annotated[
-        bool, typer.Option("--new-authority", help="Replace the authority and all certificates.")
+        bool, typer.Option("--new-authority", help="Replace the CA and all certificates.")
     ] = False,
     keep_old: Annotated[
         str | None,
         typer.Option(
             metavar="PERIOD",
-            help="How long the old authority is still trusted; 0: not at all.",
+            help="How long the old CA stays trusted; 0 distrusts it immediately.",
             show_default=KEEP,
         ),
     ] = None,
@@ -92,20 +93,22 @@ def init(
     days: DaysOption = None,
     output: OutputOption = None,
 ) -> None:
-    """Set up a secured cluster: configurations, certificates and the administrator's credentials.
+    """Set up a secured cluster: configuration files, certificates and administrator credentials.
 
-    Nothing is overwritten, and no network is needed. The command prints what to copy to which
-    machine, and how to start the nodes."""
+    The command works offline and overwrites nothing. It prints which files to copy to each machine
+    and how to start the nodes."""
     changes = [name for name, given in _changes(add, renew, new_authority) if given]
     if len(changes) > 1:
-        raise CommandError(f"{' and '.join(changes)} are given; choose one", USAGE)
+        raise CommandError(f"{' and '.join(changes)} cannot be combined; choose one", USAGE)
     if keep_old is not None and not new_authority:
-        raise CommandError("--keep-old belongs to --new-authority", USAGE)
+        raise CommandError("--keep-old requires --new-authority", USAGE)
     if drop_legacy_usage and not renew:
         raise CommandError("--drop-legacy-usage requires --renew", USAGE)
     fresh = (nodes, cluster_id, client_certificates or None, offline_authority or None)
     if changes and any(value is not None for value in fresh):
-        raise CommandError(f"{changes[0]} changes a cluster that is set up; it takes --dir", USAGE)
+        raise CommandError(
+            f"{changes[0]} modifies an existing cluster and accepts only --dir", USAGE
+        )
     out = Output(output or (ctx.obj or Common()).output or Format.TABLE)
     from coord.cli.init_files import Setup  # loads cryptography
 
@@ -122,13 +125,13 @@ def init(
 
 @certificates.command("create", cls=PlainCommand)
 def create_certificate(
-    name: Annotated[str, typer.Argument(metavar="USER", help="Whose certificate it is.")],
+    name: Annotated[str, typer.Argument(metavar="USER", help="User name.")],
     directory: DirectoryOption,
     days: DaysOption = None,
 ) -> None:
-    """Make a certificate for a user of the cluster, without the network.
+    """Create a client certificate for a user, offline.
 
-    It identifies the user where nodes demand certificates (`client_certificates`). The user must
+    It identifies the user to nodes that require certificates (`client_certificates`). The user must
     exist in the cluster (`coord user`)."""
     from coord.cli.init_files import certify_user
 

@@ -53,10 +53,10 @@ class Setup:
         if asked and there.plan != plan:
             names = ", ".join(f"{node.node_id}={node.client_address}" for node in there.plan.nodes)
             raise CommandError(
-                f"{self._directory} holds the cluster {there.plan.cluster_id} of {names}, and is "
-                "not overwritten; name another --dir, or add a node with --add"
+                f"{self._directory} already contains cluster {there.plan.cluster_id} with nodes "
+                f"{names}, and was not overwritten; choose another --dir, or add a node with --add"
             )
-        self._show(there, _how_to_begin(there, "is not changed: it is set up already in"))
+        self._show(there, _how_to_begin(there, "is unchanged: it is already set up in"))
 
     def add(self, text: str) -> None:
         """Make the files of one more node."""
@@ -72,7 +72,7 @@ class Setup:
             if drop_legacy_usage:
                 files = replace(files, legacy=False)
             files.renew()
-        self._show(files, _how_to_renew(files, "The certificates are new."))
+        self._show(files, _how_to_renew(files, "The certificates were renewed."))
 
     def replace_authority(self, keep: str) -> None:
         """Replace the authority too. The old one stays trusted for the period `keep`."""
@@ -80,8 +80,8 @@ class Setup:
         with _explained():
             files = _existing(self._directory, self._days)
             files.replace_authority(dt.timedelta(milliseconds=kept_ms))
-        trusted = f"is trusted for {keep} more" if kept_ms else "is not trusted any more"
-        what = f"The authority and all certificates are new. The old authority {trusted}."
+        trusted = f"stays trusted for {keep}" if kept_ms else "is no longer trusted"
+        what = f"The CA and all certificates were replaced. The old CA {trusted}."
         self._show(files, _how_to_renew(files, what))
 
     def _show(self, files: ClusterFiles, lines: Iterator[str]) -> None:
@@ -113,8 +113,8 @@ def certify_user(name: str, directory: Path, days: int | None) -> None:
         path = _existing(directory.expanduser().absolute(), days or CERTIFICATE_DAYS).certify_user(
             name
         )
-    typer.echo(f"The certificate of {name} and its key are in {path}.")
-    typer.echo(f"Hand the file over safely. {name} uses it with:")
+    typer.echo(f"The certificate and private key for {name} are in {path}.")
+    typer.echo(f"Transfer the file securely. {name} can use it with:")
     typer.echo(f"  export COORD_CREDENTIALS={shlex.quote(str(path))}")
 
 
@@ -123,8 +123,10 @@ def recover_admin_with(config: Path, out: Path) -> None:
     with _explained():
         out = out.expanduser().absolute()
         recover_admin(config, out)
-    typer.echo(f"{config} has the hash of a new token. Restart the node that uses this file.")
-    typer.echo("A moment later, you are the administrator again with:")
+    typer.echo(
+        f"{config} now contains the hash of a new token. Restart the node that uses this file."
+    )
+    typer.echo("Once it is up, you can act as the administrator with:")
     typer.echo(f"  export COORD_CREDENTIALS={shlex.quote(str(out))}")
 
 
@@ -139,7 +141,9 @@ def _explained() -> Iterator[None]:
 def _existing(directory: Path, days: int) -> ClusterFiles:
     files = open_files(directory, days)
     if files is None:
-        raise CommandError(f"no cluster is set up in {directory}; name the --dir of `coord init`")
+        raise CommandError(
+            f"no cluster found in {directory}; pass the --dir that `coord init` created"
+        )
     return files
 
 
@@ -148,11 +152,11 @@ def _how_to_begin(files: ClusterFiles, state: str) -> Iterator[str]:
     yield f"The cluster {plan.cluster_id} {state} {files.directory}."
     yield ""
     if all(node.is_local for node in plan.nodes):
-        yield "Start its nodes, each in a terminal of its own or in the background:"
+        yield "Start each node in its own terminal or in the background:"
         for node in plan.nodes:
             yield f"  {_start(str(files.configuration_of(node.node_id)))}"
     else:
-        yield "Copy to each machine the directory of its node. It has a private key."
+        yield "Copy each node's directory to its machine. It contains a private key."
         for node in plan.nodes:
             yield f"  {_copy(files, node)}"
         yield "Start each node on its machine:"
@@ -160,18 +164,24 @@ def _how_to_begin(files: ClusterFiles, state: str) -> Iterator[str]:
             yield f"  {_start(f'coord-{node.node_id}/coord.toml')}    # on {node.host}"
     if len(plan.nodes) % 2 == 0:
         count = len(plan.nodes)
-        yield f"With {count} nodes, no more may fail than with {count - 1}. Usual are 1, 3 or 5."
-    yield "Then work with the cluster from here, as its administrator:"
+        yield (
+            f"{count} nodes tolerate no more failures than {count - 1}. Clusters usually have 1, "
+            "3 or 5."
+        )
+    yield "Then administer the cluster from this machine:"
     yield f"  export COORD_CREDENTIALS={shlex.quote(str(files.credentials))}"
     yield "  coord status"
     yield ""
     authority = files.directory / "authority"
-    yield f"Keep {authority} safe: who has its key can be any node and any user."
+    yield f"Keep {authority} safe: anyone with the CA's key can impersonate any node or user."
 
 
 def _how_to_add(files: ClusterFiles, node: NodePlan) -> Iterator[str]:
     here = str(files.configuration_of(node.node_id))
-    yield f"The files of {node.node_id} are in {files.directory / node.node_id}. Make it a member:"
+    yield (
+        f"The files for {node.node_id} are in {files.directory / node.node_id}. Add it to the "
+        "cluster:"
+    )
     yield (
         f"  coord member add {node.node_id} --address {node.client_address} "
         f"--peer-address {node.peer_address}"
@@ -186,14 +196,14 @@ def _how_to_add(files: ClusterFiles, node: NodePlan) -> Iterator[str]:
 
 def _how_to_renew(files: ClusterFiles, what: str) -> Iterator[str]:
     yield what
-    yield "The nodes take them as soon as the files are there, without a restart."
+    yield "The nodes reload them as soon as the files are in place, without a restart."
     for node in files.plan.nodes:
         if not node.is_local:
             source = shlex.quote(str(files.certificates_of(node.node_id)))
             yield f"  scp -rp {source} {node.host}:coord-{node.node_id}/"
-    yield f"The credentials of the administrator are new too: {files.credentials}"
+    yield f"The administrator's credentials were also replaced: {files.credentials}"
     if (files.directory / "users").exists():
-        yield f"So are those of users, in {files.directory / 'users'}."
+        yield f"So were the users' credentials in {files.directory / 'users'}."
     if files.legacy:
         yield "The certificates keep a key usage that 0.2 nodes require and Go programs reject."
         yield "Once all nodes run 0.3 or later, renew with --renew --drop-legacy-usage."

@@ -30,7 +30,7 @@ Response = RangeResult | PutResult | DeleteResult | TxnResult
 app = group("kv", "Keys and values.")
 
 Key = Annotated[str, typer.Argument(metavar="KEY")]
-Prefix = Annotated[bool, typer.Option("--prefix", help="All keys that begin with KEY.")]
+Prefix = Annotated[bool, typer.Option("--prefix", help="Treat KEY as a prefix.")]
 
 
 @remote(app, "get")
@@ -39,14 +39,14 @@ async def get(
     key: Key,
     prefix: Prefix = False,
     value_only: Annotated[
-        bool, typer.Option("--value-only", help="Exactly the bytes of the value, nothing else.")
+        bool, typer.Option("--value-only", help="Print only the raw bytes of the value.")
     ] = False,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """Show a key, or all keys with a prefix. Exit 1 when a single key does not exist."""
+    """Show a key, or all keys with a prefix. Exit with 1 if a single key does not exist."""
     if prefix and value_only:
-        raise CommandError("--value-only shows one key; leave out --prefix", USAGE)
+        raise CommandError("--value-only cannot be combined with --prefix", USAGE)
     if not prefix:
         not_empty(key)
     allowed = staleness(stale, max_stale_ms)
@@ -57,7 +57,7 @@ async def get(
             one = await client.kv.get(to_bytes(key), stale=allowed)
             if one is None:
                 show_age(allowed)
-                raise CommandError(f"no key {key!r}", REFUSED)
+                raise CommandError(f"key {key!r} not found", REFUSED)
             found = [one]
     if value_only:
         raw(found[0].value)
@@ -111,15 +111,13 @@ async def delete(
     cli: Remote,
     key: Annotated[str, typer.Argument(metavar="[KEY]", show_default=False)] = "",
     prefix: Prefix = False,
-    everything: Annotated[
-        bool, typer.Option("--all", help="All keys there are; then without KEY.")
-    ] = False,
+    everything: Annotated[bool, typer.Option("--all", help="Delete all keys; omit KEY.")] = False,
 ) -> None:
-    """Delete a key, or all keys with a prefix. Exit 1 when a single key does not exist."""
+    """Delete a key, or all keys with a prefix. Exit with 1 if a single key does not exist."""
     if everything and (key or prefix):
-        raise CommandError("--all takes no KEY and no --prefix", USAGE)
+        raise CommandError("--all cannot be combined with KEY or --prefix", USAGE)
     if not everything:
-        not_empty(key, "; to delete all keys, say --all" if prefix else "")
+        not_empty(key, "; use --all to delete all keys" if prefix else "")
     prefix = prefix or everything
     async with cli.client() as client:
         if prefix:
@@ -127,7 +125,7 @@ async def delete(
         else:
             deleted = int(await client.kv.delete(to_bytes(key)))
     if not deleted and not prefix:
-        raise CommandError(f"no key {key!r}", REFUSED)
+        raise CommandError(f"key {key!r} not found", REFUSED)
     if cli.out.is_json:
         cli.out.json({"deleted": deleted})
     else:
@@ -139,21 +137,25 @@ async def transact(
     cli: Remote,
     conditions: Annotated[
         list[str] | None,
-        typer.Option("--if", metavar="CONDITION", help="Must hold; may be repeated."),
+        typer.Option("--if", metavar="CONDITION", help="Condition to check; repeatable."),
     ] = None,
     then: Annotated[
         list[str] | None,
-        typer.Option("--then", metavar="OPERATION", help="Done if all hold; may be repeated."),
+        typer.Option(
+            "--then",
+            metavar="OPERATION",
+            help="Operation to run if all conditions hold; repeatable.",
+        ),
     ] = None,
     otherwise: Annotated[
         list[str] | None,
-        typer.Option("--else", metavar="OPERATION", help="Done if not; may be repeated."),
+        typer.Option("--else", metavar="OPERATION", help="Operation to run otherwise; repeatable."),
     ] = None,
 ) -> None:
-    """Change several keys in one step, if conditions hold.
+    """Run a conditional transaction on several keys atomically.
 
-    A CONDITION is like 'value(KEY) = TEXT', 'version(KEY) = 0', 'mod(KEY) > 7' or 'create(KEY) !=
-    0'; an OPERATION is 'put KEY VALUE', 'get KEY' or 'del KEY'."""
+    A CONDITION looks like 'value(KEY) = TEXT', 'version(KEY) = 0', 'mod(KEY) > 7' or 'create(KEY)
+    != 0'. An OPERATION is 'put KEY VALUE', 'get KEY' or 'del KEY'."""
     compare = [condition(text) for text in conditions or ()]
     success = [operation(text) for text in then or ()]
     failure = [operation(text) for text in otherwise or ()]

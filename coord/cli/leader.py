@@ -8,7 +8,7 @@ import typer
 
 from coord.cli.remote import Remote, group, remote
 
-app = group("leader", "Who leads the cluster.")
+app = group("leader", "Cluster leadership.")
 
 
 @remote(app, "transfer")
@@ -16,13 +16,13 @@ async def transfer(
     cli: Remote,
     target: Annotated[
         str,
-        typer.Argument(metavar="[NODE]", help="Node id; without one, the most caught-up follower."),
+        typer.Argument(metavar="[NODE]", help="Node id. Default: the most up-to-date follower."),
     ] = "",
 ) -> None:
-    """Transfer the leadership to another node, and return when that node leads."""
+    """Transfer leadership to another node, and wait until it is the leader."""
     async with cli.client() as client:
         result = await client.cluster.transfer_leader(target)
     if cli.out.is_json:
         cli.out.json({"leader": result.leader, "term": result.term})
     else:
-        cli.out.line(f"{result.leader} leads in term {result.term}")
+        cli.out.line(f"{result.leader} is the leader in term {result.term}")

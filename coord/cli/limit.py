@@ -26,7 +26,7 @@ Key = Annotated[
     typer.Option(
         "--key",
         metavar="VALUE",
-        help="Only this value of the label that the limit goes by (set --by).",
+        help="Apply only to this value of the limit's label (see set --by).",
         show_default="the whole limit",
     ),
 ]
@@ -50,18 +50,28 @@ async def set_limit(
     name: Name,
     slots: Annotated[
         int | None,
-        whole("--slots", low=1, high=AMOUNT, help="In use at a time.", show_default="any number"),
+        whole(
+            "--slots",
+            low=1,
+            high=AMOUNT,
+            help="Maximum slots in use at a time.",
+            show_default="unlimited",
+        ),
     ] = None,
     per_time: Annotated[
         str,
-        typer.Option("--rate", metavar="N/PERIOD", help="10/s, 500/min, 100/h, 5000/10s."),
+        typer.Option(
+            "--rate",
+            metavar="N/PERIOD",
+            help="Rate limit, such as 10/s, 500/min, 100/h or 5000/10s.",
+        ),
     ] = "",
     burst: Annotated[
         int,
         whole(
             "--burst",
             high=AMOUNT,
-            help="With --rate: how many may come at once. 0 means those of a tenth of a second.",
+            help="With --rate: the burst size. 0 means the number allowed in a tenth of a second.",
         ),
     ] = 0,
     budget: Annotated[
@@ -70,7 +80,8 @@ async def set_limit(
             "--budget",
             low=1,
             high=AMOUNT,
-            help="What may be spent, in whole units of your choice. Not with --slots or --rate.",
+            help="Spending budget, in whole units of your choice. Cannot be combined with --slots "
+            "or --rate.",
             show_default=False,
         ),
     ] = None,
@@ -79,8 +90,8 @@ async def set_limit(
         typer.Option(
             "--per",
             metavar="PERIOD",
-            help="With --budget: the period after which it is full again, such as 1d.",
-            show_default="for ever",
+            help="With --budget: the period after which the budget resets, such as 1d.",
+            show_default="never resets",
         ),
     ] = "",
     breaker: Annotated[
@@ -90,12 +101,18 @@ async def set_limit(
             low=1,
             high=1_000,
             metavar="SHARE_PERMILLE",
-            help="Let nothing through for a while when this share of calls has failed.",
+            help="Open a circuit breaker when this share of calls has failed.",
             show_default=False,
         ),
     ] = None,
     min_calls: Annotated[
-        int, whole("--min-calls", low=1, high=AMOUNT, help="With --breaker: at least so many.")
+        int,
+        whole(
+            "--min-calls",
+            low=1,
+            high=AMOUNT,
+            help="With --breaker: the minimum number of calls before it can open.",
+        ),
     ] = 10,
     open_ms: Annotated[
         int,
@@ -104,7 +121,7 @@ async def set_limit(
             low=1,
             high=LONGEST_PAUSE_MS,
             metavar="MS",
-            help="With --breaker: how long nothing is let through.",
+            help="With --breaker: how long it stays open.",
         ),
     ] = 30_000,
     window_ms: Annotated[
@@ -114,25 +131,26 @@ async def set_limit(
             low=100,
             high=LONGEST_PAUSE_MS,
             metavar="MS",
-            help="With --breaker: only calls of this last time count.",
+            help="With --breaker: the window in which calls are counted.",
         ),
     ] = 60_000,
     by: Annotated[
         str,
         typer.Option(
             metavar="LABEL",
-            help="A label of tasks: each of its values has all of this for itself.",
-            show_default="all tasks share it",
+            help="Task label. The limit applies separately to each of its values.",
+            show_default="shared by all tasks",
         ),
     ] = "",
 ) -> None:
-    """Define a limit, or change it as a whole: what is not given here, it does not have afterwards.
+    """Create a limit, or replace all of its settings.
 
-    What is in use or was spent stays counted. Tasks that run are left alone."""
+    Settings that you omit are removed. Current usage and spending are kept, and running tasks are
+    not affected."""
     if slots is None and not per_time and budget is None and breaker is None:
-        raise CommandError("say what to limit: --slots, --rate, --budget or --breaker", USAGE)
+        raise CommandError("specify what to limit: --slots, --rate, --budget or --breaker", USAGE)
     if (burst and not per_time) or (per and budget is None):
-        raise CommandError("--burst goes with --rate, and --per with --budget", USAGE)
+        raise CommandError("--burst requires --rate, and --per requires --budget", USAGE)
     budget_ms = period_ms(per, "--per") if per else 0
     wanted_rate = rate(per_time, burst) if per_time else None
     async with cli.client() as client:
@@ -149,7 +167,7 @@ async def set_limit(
 
 @remote(app, "list")
 async def list_limits(cli: Remote, stale: HoweverOld = False, max_stale_ms: AtMost = None) -> None:
-    """List the limits, with what is in use and spent of them."""
+    """List the limits with their usage and spending."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         limits = await client.limits.list(stale=allowed)
@@ -163,7 +181,7 @@ async def list_limits(cli: Remote, stale: HoweverOld = False, max_stale_ms: AtMo
 
 @remote(app, "get")
 async def get(cli: Remote, name: Name, key: Key = None) -> None:
-    """Show one limit, or one key of it."""
+    """Show a limit, or one of its keys."""
     async with cli.client() as client:
         if key is not None:
             show_key(cli, await client.limits.get_key(name, key))
@@ -175,15 +193,18 @@ async def get(cli: Remote, name: Name, key: Key = None) -> None:
 async def keys(
     cli: Remote,
     name: Name,
-    most: Annotated[int, whole("--limit", low=1, high=AMOUNT, help="Show so many.")] = 100,
+    most: Annotated[
+        int, whole("--limit", low=1, high=AMOUNT, help="Maximum number of results.")
+    ] = 100,
     after: Annotated[
         str | None,
-        typer.Option(metavar="KEY", help="Begin behind this key.", show_default="the first one"),
+        typer.Option(metavar="KEY", help="Start after this key.", show_default="the beginning"),
     ] = None,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List the keys of a limit that are in use or remember something. All others are as new."""
+    """List the keys of a limit that are in use or have state. All other keys have their full
+    capacity."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         found = await client.limits.keys(name, most=most, after=after, stale=allowed)
@@ -197,7 +218,7 @@ async def keys(
 
 @remote(app, "delete")
 async def delete(cli: Remote, name: Name) -> None:
-    """Delete a limit. Tasks that name it are not held by it any more."""
+    """Delete a limit. It no longer restricts the tasks that name it."""
     async with cli.client() as client:
         await client.limits.delete(name)
     if cli.out.is_json:
@@ -214,24 +235,24 @@ async def pause(
         str,
         typer.Option(
             metavar="TIME",
-            help="Such as 2026-01-31T18:00Z, or milliseconds since 1970.",
-            show_default="until it is resumed",
+            help="End time, such as 2026-01-31T18:00Z, or Unix time in milliseconds.",
+            show_default="until resumed",
         ),
     ] = "",
     for_: Annotated[
         str,
-        typer.Option("--for", metavar="DURATION", help="Such as 30s, 5min, 2h."),
+        typer.Option("--for", metavar="DURATION", help="Duration, such as 30s, 5min or 2h."),
     ] = "",
     key: Key = None,
 ) -> None:
-    """Let nothing through for a while. Tasks that run are left alone."""
+    """Pause a limit so that it admits no tasks. Running tasks are not affected."""
     if until and for_:
-        raise CommandError("--until and --for do not go together", USAGE)
+        raise CommandError("--until and --for cannot be combined", USAGE)
     for_ms = period_ms(for_, "--for") if for_ else None
     if until:
         for_ms = unix_ms(until, "--until") - time.time_ns() // 1_000_000
         if for_ms < 1:
-            raise CommandError(f"--until {until} is over already", USAGE)
+            raise CommandError(f"--until {until} is in the past", USAGE)
     async with cli.client() as client:
         await client.limits.pause(name, for_ms, key=key)
         await _show_either(cli, client, name, key)
@@ -239,7 +260,7 @@ async def pause(
 
 @remote(app, "resume")
 async def resume(cli: Remote, name: Name, key: Key = None) -> None:
-    """End the pause of a limit, or of one key of it."""
+    """Resume a paused limit, or one of its keys."""
     async with cli.client() as client:
         await client.limits.resume(name, key=key)
         await _show_either(cli, client, name, key)
@@ -311,7 +332,7 @@ def key_facts(key: LimitKey) -> dict[str, object]:
     """Return the properties of a key of a limit for people, in the order of the table."""
     return {
         "key": key.key or "(without the label)",
-        "state": time_state(key) or "open",
+        "state": time_state(key) or "ok",
         "in use": key.in_use,
         "spent": key.spent,
         "breaker": key.breaker_state.replace("_", " "),
@@ -326,7 +347,7 @@ def time_state(limit: LimitInfo | LimitKey) -> str:
     """Return until when time keeps a task of cost 1 from beginning; empty if it does not."""
     if limit.paused_ms:
         return f"paused for {duration(limit.paused_ms)}"
-    return f"opens in {duration(limit.opens_in_ms)}" if limit.opens_in_ms else ""
+    return f"available in {duration(limit.opens_in_ms)}" if limit.opens_in_ms else ""
 
 
 def limit_state(limit: LimitInfo) -> str:
@@ -334,16 +355,16 @@ def limit_state(limit: LimitInfo) -> str:
     if limit.changing:
         return "changing"
     if limit.paused_ms or limit.by:
-        return time_state(limit) or "open"
+        return time_state(limit) or "ok"
     if limit.slots is not None and limit.in_use >= limit.slots:
         return "full"
-    return time_state(limit) or "open"
+    return time_state(limit) or "ok"
 
 
 def rate_text(rate: Rate) -> str:
     period = period_text(rate.period_ms)
     unit = period[1:] if period[0] == "1" and not period[1].isdigit() else period
-    return f"{rate.count}/{unit}, {rate.burst} at once"
+    return f"{rate.count}/{unit}, burst {rate.burst}"
 
 
 def budget_text(budget: Budget, spent: int | None) -> str:

@@ -133,7 +133,7 @@ def up(
     cluster = LocalCluster(local.directory, nodes, base_port, secure=secure)
     begun = time.monotonic()
     started = cluster.up()
-    serving = f"started {', '.join(started)}; a leader serves after {_seconds_since(begun)} s"
+    serving = f"started {', '.join(started)}; leader ready after {_seconds_since(begun)} s"
     lines = [serving if started else "already up", _export(cluster.endpoints)]
     file = cluster.credentials_file
     if file is not None:
@@ -220,7 +220,7 @@ def add(local: Local) -> None:
     begun = time.monotonic()
     node = local.cluster.add()
     addresses = local.cluster.endpoints
-    line = f"added {node}; it votes after {_seconds_since(begun)} s"
+    line = f"added {node}; it became a voter after {_seconds_since(begun)} s"
     local.report({"added": [node], "endpoints": addresses}, line, _export(addresses))
 
 

@@ -36,11 +36,17 @@ async def acquire(
     cli: Remote,
     name: Name,
     command: Annotated[
-        list[str] | None, typer.Argument(metavar="[-- CMD...]", help="Runs under the lock.")
+        list[str] | None,
+        typer.Argument(metavar="[-- CMD...]", help="Command to run while holding the lock."),
     ] = None,
     wait_ms: Annotated[
         int,
-        whole("--wait-ms", high=LONGEST_WAIT_MS, help="0 tries once.", show_default="a day"),
+        whole(
+            "--wait-ms",
+            high=LONGEST_WAIT_MS,
+            help="How long to wait for the lock; 0 tries once.",
+            show_default="a day",
+        ),
     ] = LONGEST_WAIT_MS,
     ttl_ms: Annotated[
         int,
@@ -52,13 +58,13 @@ async def acquire(
         ),
     ] = 15_000,
 ) -> None:
-    """Take a lock, and hold it while CMD runs, or until Ctrl-C when there is no CMD.
+    """Acquire a lock and hold it while CMD runs, or until Ctrl-C if there is no CMD.
 
-    CMD finds the fencing token in COORD_FENCING_TOKEN and the name in COORD_LOCK_NAME; its exit
-    code becomes that of this command. When the lock is lost or cannot be confirmed, CMD and all it
-    has started get SIGTERM, and SIGKILL before somebody else can have the lock; the exit code is 1.
-    The same happens when this process is killed. The lock is released when CMD ends or on Ctrl-C.
-    Without CMD, the token is printed as soon as the lock is held."""
+    CMD receives the fencing token in COORD_FENCING_TOKEN and the lock name in COORD_LOCK_NAME, and
+    this command exits with CMD's exit code. If the lock is lost or cannot be confirmed, CMD and its
+    child processes get SIGTERM, then SIGKILL before another client can acquire the lock, and the
+    exit code is 1. The same happens if this process is killed. The lock is released when CMD exits
+    or on Ctrl-C. Without CMD, the token is printed as soon as the lock is acquired."""
     if command:
         require_posix("running a command under a lock")
     async with cli.client(session_ttl_ms=ttl_ms) as client:
@@ -77,7 +83,10 @@ async def acquire(
         except LockNotAcquiredError:
             raise CommandError(f"lock {name!r} {await holder_of(client, name)}") from None
     if lost:
-        raise CommandError(f"lock {name!r} was lost: taken away, or not confirmed in time")
+        raise CommandError(
+            f"lock {name!r} was lost: it was released by another client, or could not be "
+            "confirmed in time"
+        )
     raise typer.Exit(code)
 
 
@@ -86,10 +95,10 @@ async def release(
     cli: Remote,
     name: Name,
     token: Annotated[
-        int, whole("--token", low=1, high=2**64 - 1, help="Fencing token it was granted with.")
+        int, whole("--token", low=1, high=2**64 - 1, help="Fencing token of the holder.")
     ],
 ) -> None:
-    """Take a lock away from the holder that has this fencing token."""
+    """Force the release of a lock that is held with this fencing token."""
     async with cli.client() as client:
         await client.locks.release_by_token(name, token)
     if cli.out.is_json:
@@ -114,7 +123,7 @@ async def get(
             lock = replace(lock, waiters=tuple(waiters))
     show_age(allowed)
     if lock is None:
-        raise CommandError(f"nobody holds lock {name!r} or waits for it")
+        raise CommandError(f"lock {name!r} has no holder and no waiters")
     if cli.out.is_json:
         cli.out.json({**lock_json(lock), **age_json(allowed)})
         return
@@ -125,7 +134,7 @@ async def get(
             "holder": lock.holder,
             "session": lock.session_id if lock.held else "",
             "fencing token": lock.fencing_token if lock.held else "",
-            "ends in": duration(lock.remaining_ms) if lock.remaining_ms else "",
+            "expires in": duration(lock.remaining_ms) if lock.remaining_ms else "",
             "waiting": waiting_text(lock),
         }
     )
@@ -134,11 +143,11 @@ async def get(
 @remote(app, "list")
 async def list_locks(
     cli: Remote,
-    prefix: Annotated[str, typer.Option(metavar="TEXT", help="Only names that begin so.")] = "",
+    prefix: Annotated[str, typer.Option(metavar="TEXT", help="Filter by name prefix.")] = "",
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List the locks that somebody holds or waits for."""
+    """List the locks that are held or have waiters."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         locks = await client.locks.list(prefix, ALL_LOCKS, stale=allowed)
@@ -152,7 +161,7 @@ async def list_locks(
             (lock.name, lock.holder, lock.session_id, lock.fencing_token, lock.waiter_count)
             for lock in locks
         ],
-        "no lock is held or waited for",
+        "no locks are held or awaited",
     )
 
 
@@ -161,7 +170,7 @@ async def hold(cli: Remote, name: str, token: int, lost: asyncio.Event) -> int:
     if cli.out.is_json:
         cli.out.json({"name": name, "acquired": True, "fencing_token": token})
     else:
-        cli.out.line(f"{name} held under fencing token {token}; Ctrl-C releases it")
+        cli.out.line(f"{name} held with fencing token {token}; press Ctrl-C to release it")
     cli.out.flush()
     asked = asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -192,7 +201,7 @@ def this_process() -> str:
 async def holder_of(client: Client, name: str) -> str:
     lock = await client.locks.get(name)
     if lock is None or not lock.held:
-        return "was not free in time"
+        return "did not become free in time"
     return f"is held by {lock.holder or 'session'} ({lock.session_id})"
 
 

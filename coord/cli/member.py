@@ -13,14 +13,14 @@ from coord.cli.remote import Remote, group, is_endpoint, remote
 from coord.client import Member
 from coord.terminal.options import whole
 
-app = group("member", "The members of the cluster.")
+app = group("member", "Cluster membership.")
 
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Node id.")]
 ClientAddress = Annotated[
-    str, typer.Option("--address", metavar="HOST:PORT", help="Where clients reach it.")
+    str, typer.Option("--address", metavar="HOST:PORT", help="Address for clients.")
 ]
 PeerAddress = Annotated[
-    str, typer.Option("--peer-address", metavar="HOST:PORT", help="Where the other nodes reach it.")
+    str, typer.Option("--peer-address", metavar="HOST:PORT", help="Address for other nodes.")
 ]
 Wait = Annotated[
     int,
@@ -31,7 +31,7 @@ CATCH_UP_MS = 60_000
 
 @remote(app, "list")
 async def list_members(cli: Remote) -> None:
-    """List the members, as the leader knows them."""
+    """List the members, as seen by the leader."""
     async with cli.client() as client:
         _show(cli, await client.cluster.members())
 
@@ -43,37 +43,40 @@ async def add(
     address: ClientAddress,
     peer_address: PeerAddress,
     promote: Annotated[
-        bool, typer.Option("--promote", help="Wait until it has caught up, and let it vote.")
+        bool,
+        typer.Option(
+            "--promote", help="Wait until the node has caught up, then promote it to a voter."
+        ),
     ] = False,
     wait_ms: Wait = CATCH_UP_MS,
 ) -> None:
-    """Add a node as a learner: it copies the log, and votes only once it is promoted.
+    """Add a node as a learner, which replicates the log but does not vote until it is promoted.
 
-    Then start the node, with an empty data directory and a configuration whose `members` lists the
-    present members and the node itself. It is safe to repeat this command."""
+    Then start the node with an empty data directory and a configuration whose `members` lists the
+    current members and the node itself. It is safe to repeat this command."""
     check_addresses(address, peer_address)
     async with cli.client() as client:
         members = await client.cluster.add_member(node, address, peer_address)
         if promote:
-            _say(cli, f"{node} is a learner; start it if it does not run yet")
+            _say(cli, f"{node} is a learner; start it if it is not running yet")
             members = await client.cluster.promote_member(node, timeout_ms=wait_ms)
     _show(cli, members)
 
 
 @remote(app, "promote")
 async def promote_learner(cli: Remote, node: NodeArgument, wait_ms: Wait = CATCH_UP_MS) -> None:
-    """Let a learner vote, once it has caught up with the log."""
+    """Promote a learner to a voter once it has caught up with the log."""
     async with cli.client() as client:
         if all(member.id != node for member in await client.cluster.members()):
-            raise CommandError(f"there is no member {node!r} (UNKNOWN_MEMBER)")
+            raise CommandError(f"member {node!r} not found (UNKNOWN_MEMBER)")
         _show(cli, await client.cluster.promote_member(node, timeout_ms=wait_ms))
 
 
 @remote(app, "remove")
 async def remove(cli: Remote, node: NodeArgument) -> None:
-    """Remove a member. A leader transfers its leadership first, and a node that runs stops itself.
+    """Remove a member. A leader transfers leadership first, and a running node shuts down.
 
-    The cluster refuses this if the remaining nodes that are up would be no majority."""
+    The cluster refuses if the remaining reachable nodes would not form a majority."""
     async with cli.client() as client:
         _show(cli, await client.cluster.remove_member(node))
 
@@ -81,27 +84,27 @@ async def remove(cli: Remote, node: NodeArgument) -> None:
 @remote(app, "replace")
 async def replace(
     cli: Remote,
-    old: Annotated[str, typer.Argument(metavar="OLD", help="The member that goes.")],
-    new: Annotated[str, typer.Argument(metavar="NEW", help="Node id of the one that comes.")],
+    old: Annotated[str, typer.Argument(metavar="OLD", help="Id of the member to remove.")],
+    new: Annotated[str, typer.Argument(metavar="NEW", help="Id of the new node.")],
     address: ClientAddress,
     peer_address: PeerAddress,
     wait_ms: Wait = CATCH_UP_MS,
 ) -> None:
-    """Replace a dead node by a new one: remove OLD, add NEW, and let it catch up and vote.
+    """Replace a dead node: remove OLD, add NEW, and promote it once it has caught up.
 
-    Start the new node before this command, or while it waits. If the command is interrupted, repeat
-    it."""
+    Start the new node before this command or while it waits. If the command is interrupted, run it
+    again."""
     if old == new:
         raise CommandError(
-            f"OLD and NEW are both {old!r}: the new node needs an id of its own", USAGE
+            f"OLD and NEW are both {old!r}: the new node needs a different id", USAGE
         )
     check_addresses(address, peer_address)
     async with cli.client() as client:
         if check_replacement(await client.cluster.members(), old, new, address, peer_address):
             await client.cluster.remove_member(old)
-            _say(cli, f"{old} is removed")
+            _say(cli, f"{old} was removed")
         await client.cluster.add_member(new, address, peer_address)
-        _say(cli, f"{new} is a learner; start it if it does not run yet")
+        _say(cli, f"{new} is a learner; start it if it is not running yet")
         _show(cli, await client.cluster.promote_member(new, timeout_ms=wait_ms))
 
 
@@ -112,7 +115,7 @@ def check_addresses(address: str, peer_address: str) -> None:
             raise CommandError(f"{option} must be HOST:PORT, not {value!r}", USAGE)
     if address == peer_address:
         raise CommandError(
-            "--address and --peer-address must differ: clients and peers need a port each", USAGE
+            "--address and --peer-address must differ: clients and peers use separate ports", USAGE
         )
 
 
@@ -125,12 +128,12 @@ def check_replacement(
     there = known.get(new)
     if there is not None and (there.address, there.peer_address) != (address, peer_address):
         raise CommandError(
-            f"{new} is a member already, at {there.address} and {there.peer_address}; "
-            "give the new node another id"
+            f"{new} is already a member at {there.address} and {there.peer_address}; give the new "
+            "node another id"
         )
     if there is not None and not there.learner and old in known:
         raise CommandError(
-            f"{new} is a member that votes already; 'coord member remove {old}' is left"
+            f"{new} is already a voting member; finish with 'coord member remove {old}'"
         )
     taken = {
         one: member.id
@@ -140,11 +143,11 @@ def check_replacement(
     }
     for one in (address, peer_address):
         if one in taken:
-            raise CommandError(f"{one} is the address of {taken[one]}")
+            raise CommandError(f"{one} is already the address of {taken[one]}")
     if old not in known and there is None:
         raise CommandError(
-            f"there is no member {old!r}, only {', '.join(sorted(known))}; if it is removed "
-            f"already, go on with 'coord member add {new} ... --promote'"
+            f"member {old!r} not found (members: {', '.join(sorted(known))}); if it was already "
+            f"removed, continue with 'coord member add {new} ... --promote'"
         )
     return old in known
 

@@ -25,59 +25,74 @@ def register(app: typer.Typer) -> None:
 
 def serve(
     config: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="TOML file with any of the settings.")
+        Path | None, typer.Option(metavar="FILE", help="TOML configuration file.")
     ] = None,
     node_id: Annotated[
         str | None, typer.Option(metavar="NAME", help="Name of this node, such as n1.")
     ] = None,
     cluster_id: Annotated[
-        str | None, typer.Option(metavar="NAME", help="The same on every node.")
+        str | None,
+        typer.Option(metavar="NAME", help="Cluster name; must be the same on every node."),
     ] = None,
     data_dir: Annotated[
         str | None,
         typer.Option(
             metavar="DIR",
-            help="A directory of this node's own. If coord.toml is in it, that says the rest.",
+            help="Data directory of this node. If it contains coord.toml, the other settings are "
+            "read from there.",
         ),
     ] = None,
     join: Annotated[
         str | None,
         typer.Option(
             metavar="TOKEN|@FILE|-",
-            help="Join a cluster; needs --data-dir. Later starts do without the token.",
+            help="Join a cluster with this token; requires --data-dir. Later starts do not need "
+            "the token.",
         ),
     ] = None,
     member: Annotated[
         list[str] | None,
         typer.Option(
             metavar="ID=PEER,CLIENT",
-            help="One per node, this one included: n1=10.0.0.1:7500,10.0.0.1:7400.",
+            help="Cluster member, such as n1=10.0.0.1:7500,10.0.0.1:7400. Repeat for every node, "
+            "including this one.",
         ),
     ] = None,
     listen: Annotated[
-        str | None, typer.Option(metavar="HOST:PORT", help="For clients, if not the advertised.")
+        str | None,
+        typer.Option(
+            metavar="HOST:PORT",
+            help="Address to listen on for clients, if it differs from the advertised one.",
+        ),
     ] = None,
     peer_listen: Annotated[
-        str | None, typer.Option(metavar="HOST:PORT", help="For peers, if not the advertised.")
+        str | None,
+        typer.Option(
+            metavar="HOST:PORT",
+            help="Address to listen on for peers, if it differs from the advertised one.",
+        ),
     ] = None,
     in_memory: Annotated[
-        bool, typer.Option("--in-memory", help="Keep nothing on disk; one node only.")
+        bool, typer.Option("--in-memory", help="Store nothing on disk; single node only.")
     ] = False,
     tls_dir: Annotated[
         str | None,
-        typer.Option(metavar="DIR", help="The certificates of this node; see coord init."),
+        typer.Option(
+            metavar="DIR", help="Directory with this node's certificates; see coord init."
+        ),
     ] = None,
     insecure: Annotated[
         bool,
         typer.Option(
-            "--insecure", help="Serve other machines without TLS: whoever reaches it may do all."
+            "--insecure",
+            help="Serve other machines without TLS. Anyone who can connect has full access.",
         ),
     ] = False,
     log_level: Annotated[
-        str | None, typer.Option(metavar="LEVEL", help="debug, info, warning or error.")
+        str | None, typer.Option(metavar="LEVEL", help="Log level: debug, info, warning or error.")
     ] = None,
     log_format: Annotated[
-        str | None, typer.Option(metavar="FORMAT", help="console or json.")
+        str | None, typer.Option(metavar="FORMAT", help="Log format: console or json.")
     ] = None,
     setting: Annotated[
         list[str] | None,
@@ -90,8 +105,8 @@ def serve(
 ) -> None:
     """Run one node until SIGTERM or Ctrl-C.
 
-    Settings come from these options, else from the environment (COORD_NODE_ID, ...), else from the
-    file. The command names every mistake before it starts anything."""
+    Options override environment variables (COORD_NODE_ID, ...), which override the configuration
+    file. All configuration errors are reported before the node starts."""
     require_posix("coord serve")
     from coord.node.config import ConfigError, load_config
     from coord.node.serve import run
@@ -123,16 +138,14 @@ def serve(
         raise CommandError("; ".join(error.lines), USAGE) from error
     if joins:
         name = settings.node_id
-        note(f"{name} has joined as a learner; let it vote with: coord member promote {name}")
+        note(f"{name} has joined as a learner; promote it with: coord member promote {name}")
     raise typer.Exit(run(settings))
 
 
 def _join(token: str, home: Path | None, node_id: str, listen: str, peers: str) -> None:
     """Get what a node needs that has not joined yet, and put it beside its configuration `home`."""
     if home is None:
-        raise CommandError(
-            "--join needs --data-dir, where the node keeps everything, and no --config", USAGE
-        )
+        raise CommandError("--join requires --data-dir and cannot be combined with --config", USAGE)
     for option, address in (("--listen", listen), ("--peer-listen", peers)):
         if address and not is_endpoint(address):
             raise CommandError(f"{option} must be HOST:PORT, not {address!r}", USAGE)
@@ -142,12 +155,12 @@ def _join(token: str, home: Path | None, node_id: str, listen: str, peers: str) 
         text = text_argument(token, "--join")
         join(text, Newcomer(home.parent, node_id, listen, peers))
     except JoinError as error:
-        raise CommandError(f"the node did not join: {error}") from None
+        raise CommandError(f"the node could not join: {error}") from None
 
 
 def dev(
     nodes: Annotated[
-        int | None, whole("--nodes", low=1, high=9, help="How many nodes.", show_default="3")
+        int | None, whole("--nodes", low=1, high=9, help="Number of nodes.", show_default="3")
     ] = None,
     base_port: Annotated[
         int | None,
@@ -162,21 +175,26 @@ def dev(
     ] = None,
     data_dir: Annotated[
         Path | None,
-        typer.Option(metavar="DIR", help="Keeps the data.", show_default="a temporary directory"),
+        typer.Option(
+            metavar="DIR",
+            help="Directory in which to keep the data.",
+            show_default="a temporary directory",
+        ),
     ] = None,
     log_level: Annotated[
-        str, typer.Option(metavar="LEVEL", help="debug, info, warning or error.")
+        str, typer.Option(metavar="LEVEL", help="Log level: debug, info, warning or error.")
     ] = "info",
     secure: Annotated[
         bool,
         typer.Option(
-            "--secure", help="With TLS, credentials and rules (docs/operations/security.md)."
+            "--secure",
+            help="Enable TLS, authentication and access control (docs/operations/security.md).",
         ),
     ] = False,
 ) -> None:
-    """Run a whole cluster in this terminal until Ctrl-C, for trying things out.
+    """Run a development cluster in this terminal until Ctrl-C.
 
-    A node that dies is started again. Without --data-dir nothing is kept."""
+    Nodes that crash are restarted. Without --data-dir, the data is deleted on exit."""
     require_posix("coord dev")
     from coord.node.config import ConfigError
     from coord.node.dev import DevError, run

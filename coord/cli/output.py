@@ -147,7 +147,7 @@ def pairs(arguments: Iterable[str], what: str) -> dict[str, str]:
         if not key or not equals:
             raise CommandError(f"{what} must be KEY=VALUE, not {argument!r}", USAGE)
         if key in found:
-            raise CommandError(f"{what} names {key!r} twice", USAGE)
+            raise CommandError(f"{what} specifies {key!r} twice", USAGE)
         found[key] = value
     return found
 

@@ -19,10 +19,10 @@ def ask_password(prompt: str = "Password: ", *, twice: bool = False) -> str:
         password = _first_line()
     else:
         password = getpass.getpass(prompt)
-        if twice and password != getpass.getpass("The same once more: "):
-            raise CommandError("the two passwords differ; nothing was changed")
+        if twice and password != getpass.getpass("Repeat the password: "):
+            raise CommandError("the passwords do not match; nothing was changed")
     if not password:
-        raise CommandError("there is no password: type it, or pass it on standard input", USAGE)
+        raise CommandError("no password given: type it, or pass it on standard input", USAGE)
     return password
 
 

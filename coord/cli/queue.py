@@ -26,7 +26,7 @@ from coord.client.transport.errors import NotFoundError
 from coord.terminal.options import whole
 from coord.terminal.text import counted, duration
 
-app = group("queue", "Queues of tasks.")
+app = group("queue", "Task queues.")
 
 Queue = Annotated[str, typer.Argument(metavar="QUEUE")]
 
@@ -109,7 +109,7 @@ async def list_queues(
             )
             for q in queues
         ],
-        "no queues; a queue begins with its first task",
+        "no queues; a queue is created when its first task is submitted",
     )
 
 
@@ -130,7 +130,7 @@ async def get(
 
 @remote(app, "stats")
 async def stats(cli: Remote, queue: Queue) -> None:
-    """Show how far the workers of a queue keep up with it, and how many it could use."""
+    """Show whether a queue's workers are keeping up, and how many workers it could use."""
     async with cli.client() as client:
         found = await client.queues.stats(queue)
     if cli.out.is_json:
@@ -143,8 +143,8 @@ async def stats(cli: Remote, queue: Queue) -> None:
             "running": found.running,
             "oldest ready": duration(found.backlog_age_ms) if found.ready else "",
             "started": f"{found.started} in {duration(found.window_ms)}",
-            "half within": duration(found.start_p50_ms) if found.started else "",
-            "99 % within": duration(found.start_p99_ms) if found.started else "",
+            "median wait": duration(found.start_p50_ms) if found.started else "",
+            "p99 wait": duration(found.start_p99_ms) if found.started else "",
             "workers": f"{found.workers} with {counted(found.slots, 'slot')}",
             "could use": f"{found.wanted_workers} with {counted(found.wanted_slots, 'slot')}",
         }
@@ -160,7 +160,7 @@ async def set_queue(
         whole(
             "--quota-tasks",
             high=LARGEST_QUOTA,
-            help="Tasks it may keep, finished ones too; 0 means any number.",
+            help="Maximum number of tasks, including finished ones; 0 means unlimited.",
             show_default=False,
         ),
     ] = None,
@@ -169,20 +169,23 @@ async def set_queue(
         whole(
             "--quota-bytes",
             high=LARGEST_QUOTA,
-            help="Memory they may take; 0 means any.",
+            help="Maximum memory for the tasks; 0 means unlimited.",
             show_default=False,
         ),
     ] = None,
     retention_policy: Annotated[
         Policy | None,
-        typer.Option(help="When a quota is used up: refuse new tasks, or drop the oldest results."),
+        typer.Option(
+            help="What to do when a quota is reached: reject new tasks, or evict the oldest "
+            "results."
+        ),
     ] = None,
     retries_per_minute: Annotated[
         int | None,
         whole(
             "--retries-per-minute",
             high=MOST_RETRIES,
-            help="Failed attempts repeated in a minute, others wait; 0 means any number.",
+            help="Maximum retries per minute; further retries wait. 0 means unlimited.",
             show_default=False,
         ),
     ] = None,
@@ -191,18 +194,20 @@ async def set_queue(
         typer.Option(
             "--weight",
             metavar="TENANT=N",
-            help="The share of a tenant, by its fairness key; 1 if it has none. May be repeated.",
+            help="Weight of a tenant, by fairness key; tenants without one have weight 1. "
+            "Repeatable.",
         ),
     ] = None,
     order: Annotated[
         Order | None,
-        typer.Option("--policy", help="The order of ready tasks with equal priorities."),
+        typer.Option("--policy", help="Order of ready tasks that have equal priority."),
     ] = None,
     ageing: Annotated[
         str | None,
         typer.Option(
             metavar="DURATION",
-            help="Waiting that is worth one level of priority, such as 30s; 0: none is.",
+            help="Raise a task's priority by one for each such period of waiting, such as 30s; 0 "
+            "disables ageing.",
         ),
     ] = None,
     speed: Annotated[
@@ -210,31 +215,35 @@ async def set_queue(
         typer.Option(
             "--speed",
             metavar="N",
-            help="A speed of workers, for the policy cost. May be repeated, up to 8 times.",
+            help="Worker speed for the cost policy. Repeatable, up to 8 times.",
         ),
     ] = None,
-    charge: Annotated[Charge | None, typer.Option(help="What tenants get equal shares of.")] = None,
+    charge: Annotated[
+        Charge | None, typer.Option(help="What is shared fairly among tenants.")
+    ] = None,
     placement: Annotated[
         Placement | None,
-        typer.Option(help="Which of several workers that wait gets the next task."),
+        typer.Option(help="How to choose among waiting workers for the next task."),
     ] = None,
     placement_seed: Annotated[
         int | None,
         whole(
             "--placement-seed",
             high=LARGEST_SEED,
-            help="For the placement random: the same seed chooses alike.",
+            help="Seed for random placement; the same seed gives the same choices.",
             show_default=False,
         ),
     ] = None,
 ) -> None:
-    """Set the quotas of a queue, its policy when they are used up, its budget of retries, the order
-    of its ready tasks, the shares of tenants, and the choice between workers. A queue that does not
-    exist is made."""
+    """Configure a queue: quotas, retention, retry budget, task order, fairness and placement.
+
+    The queue is created if it does not exist."""
     settings = order_settings(order, ageing, speed, charge, placement, placement_seed)
     given = (quota_tasks, quota_bytes, retention_policy, retries_per_minute, weight or None)
     if given == (None,) * len(given) and not settings:
-        raise CommandError("say what to set: a quota, a policy, the retries or a weight", USAGE)
+        raise CommandError(
+            "specify what to set: a quota, a policy, the retry budget or a weight", USAGE
+        )
     weights = amounts(weight, "--weight") if weight else None
     policy = None if retention_policy is None else POLICIES[retention_policy]
     async with cli.client() as client:
@@ -260,7 +269,7 @@ async def delete(
     queue: Queue,
     force: Annotated[bool, typer.Option("--force", help="Cancel its unfinished tasks.")] = False,
 ) -> None:
-    """Delete a queue and all that it keeps: results, dead tasks, idempotency keys.
+    """Delete a queue with its results, dead tasks and idempotency keys.
 
     A queue with unfinished tasks is deleted only with --force, which cancels them."""
     async with cli.client() as client:
@@ -276,22 +285,22 @@ async def pause(
     cli: Remote,
     queue: Queue,
     create: Annotated[
-        bool, typer.Option("--create", help="Also pause a queue that had no task so far.")
+        bool, typer.Option("--create", help="Create the queue if it does not exist yet.")
     ] = False,
 ) -> None:
-    """Let a queue accept tasks but hand out none."""
+    """Pause a queue. It still accepts tasks, but assigns none to workers."""
     async with cli.client() as client:
         if not create:
-            await must_exist(client, queue, "--create pauses it before its first task")
+            await must_exist(client, queue, "use --create to pause it before its first task")
         await client.queues.pause(queue)
     report(cli, queue, paused=True)
 
 
 @remote(app, "resume")
 async def resume(cli: Remote, queue: Queue) -> None:
-    """Let a paused queue hand out tasks again."""
+    """Resume a paused queue."""
     async with cli.client() as client:
-        await must_exist(client, queue, "'coord queue list' shows those there are")
+        await must_exist(client, queue, "run 'coord queue list' to see the queues")
         await client.queues.resume(queue)
     report(cli, queue, paused=False)
 
@@ -301,7 +310,7 @@ async def must_exist(client: Client, queue: str, advice: str) -> None:
     try:
         await client.queues.get(queue)
     except NotFoundError:
-        raise CommandError(f"no queue {queue!r}; {advice} (QUEUE_NOT_FOUND)") from None
+        raise CommandError(f"queue {queue!r} not found; {advice} (QUEUE_NOT_FOUND)") from None
 
 
 def report(cli: Remote, queue: str, *, paused: bool) -> None:
@@ -333,7 +342,7 @@ def queue_state(queue: QueueInfo) -> str:
     if queue.full_by:
         return f"full ({queue.full_by})"
     if queue.paused_by_task_id:
-        return f"paused ({queue.paused_by_task_id} used up its attempts)"
+        return f"paused ({queue.paused_by_task_id} ran out of attempts)"
     return "paused" if queue.paused else "running"
 
 
@@ -350,11 +359,11 @@ def queue_facts(queue: QueueInfo) -> dict[str, object]:
         "dead": queue.dead,
         "oldest ready": duration(queue.oldest_ready_ms) if queue.ready else "",
         "kept": f"{queue.kept} tasks, {queue.size_bytes} bytes",
-        "quota of tasks": queue.quota_tasks or "none",
-        "quota of bytes": queue.quota_bytes or "none",
+        "task quota": queue.quota_tasks or "none",
+        "byte quota": queue.quota_bytes or "none",
         "retention policy": policy_name(queue.policy),
-        "retries a minute": queue.retries_per_minute or "any number",
-        "forgotten early": queue.forgotten_early_total,
+        "retries per minute": queue.retries_per_minute or "unlimited",
+        "evicted early": queue.forgotten_early_total,
         "tombstones": queue.tombstones,
         "submitted": queue.submitted_total,
         "completed": queue.completed_total,

@@ -79,14 +79,14 @@ def order_facts(queue: QueueInfo) -> dict[str, object]:
     """Return the order of a queue for people."""
     order = queue.order.name.lower()
     if queue.speeds and queue.order is OrderPolicy.COST:
-        order += f", for the speeds {', '.join(map(str, queue.speeds))}"
+        order += f", with speeds {', '.join(map(str, queue.speeds))}"
     if queue.reordering:
         order += " (ready tasks are being sorted)"
-    ageing = f"{duration(queue.ageing_ms)} for each priority" if queue.ageing_ms else "none"
+    ageing = f"{duration(queue.ageing_ms)} per priority level" if queue.ageing_ms else "none"
     charge = queue.fairness_charge.name.lower()
     placement = Placement[queue.placement.name].value
     if queue.placement is PlacementPolicy.RANDOM:
-        placement += f", by the seed {queue.placement_seed}"
+        placement += f", with seed {queue.placement_seed}"
     return {
         "policy": order,
         "ageing": ageing,

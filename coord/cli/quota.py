@@ -14,20 +14,22 @@ from coord.cli.remote import Remote, group, remote
 from coord.client import Quota
 from coord.terminal.options import whole
 
-app = group("quota", "How large the state of the cluster is, and may become.")
+app = group("quota", "Size and quotas of the cluster's state.")
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}
 
 
 def _bytes(text: str) -> int:
     found = re.fullmatch(r"(\d{1,18})\s*([kmgt]?)(?:i?b)?", text.strip().lower())
     if found is None:
-        raise CommandError(f"{text!r} is not a size: 4GiB, 512MiB, or a number of bytes", USAGE)
+        raise CommandError(
+            f"{text!r} is not a valid size: use 4GiB, 512MiB or a number of bytes", USAGE
+        )
     return int(found[1]) * _UNITS[found[2]]
 
 
 @remote(app, "show")
 async def show(cli: Remote) -> None:
-    """Show how much memory the state takes, its limit, and whether the alarm is on."""
+    """Show the memory used by the state, its quota, and whether the alarm is raised."""
     async with cli.client() as client:
         _show(cli, await client.cluster.quota())
 
@@ -37,10 +39,14 @@ async def set_quota(
     cli: Remote,
     size: Annotated[
         str,
-        typer.Argument(metavar="SIZE", help="4GiB, 512MiB, bytes; 0 = what the machines have."),
+        typer.Argument(
+            metavar="SIZE",
+            help="Size such as 4GiB, 512MiB or a number of bytes; 0 derives it from the machines' "
+            "memory.",
+        ),
     ],
 ) -> None:
-    """Set how large the state may become. At the limit, the cluster refuses new tasks and keys."""
+    """Set the maximum size of the state. At the limit, the cluster rejects new tasks and keys."""
     limit_bytes = _bytes(size)
     async with cli.client() as client:
         _show(cli, await client.cluster.set_quota(limit_bytes))
@@ -49,16 +55,25 @@ async def set_quota(
 @remote(app, "namespace")
 async def namespace_quota(
     cli: Remote,
-    name: Annotated[str, typer.Argument(metavar="NAME", help='"" = the default namespace.')],
+    name: Annotated[
+        str, typer.Argument(metavar="NAME", help='Namespace; "" is the default namespace.')
+    ],
     tasks: Annotated[
-        int | None, whole("--tasks", high=1 << 53, help="Most tasks, in whatever state; 0 = any.")
+        int | None,
+        whole(
+            "--tasks", high=1 << 53, help="Maximum number of tasks in any state; 0 means unlimited."
+        ),
     ] = None,
     size: Annotated[
-        str | None, typer.Option("--size", help="Most memory of them, such as 512MiB; 0 = any.")
+        str | None,
+        typer.Option(
+            "--size", help="Maximum memory for the tasks, such as 512MiB; 0 means unlimited."
+        ),
     ] = None,
 ) -> None:
-    """Show what the tasks of a namespace take together, and may take. With an option, set that
-    first. At a limit, the cluster refuses new tasks of the namespace."""
+    """Show or set the task quotas of a namespace.
+
+    At a limit, the cluster rejects new tasks in the namespace."""
     limit_bytes = None if size is None else _bytes(size)
     async with cli.client() as client:
         quota = await client.cluster.namespace_quota(name)
@@ -73,7 +88,7 @@ async def namespace_quota(
         return
     cli.out.facts(
         {
-            "tasks": f"{quota.tasks} of {quota.limit_tasks or 'any number'}",
+            "tasks": f"{quota.tasks} of {quota.limit_tasks or 'unlimited'}",
             "size": byte_count(quota.bytes)
             + (f" of {byte_count(quota.limit_bytes)}" if quota.limit_bytes else ""),
         }
@@ -96,6 +111,6 @@ def _show(cli: Remote, quota: Quota) -> None:
             "state": byte_count(quota.bytes),
             "limit": byte_count(quota.limit_bytes)
             + (" (a share of the leader's memory)" if quota.automatic else ""),
-            "alarm": "on: new tasks and keys are refused" if quota.alarm else "off",
+            "alarm": "on: new tasks and keys are rejected" if quota.alarm else "off",
         }
     )

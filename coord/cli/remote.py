@@ -31,7 +31,7 @@ EndpointsOption = Annotated[
     typer.Option(
         "--endpoints",
         metavar="HOST:PORT,...",
-        help="Nodes to ask, else those in COORD_ENDPOINTS.",
+        help="Cluster nodes. Default: COORD_ENDPOINTS.",
         show_default=DEFAULT_ENDPOINTS,
     ),
 ]
@@ -40,7 +40,8 @@ TokenOption = Annotated[
     typer.Option(
         "--token",
         metavar="TOKEN|@FILE|-",
-        help="Who you are, else COORD_TOKEN. Others can see command lines.",
+        help="Access token. Default: COORD_TOKEN. Other users of this machine can see command "
+        "lines.",
     ),
 ]
 CredentialsOption = Annotated[
@@ -48,7 +49,7 @@ CredentialsOption = Annotated[
     typer.Option(
         "--credentials",
         metavar="FILE",
-        help="File that says who you are, else COORD_CREDENTIALS.",
+        help="Credentials file. Default: COORD_CREDENTIALS.",
     ),
 ]
 NamespaceOption = Annotated[
@@ -56,7 +57,7 @@ NamespaceOption = Annotated[
     typer.Option(
         "--namespace",
         metavar="NAME",
-        help="Namespace of all names, else COORD_NAMESPACE.",
+        help="Namespace to work in. Default: COORD_NAMESPACE.",
     ),
 ]
 OutputOption = Annotated[
@@ -65,7 +66,7 @@ OutputOption = Annotated[
         "-o",
         "--output",
         metavar="table|json",
-        help="How to print the result.",
+        help="Output format.",
         show_default="table",
     ),
 ]
@@ -75,7 +76,7 @@ TimeoutOption = Annotated[
         "--timeout-ms",
         low=1,
         high=LONGEST_TIMEOUT_MS,
-        help="Give up on a call after this long.",
+        help="Timeout for each call.",
         show_default="10000",
     ),
 ]
@@ -86,7 +87,7 @@ Revision = Annotated[
     whole(
         "--revision",
         high=(1 << 63) - 1,
-        help="Refuse unless this is still its mod_revision, which `get -o json` shows.",
+        help="Fail unless the mod_revision, as shown by `get -o json`, still has this value.",
         show_default=False,
     ),
 ]
@@ -226,7 +227,12 @@ async def _run(body: Callable[..., Awaitable[None]], common: Common, values: Any
             f"{await _votes_there(cli) or error} (NO_LEADER)", UNREACHABLE
         ) from error
     except UnavailableError as error:
-        raise CommandError(f"no node serves at {cli.endpoints}: {error}", UNREACHABLE) from error
+        raise CommandError(no_node_text(cli, error), UNREACHABLE) from error
+
+
+def no_node_text(cli: Remote, error: UnavailableError) -> str:
+    """Return the error message for endpoints at which no node is available."""
+    return f"no node is available at {cli.endpoints}: {error}"
 
 
 async def _votes_there(cli: Remote) -> str:
@@ -241,9 +247,8 @@ async def _votes_there(cli: Remote) -> str:
     if len(there) >= needed:
         return ""
     return (
-        f"no majority, so no leader: of {counted(len(members), 'member')} only "
-        f"{', '.join(there) or 'none'} {'answers' if len(there) == 1 else 'answer'}, "
-        f"{needed} are needed"
+        f"no leader: a majority needs {needed} of {counted(len(members), 'member')}; "
+        f"reachable: {', '.join(there) or 'none'}"
     )
 
 

@@ -18,7 +18,7 @@ Name = Annotated[str, typer.Argument(metavar="ROLE")]
 
 @remote(app, "list")
 async def list_roles(cli: Remote) -> None:
-    """List all roles, with those that every cluster has."""
+    """List all roles, including the built-in ones."""
     async with cli.client(use_session=False) as client:
         roles = await client.auth.list_roles()
     if cli.out.is_json:
@@ -34,7 +34,7 @@ async def get(cli: Remote, name: Name) -> None:
     async with cli.client(use_session=False) as client:
         found = [role for role in await client.auth.list_roles() if role.name == name]
     if not found:
-        raise NotFoundError(f"there is no role {name!r}", "ROLE_NOT_FOUND", {"role": name})
+        raise NotFoundError(f"role {name!r} not found", "ROLE_NOT_FOUND", {"role": name})
     if cli.out.is_json:
         cli.out.json(_whole_json(found[0]))
         return
@@ -51,8 +51,8 @@ async def set_role(
         typer.Option(
             "--allow",
             metavar="'VERB THING[:NAMES]'",
-            help="'submit queue:mail-*', 'read,write key:/a..key:/c', 'read queue,lock'; "
-            "repeatable.",
+            help="Rule such as 'submit queue:mail-*', 'read,write key:/a..key:/c' or 'read "
+            "queue,lock'; repeatable.",
         ),
     ],
     revision: Revision = None,
@@ -74,13 +74,13 @@ async def set_role(
 
 @remote(app, "delete")
 async def delete(cli: Remote, name: Name) -> None:
-    """Delete a role that nobody has any more."""
+    """Delete a role that is not assigned to any user."""
     async with cli.client() as client:
         await client.auth.delete_role(name)
     if cli.out.is_json:
         cli.out.json({"role": name, "deleted": True})
     else:
-        cli.out.line(f"role {name} is deleted")
+        cli.out.line(f"role {name} was deleted")
 
 
 def _rules(role: Role) -> str:

@@ -32,16 +32,19 @@ COLUMNS = (
 async def list_sessions(
     cli: Remote,
     kind: Annotated[
-        str, typer.Option(metavar="client|worker", help="Only sessions of this kind.")
+        str, typer.Option(metavar="client|worker", help="Filter by session kind.")
     ] = "",
-    limit: Annotated[int, whole("--limit", low=1, high=10_000, help="At most so many.")] = 1_000,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 1_000,
     after: Annotated[
-        int, whole("--after", high=MAX_ID, metavar="SESSION", help="Only those behind this one.")
+        int,
+        whole("--after", high=MAX_ID, metavar="SESSION", help="Show only sessions after this id."),
     ] = 0,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List the open sessions in order of their ids."""
+    """List open sessions, ordered by id."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         sessions = await client.sessions.list(kind=kind, limit=limit, after=after, stale=allowed)
@@ -62,7 +65,7 @@ async def list_sessions(
                 )
                 for one in sessions
             ],
-            "no sessions are open",
+            "no open sessions",
         )
     show_age(allowed)
 
@@ -72,23 +75,22 @@ async def close(
     cli: Remote,
     session_id: Annotated[str, typer.Argument(metavar="SESSION", help="Session id.")],
 ) -> None:
-    """End a session now: its locks are released, and its tasks go back to their queues.
+    """Close a session: release its locks and return its tasks to their queues.
 
-    This is for sessions of clients that are stuck or gone. A client that is alive opens another
-    session."""
+    Use this for clients that are stuck or gone. A live client opens a new session."""
     number = as_session_id(session_id)
     async with cli.client() as client:
         await client.sessions.close(number)
     if cli.out.is_json:
         cli.out.json({"session_id": number, "closed": True})
     else:
-        cli.out.line(f"session {number} is closed")
+        cli.out.line(f"session {number} was closed")
 
 
 def as_session_id(text: str) -> int:
     """Return the number. Raise a usage error when it is none."""
     if not (text.isascii() and text.isdecimal() and 0 < int(text) <= MAX_ID):
-        raise typer.BadParameter(f"a session id is a whole number above 0, not {text!r}")
+        raise typer.BadParameter(f"the session id must be a positive integer, not {text!r}")
     return int(text)
 
 

@@ -14,7 +14,8 @@ HoweverOld = Annotated[
     bool,
     typer.Option(
         "--stale",
-        help="Read what the first endpoint that answers has, however old; also without a leader.",
+        help="Allow a stale read of any age from the first endpoint that responds, even without a "
+        "leader.",
     ),
 ]
 AtMost = Annotated[
@@ -22,7 +23,7 @@ AtMost = Annotated[
     whole(
         "--max-stale-ms",
         high=86_400_000,
-        help="As --stale, but no older than this.",
+        help="Like --stale, but with this maximum age.",
         show_default=False,
     ),
 ]

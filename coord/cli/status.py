@@ -7,11 +7,12 @@ from dataclasses import replace
 
 import typer
 
+from coord.cli.exits import UNREACHABLE, CommandError
 from coord.cli.output import Column, byte_count
-from coord.cli.remote import LOOK_MS, Remote, remote
+from coord.cli.remote import LOOK_MS, Remote, no_node_text, remote
 from coord.client import Client
 from coord.client.cluster_types import ClusterStatus, MemberStatus
-from coord.client.transport.errors import CoordError
+from coord.client.transport.errors import CoordError, UnavailableError
 
 # A node is there, or it cannot be said yet whether one is.
 SLOW = {"DEADLINE_EXCEEDED", "DEADLINE_TOO_SHORT"}
@@ -22,10 +23,7 @@ def register(app: typer.Typer) -> None:
     remote(app, "status")(show_status)
 
 
-async def show_status(cli: Remote) -> None:
-    """Show the members of the cluster, its leader, and how far each member has got.
-
-    Any node that is up can answer, even without a leader."""
+async def _fetch_status(cli: Remote) -> ClusterStatus:
     async with cli.client(usual_timeout_ms=LOOK_MS) as client:
         try:
             status = await client.cluster.status()
@@ -33,7 +31,21 @@ async def show_status(cli: Remote) -> None:
             if error.reason not in SLOW or cli.timeout_is_given:
                 raise
             status = await client.cluster.status(timeout_ms=PATIENCE_MS)
-        status = await _with_true_versions(client, status)
+        return await _with_true_versions(client, status)
+
+
+async def show_status(cli: Remote) -> None:
+    """Show the cluster's members, its leader and each member's replication progress.
+
+    Any running node can answer, even without a leader."""
+    try:
+        status = await _fetch_status(cli)
+    except UnavailableError as error:
+        raise CommandError(
+            f"{no_node_text(cli, error)}; check --endpoints, "
+            "or start a development cluster with `coord dev`",
+            UNREACHABLE,
+        ) from error
     if cli.out.is_json:
         cli.out.json(
             {
@@ -73,8 +85,9 @@ async def show_status(cli: Remote) -> None:
     )
     if status.quota_alarm:
         cli.out.line(
-            f"ALARM: the state takes {byte_count(status.state_bytes)} of "
-            f"{byte_count(status.quota_bytes)}; new tasks and keys are refused (`coord quota show`)"
+            f"ALARM: the state uses {byte_count(status.state_bytes)} of "
+            f"{byte_count(status.quota_bytes)}; new tasks and keys are rejected (see `coord quota "
+            "show`)"
         )
     cli.out.table(
         (

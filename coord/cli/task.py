@@ -30,10 +30,10 @@ from coord.client import TaskState
 from coord.terminal.options import whole
 from coord.terminal.text import counted
 
-app = group("task", "Tasks: submit, look at, follow, wait for, cancel, retry.")
+app = group("task", "Tasks: submit, inspect, follow, wait for, cancel and retry.")
 
 TaskId = Annotated[str, typer.Argument(metavar="TASK", help="Task id, such as t17.")]
-Queue = Annotated[str, typer.Option("--queue", "-q", metavar="QUEUE", help="Only of this queue.")]
+Queue = Annotated[str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")]
 
 
 remote(app, "submit")(submit)
@@ -50,14 +50,14 @@ async def wait_command(
             "--wait-ms",
             low=1,
             high=LONGEST_WAIT_MS,
-            help="Wait no longer than this.",
-            show_default="no bound",
+            help="Maximum time to wait.",
+            show_default="no limit",
         ),
     ] = None,
 ) -> None:
-    """Wait until all of these tasks have ended.
+    """Wait until all of the given tasks have finished.
 
-    Exit 0 when all have completed; 1 when one is dead or cancelled, or has not ended in time."""
+    Exit with 0 if all completed, or with 1 if any is dead, cancelled or not finished in time."""
     async with cli.client() as client:
         tasks = await wait_for(cli, client, list(dict.fromkeys(task_ids)), wait_ms)
     report_ends(cli, tasks, wait_ms)
@@ -87,12 +87,12 @@ async def list_tasks(
     queue: Queue = "",
     state: Annotated[
         list[str] | None,
-        typer.Option(
-            metavar="STATE", help=f"Only in this state; may be repeated: {', '.join(STATES)}."
-        ),
+        typer.Option(metavar="STATE", help=f"Filter by state; repeatable: {', '.join(STATES)}."),
     ] = None,
-    limit: Annotated[int, whole("--limit", low=1, high=10_000, help="At most so many.")] = 100,
-    after: Annotated[str, typer.Option(metavar="TASK", help="Only those behind this one.")] = "",
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 100,
+    after: Annotated[str, typer.Option(metavar="TASK", help="Show only tasks after this id.")] = "",
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
@@ -109,10 +109,10 @@ async def list_tasks(
     if cli.out.is_json:
         cli.out.json({"tasks": [task_json(task) for task in tasks], **age_json(allowed)})
     else:
-        nothing = "no such tasks" if queue or states or after else "no tasks"
+        nothing = "no matching tasks" if queue or states or after else "no tasks"
         cli.out.table(ROW, [task_row(task) for task in tasks], nothing)
     if len(tasks) == limit:
-        note(f"only {limit:,} are listed; --after {tasks[-1].task_id} lists those behind them")
+        note(f"showing the first {limit:,}; use --after {tasks[-1].task_id} to see more")
     show_age(allowed)
 
 
@@ -120,9 +120,11 @@ async def list_tasks(
 async def cancel(
     cli: Remote,
     task_id: TaskId,
-    reason: Annotated[str, typer.Option(metavar="TEXT", help="Kept with the task.")] = "",
+    reason: Annotated[
+        str, typer.Option(metavar="TEXT", help="Reason to record with the task.")
+    ] = "",
 ) -> None:
-    """Cancel a task that has not ended."""
+    """Cancel an unfinished task."""
     async with cli.client() as client:
         state = await client.tasks.cancel(task_id, reason=reason)
     report_state(cli, task_id, str(state))
@@ -132,23 +134,28 @@ async def cancel(
 async def signal(
     cli: Remote,
     task_id: TaskId,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="What the handler waits for.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Signal name.")],
     value: Annotated[
         str,
         typer.Option(
             metavar="TEXT|@FILE|-",
-            help="The value: JSON, or else a text; @FILE reads a file, - standard input.",
+            help="Signal value, as JSON or plain text. @FILE reads a file, and - reads standard "
+            "input.",
             show_default="null",
         ),
     ] = "",
     signal_id: Annotated[
         str,
-        typer.Option("--id", metavar="ID", help="Sent again under this id, it does not count."),
+        typer.Option(
+            "--id",
+            metavar="ID",
+            help="Deduplication id. A second signal with the same id is ignored.",
+        ),
     ] = "",
 ) -> None:
-    """Send a task a signal, which its handler waits for with `ctx.wait`.
+    """Send a signal to a task whose handler receives it with `ctx.wait`.
 
-    If the handler does not wait yet, the signal stays until it does."""
+    If the handler is not waiting yet, the signal is buffered."""
     async with cli.client() as client:
         woken = await client.tasks.signal(
             task_id, name, json_argument(value, "--value") or b"null", signal_id=signal_id
@@ -161,7 +168,7 @@ async def signal(
 
 @remote(app, "retry")
 async def retry(cli: Remote, task_id: TaskId) -> None:
-    """Put a dead or cancelled task back in its queue with fresh attempts."""
+    """Requeue a dead or cancelled task with fresh attempts."""
     async with cli.client() as client:
         state = await client.tasks.retry(task_id)
     report_state(cli, task_id, state_name(state))
@@ -176,7 +183,7 @@ async def fork(
         whole(
             "--after",
             high=AMOUNT,
-            help="Keep the journal up to this entry, as 'coord task journal' numbers them.",
+            help="Keep the journal up to this entry, as numbered by 'coord task journal'.",
         ),
     ],
     payload: Annotated[
@@ -205,21 +212,22 @@ async def fork(
 async def redrive(
     cli: Remote,
     queue: Annotated[str, typer.Argument(metavar="QUEUE")],
-    limit: Annotated[int, whole("--limit", low=1, high=10_000, help="At most so many.")] = 1_000,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 1_000,
 ) -> None:
-    """Put the dead tasks of a queue back, with fresh attempts. This never resumes a workflow."""
+    """Requeue the dead tasks of a queue with fresh attempts. This never resumes a workflow."""
     async with cli.client() as client:
         count = await client.tasks.redrive(queue, limit=limit)
     if cli.out.is_json:
         cli.out.json({"queue": queue, "redriven": count})
     else:
-        cli.out.line(f"{counted(count, 'task')} put back in {queue}")
+        cli.out.line(f"{counted(count, 'task')} requeued in {queue}")
 
 
 @remote(app, "explain")
 async def explain(cli: Remote, task_id: TaskId) -> None:
-    """Explain why a task is not running. For a dead task, say why it is dead and what can be
-    done."""
+    """Explain why a task is not running, or why it is dead and what you can do about it."""
     async with cli.client() as client:
         found = await client.tasks.explain(task_id)
         dead = found.state in {TaskState.DEAD, TaskState.CANCELLED}

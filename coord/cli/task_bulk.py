@@ -142,13 +142,13 @@ class BulkSubmit:
 
     def _ended(self, why: str, code: int = 1, *, in_doubt: bool = False) -> CommandError:
         """Return the error, with what was submitted before it and how to go on."""
-        before = f"{counted(self.submitted, 'task')} submitted before"
-        go_on = f"go on with --from-line {self._next_line}"
+        before = f"{counted(self.submitted, 'task')} submitted so far"
+        go_on = f"continue with --from-line {self._next_line}"
         if in_doubt and self._all_have_keys:
-            go_on += ", which submits nothing twice"
+            go_on += ", which creates no duplicates"
         elif in_doubt:
             doubtful, behind = _numbers(self._under_way), self._under_way[-1].number + 1
-            go_on = f"{doubtful} may be submitted too: look, then {go_on} or {behind}"
+            go_on = f"{doubtful} may also have been submitted: check, then {go_on} or {behind}"
         return CommandError(f"{why}; {before}; {go_on}", code)
 
 

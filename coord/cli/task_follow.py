@@ -22,16 +22,16 @@ async def follow(
         str,
         typer.Option(
             metavar="TOKEN:NUMBER",
-            help="Only what comes behind this chunk, as -o json names it.",
-            show_default="all that is kept",
+            help="Start after this chunk, as identified by -o json.",
+            show_default="all retained output",
         ),
     ] = "",
 ) -> None:
-    """Print what the handler of a task emits, until the task ends.
+    """Stream the output that a task's handler emits, until the task finishes.
 
-    What was emitted before is printed too, as far as the cluster keeps it. Remarks about missing
-    chunks, new attempts and the end are on standard error. With -o json, each event is one line.
-    Exit 1 if the task does not complete."""
+    Earlier output is printed first, if the cluster still has it. Notices about missing chunks, new
+    attempts and the outcome go to standard error. With -o json, each event is one line. Exit with 1
+    if the task does not complete."""
     position = _position(after) if after else None
     show = _show_json if cli.out.is_json else _Screen().show
     async with cli.client() as client:
@@ -68,7 +68,7 @@ class _Screen:
             return
         self._end_line()
         if isinstance(event, OutputReset):
-            note("-- another attempt begins; what came before is void --")
+            note("-- a new attempt has started; disregard the output above --")
         elif isinstance(event, OutputGap):
             missing = "some chunks may be" if event.missing is None else _are(event.missing)
             note(f"-- {missing} missing --")

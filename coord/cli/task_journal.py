@@ -45,10 +45,9 @@ async def journal(
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List what the handlers of a task have done: its steps, effects and waits, and the signals
-    that have come, in order.
+    """List a task's recorded steps, effects, waits and signals, in order.
 
-    An effect that is only begun has an unknown outcome, unless its handler is still at it."""
+    An effect that has only begun has an unknown outcome, unless its handler is still running it."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         entries = await client.journal.read(task_id, stale=allowed)
@@ -56,7 +55,7 @@ async def journal(
         shown = [_entry_json(entry) for entry in entries]
         cli.out.json({"task_id": task_id, "entries": shown, **age_json(allowed)})
     else:
-        cli.out.table(_ROW, [_entry_row(entry) for entry in entries], "nothing is recorded")
+        cli.out.table(_ROW, [_entry_row(entry) for entry in entries], "the journal is empty")
     show_age(allowed)
 
 

@@ -41,7 +41,7 @@ def task_of(line: str, number: int, defaults: Defaults) -> TaskSpec:
     given = _object(line)
     queue = _text("queue", given.pop("queue", defaults.queue))
     if not queue:
-        raise BadLineError('it has no "queue", and there is no --queue')
+        raise BadLineError('"queue" is missing, and --queue was not given')
     payload = _payload(given, defaults.payload)
     options: dict[str, Any] = {**defaults.options}
     for name, value in given.items():
@@ -57,15 +57,15 @@ def _object(line: str) -> dict[str, Any]:
     try:
         found = json.loads(line)
     except RecursionError:
-        raise BadLineError("it is not JSON: it is nested too deeply") from None
+        raise BadLineError("invalid JSON: nested too deeply") from None
     except ValueError as error:
-        raise BadLineError(f"it is not JSON: {error}") from None
+        raise BadLineError(f"invalid JSON: {error}") from None
     if not isinstance(found, dict):
-        raise BadLineError("it is not a JSON object")
+        raise BadLineError("expected a JSON object")
     given = {name.replace("-", "_"): value for name, value in found.items()}
     unknown = next((name for name in given if name not in _NAMES), None)
     if unknown is not None:
-        raise BadLineError(f"it has an unknown name, {unknown!r}; known are {', '.join(_NAMES)}")
+        raise BadLineError(f"unknown field {unknown!r}; valid fields: {', '.join(_NAMES)}")
     return given
 
 
@@ -73,7 +73,7 @@ def _payload(given: dict[str, Any], default: bytes) -> bytes:
     """Take the payload out of the object. Text is used as it is, and any other value as JSON."""
     present = [name for name in _PAYLOADS if name in given]
     if len(present) > 1:
-        raise BadLineError("it has both payload and payload_base64")
+        raise BadLineError("payload and payload_base64 cannot be combined")
     if not present:
         return default
     value = given.pop(present[0])
@@ -83,9 +83,9 @@ def _payload(given: dict[str, Any], default: bytes) -> bytes:
         text = value if isinstance(value, str) else _as_json(value)
         return text.encode()
     except binascii.Error as error:
-        raise BadLineError(f"payload_base64 is not base64: {error}") from None
+        raise BadLineError(f"payload_base64 is not valid base64: {error}") from None
     except (ValueError, RecursionError) as error:
-        raise BadLineError(f"its payload cannot be encoded: {error}") from None
+        raise BadLineError(f"the payload cannot be encoded: {error}") from None
 
 
 def _as_json(value: object) -> str:
@@ -105,7 +105,7 @@ def _option(name: str, value: object) -> object:
     if name in WORDS:
         value = _text(name, value)
     elif type(value) is not int:
-        raise BadLineError(f"{name} must be a whole number, not {value!r}")
+        raise BadLineError(f"{name} must be an integer, not {value!r}")
     parse: Callable[[Any], int] = annotation.__metadata__[0].parser
     try:
         return parse(value)
@@ -133,13 +133,13 @@ def _amounts(name: str, value: object) -> Mapping[str, int]:
         raise BadLineError(f'{name} must be an object, such as {{"name": 1}}')
     for key, amount in value.items():
         if type(amount) is not int or not 1 <= amount <= AMOUNT:
-            raise BadLineError(f"{name}: {key!r} must be a whole number above 0, not {amount!r}")
+            raise BadLineError(f"{name}: {key!r} must be a positive integer, not {amount!r}")
     return value
 
 
 def _text(name: str, value: object) -> str:
     if not isinstance(value, str):
-        raise BadLineError(f"{name} must be text, not {value!r}")
+        raise BadLineError(f"{name} must be a string, not {value!r}")
     try:
         value.encode()
     except UnicodeEncodeError:

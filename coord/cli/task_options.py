@@ -47,57 +47,69 @@ WORDS: Final = {
 
 
 OPTIONS: Final[dict[str, Any]] = {
-    "type": Annotated[str, typer.Option("--type", metavar="TYPE", help="Which handler is meant.")],
-    "priority": Annotated[
-        int, whole("--priority", low=-(2**31), high=2**31 - 1, help="Larger is sooner.")
+    "type": Annotated[
+        str, typer.Option("--type", metavar="TYPE", help="Task type, which selects the handler.")
     ],
-    "delay_ms": _ms("--delay-ms", "Not claimable before."),
+    "priority": Annotated[
+        int,
+        whole(
+            "--priority", low=-(2**31), high=2**31 - 1, help="Priority; higher values run first."
+        ),
+    ],
+    "delay_ms": _ms("--delay-ms", "Delay before the task can be claimed."),
     "not_before_unix_ms": Annotated[
         int,
         whole(
             "--not-before-unix-ms",
             high=LATEST_UNIX_MS,
-            help="Not claimable before this time, in milliseconds since 1970.",
+            help="Earliest time at which the task can be claimed, as Unix time in milliseconds.",
         ),
     ],
-    "max_attempts": Annotated[int, whole("--max-attempts", high=MOST_ATTEMPTS, help="0 means 3.")],
+    "max_attempts": Annotated[
+        int,
+        whole("--max-attempts", high=MOST_ATTEMPTS, help="Maximum number of attempts. 0 means 3."),
+    ],
     "max_lost_leases": Annotated[
         int,
         whole(
             "--max-lost-leases",
             high=MOST_ATTEMPTS,
-            help="Workers that may be lost with it. 0 means 10, or the attempts if those are more.",
+            help="Maximum number of workers that may be lost while running the task. 0 means 10, "
+            "or the maximum attempts if that is higher.",
         ),
     ],
-    "backoff_initial_ms": _ms("--backoff-initial-ms", "Wait before attempt 2. 0 means 1000."),
-    "backoff_max_ms": _ms("--backoff-max-ms", "Longest wait between two attempts. 0 means 60000."),
+    "backoff_initial_ms": _ms(
+        "--backoff-initial-ms", "Delay before the first retry. 0 means 1000."
+    ),
+    "backoff_max_ms": _ms("--backoff-max-ms", "Maximum delay between attempts. 0 means 60000."),
     "backoff_multiplier_permille": Annotated[
         int,
         whole(
             "--backoff-multiplier-permille",
             high=100_000,
-            help="How much longer each wait is than the one before. 0 means 2000: twice as long.",
+            help="Backoff multiplier, in thousandths. 0 means 2000, which doubles each delay.",
         ),
     ],
     "attempt_timeout_ms": _ms(
-        "--attempt-timeout-ms", "Longest time of one attempt. 0 means no limit."
+        "--attempt-timeout-ms", "Timeout for each attempt. 0 means no limit."
     ),
     "progress_timeout_ms": _ms(
-        "--progress-timeout-ms", "Longest time without progress. 0 means no limit."
+        "--progress-timeout-ms", "Maximum time without progress. 0 means no limit."
     ),
     "total_timeout_ms": _ms(
-        "--total-timeout-ms", "Longest time of all attempts together. 0 means no limit."
+        "--total-timeout-ms", "Timeout for all attempts together. 0 means no limit."
     ),
     "schedule_to_start_timeout_ms": _ms(
         "--schedule-to-start-timeout-ms",
-        "Longest time until a worker takes it, once it is ready. 0 means no limit.",
+        "Maximum time that the ready task waits for a worker. 0 means no limit.",
     ),
     "retry_jitter_permille": Annotated[
         int,
         whole(
             "--retry-jitter-permille",
             high=1_000,
-            help="How much longer a wait between attempts may be. 0 means 200: by a fifth.",
+            help="Random jitter added to each retry delay, in thousandths. 0 means 200, or up to "
+            "20%.",
         ),
     ],
     "on_exhausted": Annotated[
@@ -106,33 +118,34 @@ OPTIONS: Final[dict[str, Any]] = {
             "--on-exhausted",
             parser=WORDS["on_exhausted"],
             metavar="dead|pause",
-            help="When its attempts are used up: the task is dead, or its queue is paused.",
+            help="What happens when no attempts are left: the task is dead, or its queue is "
+            "paused.",
             show_default="dead",
         ),
     ],
     "retention_ms": _ms(
         "--retention-ms",
-        "How long it is kept after its end. 0 means 1 hour, and 10 minutes if it is completed.",
+        "How long to keep the finished task. 0 means 1 hour, or 10 minutes if it completed.",
     ),
     "idempotency_key": Annotated[
         str,
         typer.Option(
             "--idempotency-key",
             metavar="KEY",
-            help="A second submit with this key returns the first task.",
+            help="Submitting again with this key returns the original task.",
         ),
     ],
     "labels": Annotated[
         list[str] | None,
-        typer.Option("--label", metavar="KEY=VALUE", help="May be repeated."),
+        typer.Option("--label", metavar="KEY=VALUE", help="Task label; repeatable."),
     ],
     "requires": Annotated[
         list[str] | None,
         typer.Option(
             "--require",
             metavar="CONDITION",
-            help="Only for workers with such a label: ssd, gpu=a100, zone!=eu, 'zone in (a,b)', "
-            "version>=2.1. May be repeated; all must hold.",
+            help="Require a worker label: ssd, gpu=a100, zone!=eu, 'zone in (a,b)', version>=2.1. "
+            "Repeatable; all must match.",
         ),
     ],
     "resources": Annotated[
@@ -140,7 +153,7 @@ OPTIONS: Final[dict[str, Any]] = {
         typer.Option(
             "--resource",
             metavar="NAME=N",
-            help="What it takes of its worker while it runs, such as gpu=1. May be repeated.",
+            help="Worker resource that the task uses while it runs, such as gpu=1. Repeatable.",
         ),
     ],
     "limits": Annotated[
@@ -148,7 +161,7 @@ OPTIONS: Final[dict[str, Any]] = {
         typer.Option(
             "--limit",
             metavar="NAME[=COST]",
-            help="Named limits that must have room for it (coord limit). May be repeated.",
+            help="Named limit that must admit the task (see coord limit). Repeatable.",
         ),
     ],
     "concurrency_key": Annotated[
@@ -156,13 +169,15 @@ OPTIONS: Final[dict[str, Any]] = {
         typer.Option(
             "--concurrency-key",
             metavar="KEY",
-            help="Tasks of the queue with the same key run one at a time.",
+            help="Tasks in the queue that share this key run one at a time.",
         ),
     ],
     "concurrency_limit": Annotated[
         int,
         whole(
-            "--concurrency-limit", high=AMOUNT, help="As many with that key at a time. 0 means 1."
+            "--concurrency-limit",
+            high=AMOUNT,
+            help="Maximum concurrent tasks with the concurrency key. 0 means 1.",
         ),
     ],
     "fairness_key": Annotated[
@@ -170,18 +185,18 @@ OPTIONS: Final[dict[str, Any]] = {
         typer.Option(
             "--fairness-key",
             metavar="KEY",
-            help="The tenant. Tenants of a queue get equal shares, or by their weights.",
+            help="Tenant of the task. Tenants share a queue equally, or according to their "
+            "weights.",
         ),
     ],
-    "deadline_ms": _ms(
-        "--deadline-ms", "When it should be done, for queues with the policy deadline."
-    ),
+    "deadline_ms": _ms("--deadline-ms", "Deadline, for queues with the deadline policy."),
     "weight": Annotated[
         int,
         whole(
             "--weight",
             high=MOST_COST,
-            help="For queues with the policy cost: the smallest weight + size / speed is first.",
+            help="For queues with the cost policy: the task with the smallest weight + size / "
+            "speed runs first.",
         ),
     ],
     "size": Annotated[int, whole("--size", high=MOST_COST, help="See --weight.")],
@@ -191,8 +206,8 @@ OPTIONS: Final[dict[str, Any]] = {
             "--concurrency-strategy",
             parser=WORDS["concurrency_strategy"],
             metavar="STRATEGY",
-            help="What happens if its key is in use: queue, ordered, ordered-blocking, "
-            "cancel-newest, cancel-oldest or replace.",
+            help="What happens if the concurrency key is in use: queue, ordered, "
+            "ordered-blocking, cancel-newest, cancel-oldest or replace.",
             show_default="queue",
         ),
     ],
@@ -201,12 +216,13 @@ OPTIONS: Final[dict[str, Any]] = {
         typer.Option(
             "--affinity-key",
             metavar="KEY",
-            help="Tasks of the queue with the same key go to the same worker.",
+            help="Tasks in the queue that share this key go to the same worker.",
         ),
     ],
     "affinity_wait_ms": _ms(
         "--affinity-wait-ms",
-        "Longest wait for that worker; then any one may take the task. 0 means 3000.",
+        "Maximum wait for the preferred worker, after which any worker may claim the task. 0 "
+        "means 3000.",
     ),
     "payload_form": Annotated[
         int,
@@ -214,7 +230,8 @@ OPTIONS: Final[dict[str, Any]] = {
             "--payload-form",
             parser=WORDS["payload_form"],
             metavar="single|named|none",
-            help="Whether the payload is one argument of the task function, or arguments by name.",
+            help="Whether the payload is the task function's only argument, or its arguments by "
+            "name.",
             show_default="inferred",
         ),
     ],

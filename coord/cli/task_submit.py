@@ -30,7 +30,7 @@ async def submit(
             "--queue",
             "-q",
             metavar="QUEUE",
-            help="Queue to put the task in. Required, unless each line of --jsonl names one.",
+            help="Queue to submit to. Required, unless each line of --jsonl names one.",
             show_default=False,
         ),
     ] = "",
@@ -38,7 +38,7 @@ async def submit(
         str,
         typer.Option(
             metavar="TEXT|@FILE|-",
-            help="What the worker gets; - reads standard input.",
+            help="Task payload; - reads standard input.",
             show_default="empty",
         ),
     ] = "",
@@ -48,7 +48,8 @@ async def submit(
         bool,
         typer.Option(
             "--refuse-infeasible",
-            help="Refuse the task if no connected worker could ever take it; else it waits.",
+            help="Reject the task if no connected worker could ever run it, instead of letting it "
+            "wait.",
         ),
     ] = False,
     gang: Annotated[
@@ -57,12 +58,12 @@ async def submit(
             "--gang",
             low=2,
             high=MAX_GANG,
-            help="Submit so many tasks alike, of which all begin at once or none.",
+            help="Submit this many identical tasks, which start together or not at all.",
             show_default=False,
         ),
     ] = None,
     wait: Annotated[
-        bool, typer.Option("--wait", help="Wait for the end of the task; exit 1 if it failed.")
+        bool, typer.Option("--wait", help="Wait for the task to finish; exit with 1 if it fails.")
     ] = False,
     wait_ms: Annotated[
         int | None,
@@ -70,7 +71,7 @@ async def submit(
             "--wait-ms",
             low=1,
             high=LONGEST_WAIT_MS,
-            help="As --wait, but no longer than this.",
+            help="Like --wait, but with this timeout.",
             show_default=False,
         ),
     ] = None,
@@ -79,7 +80,8 @@ async def submit(
         typer.Option(
             "--jsonl",
             metavar="FILE|-",
-            help="Submit a task for each line, a JSON object with the names of these options.",
+            help="Submit one task per line. Each line is a JSON object whose keys are the names "
+            "of these options.",
         ),
     ] = "",
     key_prefix: Annotated[
@@ -87,25 +89,26 @@ async def submit(
         typer.Option(
             "--key-prefix",
             metavar="TEXT",
-            help="With --jsonl: give each line this and its number as its idempotency key.",
+            help="With --jsonl: use this prefix plus the line number as each task's idempotency "
+            "key.",
         ),
     ] = "",
     from_line: Annotated[
-        int, whole("--from-line", low=1, help="With --jsonl: leave out the lines before this one.")
+        int, whole("--from-line", low=1, help="With --jsonl: skip the lines before this one.")
     ] = 1,
 ) -> None:
-    """Submit one task and print its id, or its result with --wait. With --jsonl, submit many tasks.
+    """Submit a task and print its id, or its result with --wait. With --jsonl, submit many tasks.
 
-    With --wait, the id appears on standard error as soon as the task is accepted. So Ctrl-C does
-    not lose it, and `coord task wait` goes on waiting.
+    With --wait, the id is printed to standard error as soon as the task is accepted, so after
+    Ctrl-C you can resume waiting with `coord task wait`.
 
-    With --jsonl, the other options hold for all lines that do not give their own values."""
+    With --jsonl, the other options are defaults that each line can override."""
     waits = wait or wait_ms is not None
     if jsonl:
         if gang is not None:
-            raise CommandError("--gang does not go with --jsonl", USAGE)
+            raise CommandError("--gang cannot be combined with --jsonl", USAGE)
         if refuse_infeasible:
-            raise CommandError("--refuse-infeasible does not go with --jsonl", USAGE)
+            raise CommandError("--refuse-infeasible cannot be combined with --jsonl", USAGE)
         _check_bulk(options, payload, jsonl, waits=waits)
         defaults = Defaults(queue, payload_argument(payload), options, key_prefix)
         await submit_lines(cli, jsonl, defaults, from_line)
@@ -113,12 +116,12 @@ async def submit(
     if not queue:
         raise CommandError("missing option '--queue' / '-q'; see 'coord task submit --help'", USAGE)
     if key_prefix or from_line > 1:
-        raise CommandError("--key-prefix and --from-line go with --jsonl", USAGE)
+        raise CommandError("--key-prefix and --from-line require --jsonl", USAGE)
     content = payload_argument(payload)
     if gang is not None:
         if waits or "idempotency_key" in options:
             what = "--wait" if waits else "--idempotency-key"
-            raise CommandError(f"--gang does not go with {what}", USAGE)
+            raise CommandError(f"--gang cannot be combined with {what}", USAGE)
         await _submit_gang(cli, TaskSpec.of(queue, content, options), gang, refuse_infeasible)
         return
     strict = refuse_infeasible
@@ -128,9 +131,9 @@ async def submit(
 def _check_bulk(options: TaskOptions, payload: str, jsonl: str, *, waits: bool) -> None:
     """Refuse options that make no sense for many tasks."""
     if waits:
-        raise CommandError("--jsonl does not go with --wait or --wait-ms", USAGE)
+        raise CommandError("--jsonl cannot be combined with --wait or --wait-ms", USAGE)
     if "idempotency_key" in options:
-        message = "--jsonl takes --key-prefix, since no two tasks share an idempotency key"
+        message = "use --key-prefix with --jsonl: each task needs its own idempotency key"
         raise CommandError(message, USAGE)
     if payload == jsonl == "-":
         raise CommandError("--payload and --jsonl cannot both read standard input", USAGE)
@@ -164,11 +167,11 @@ async def _submit_one(
             differs = await differences(client, task, queue, options.get("type", ""), content)
             if differs:
                 note(
-                    f"warning: {task.task_id} was submitted before under this idempotency key "
-                    f"with another {' and '.join(differs)}; yours was not submitted"
+                    f"warning: {task.task_id} was already submitted under this idempotency key "
+                    f"with a different {' and '.join(differs)}; your task was not submitted"
                 )
         if waits:
-            note(f"{task.task_id} is submitted; waiting for its end")
+            note(f"{task.task_id} submitted; waiting for it to finish")
             (ended,) = await wait_for(cli, client, [task.task_id], wait_ms)
             report_end(cli, ended, wait_ms)
             return

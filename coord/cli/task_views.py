@@ -75,7 +75,7 @@ def _workflow_json(task: Task) -> dict[str, Any]:
 def task_facts(task: Task) -> dict[str, object]:
     """Return the properties of a task for people, without those that say nothing."""
     claimed, spec = state_name(task.state) == "claimed", task.spec
-    keyed = f"{spec.concurrency_limit} at a time of {spec.concurrency_key}"
+    keyed = f"{spec.concurrency_limit} at a time for key {spec.concurrency_key}"
     waits = duration(spec.affinity_wait_ms)
     return {
         "task": task.task_id,
@@ -91,7 +91,7 @@ def task_facts(task: Task) -> dict[str, object]:
         "ready in": duration(task.ready_in_ms) if task.ready_in_ms else "",
         "worker": task.worker if claimed else "",
         "fencing token": task.fencing_token if claimed else "",
-        "lease ends in": duration(task.lease_remaining_ms) if claimed else "",
+        "lease expires in": duration(task.lease_remaining_ms) if claimed else "",
         "progress": f"{task.progress_permille / 10:g} %" if task.progress_permille else "",
         "idempotency key": task.idempotency_key,
         "labels": pairs_text(task.labels),
@@ -100,7 +100,7 @@ def task_facts(task: Task) -> dict[str, object]:
         "limits": pairs_text(spec.limits),
         "concurrency": f"{keyed} ({_strategy(task)})" if spec.concurrency_key else "",
         "fairness key": spec.fairness_key,
-        "affinity": f"{spec.affinity_key} (waits {waits} at most)" if spec.affinity_key else "",
+        "affinity": f"{spec.affinity_key} (waits at most {waits})" if spec.affinity_key else "",
         "workflow": task.workflow_id and f"{task.workflow_id}, node {task.node}",
         "input": bytes_cell(task.input),
         "payload": "(not kept after completion)"
@@ -246,10 +246,10 @@ def advice(task: Task) -> str:
     """Return what brings back a task that ended without a result."""
     if task.workflow_id:  # whether it can run again depends on its workflow
         return f"`coord workflow explain {shlex.quote(task.workflow_id)}` shows how to continue"
-    once = f"'coord task retry {task.task_id}' tries it again with fresh attempts"
+    once = f"'coord task retry {task.task_id}' retries it with fresh attempts"
     if task.state is not TaskState.DEAD:
         return once
-    return f"{once};\n'coord task redrive {task.queue}' does so for all dead tasks of its queue"
+    return f"{once};\n'coord task redrive {task.queue}' retries all dead tasks in its queue"
 
 
 def moment(unix_ms: int) -> str:

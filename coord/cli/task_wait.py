@@ -39,7 +39,7 @@ async def wait_for(
 
 def how_to_go_on(task_ids: Sequence[str]) -> str:
     named = " ".join(task_ids[:20]) + (" ..." if len(task_ids) > 20 else "")
-    return f"'coord task wait {named}' goes on waiting"
+    return f"run 'coord task wait {named}' to keep waiting"
 
 
 def report_end(cli: Remote, task: Task, wait_ms: int | None) -> None:
@@ -84,7 +84,7 @@ def _not_in_time(tasks: Sequence[Task], wait_ms: int | None) -> CommandError:
     who = f"task {ids[0]} is" if len(ids) == 1 else f"{len(ids):,} tasks are"
     state = f" ({state_name(tasks[0].state)})" if len(ids) == 1 else ""
     return CommandError(
-        f"{who} not at an end after {duration(wait_ms or 0)}{state}; {how_to_go_on(ids)}", REFUSED
+        f"{who} not finished after {duration(wait_ms or 0)}{state}; {how_to_go_on(ids)}", REFUSED
     )
 
 

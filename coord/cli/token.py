@@ -26,14 +26,17 @@ JOIN_TTL = "1h"
 async def create(
     cli: Remote,
     user: Annotated[
-        str, typer.Option("--user", metavar="USER", help="Whom it stands for (default: you).")
+        str,
+        typer.Option(
+            "--user", metavar="USER", help="User that the token authenticates (default: you)."
+        ),
     ] = "",
     ttl: Annotated[
         str | None,
         typer.Option(
             "--ttl",
             metavar="PERIOD",
-            help="How long it is valid: 30min, 7d (default: until it is revoked; with --node 1h).",
+            help="Lifetime, such as 30min or 7d (default: until revoked; 1h with --node).",
         ),
     ] = None,
     role: Annotated[
@@ -41,14 +44,16 @@ async def create(
         typer.Option(
             "--role",
             metavar="ROLE",
-            help="It may do only what these roles allow as well; repeatable.",
+            help="Restrict the token to what these roles also allow; repeatable.",
         ),
     ] = None,
-    note: Annotated[str, typer.Option("--note", metavar="TEXT", help="What it is for.")] = "",
+    note: Annotated[
+        str, typer.Option("--note", metavar="TEXT", help="Description of the token.")
+    ] = "",
     node: Annotated[
         str,
         typer.Option(
-            "--node", metavar="ID", help="Make a join token: it takes in a node of this id, once."
+            "--node", metavar="ID", help="Create a single-use join token for the node with this id."
         ),
     ] = "",
     out: Annotated[
@@ -56,13 +61,13 @@ async def create(
         typer.Option(
             "--out",
             metavar="FILE",
-            help="Write a file with credentials instead of printing the token.",
+            help="Write a credentials file instead of printing the token.",
         ),
     ] = None,
 ) -> None:
-    """Make a token, and print it. It cannot be shown again."""
+    """Create a token and print it. It cannot be shown again."""
     if node and (user or role or note or out):
-        raise CommandError("--node makes a join token, which takes --ttl and nothing else", USAGE)
+        raise CommandError("--node creates a join token and can only be combined with --ttl", USAGE)
     if node:
         from coord.provision.layout import ProvisionError, check_node_id  # takes 50 ms to load
 
@@ -82,19 +87,21 @@ async def create(
     if cli.out.is_json:
         cli.out.json({**shown, **({"file": str(out)} if out else {"token": token.text})})
     else:
-        cli.out.line(f"token {token.id} is in {out}" if out else token.text)
+        cli.out.line(f"token {token.id} saved to {out}" if out else token.text)
 
 
 @remote(app, "list")
 async def list_tokens(
     cli: Remote,
-    user: Annotated[str, typer.Option("--user", metavar="USER", help="Only those of a user.")] = "",
-    limit: Annotated[int, whole("--limit", low=1, high=100_000, help="At most so many.")] = 1_000,
+    user: Annotated[str, typer.Option("--user", metavar="USER", help="Filter by user.")] = "",
+    limit: Annotated[
+        int, whole("--limit", low=1, high=100_000, help="Maximum number of results.")
+    ] = 1_000,
     after: Annotated[
-        str, typer.Option("--after", metavar="ID", help="Only those behind this one.")
+        str, typer.Option("--after", metavar="ID", help="Show only tokens after this id.")
     ] = "",
 ) -> None:
-    """List tokens that are valid. Their secrets are not known to the cluster."""
+    """List valid tokens. The cluster does not store their secrets."""
     async with cli.client(use_session=False) as client:
         tokens = await client.auth.list_tokens(user, limit=limit, after=after)
     if cli.out.is_json:
@@ -126,15 +133,18 @@ async def list_tokens(
 
 @remote(app, "revoke")
 async def revoke(
-    cli: Remote, token_id: Annotated[str, typer.Argument(metavar="ID", help="Of `token list`.")]
+    cli: Remote,
+    token_id: Annotated[
+        str, typer.Argument(metavar="ID", help="Token id, as shown by `coord token list`.")
+    ],
 ) -> None:
-    """End a token now."""
+    """Revoke a token immediately."""
     async with cli.client() as client:
         await client.auth.revoke_token(token_id)
     if cli.out.is_json:
         cli.out.json({"id": token_id, "revoked": True})
     else:
-        cli.out.line(f"token {token_id} is revoked")
+        cli.out.line(f"token {token_id} was revoked")
 
 
 def _write(cli: Remote, client: Client, path: Path, token: NewToken) -> None:

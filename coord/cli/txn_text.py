@@ -31,12 +31,16 @@ def parse_condition(text: str) -> tuple[str, str, Relation, str]:
     found = CONDITION.fullmatch(text)
     if not found:
         raise CommandError(
-            f"condition {text!r} is not like 'value(KEY) = TEXT' or 'mod(KEY) > 7'", USAGE
+            f"invalid condition {text!r}: expected a form like 'value(KEY) = TEXT' or 'mod(KEY) > "
+            "7'",
+            USAGE,
         )
     field, key, operator, operand = found.group("field", "key", "operator", "operand")
     operand = _unquote(operand)
     if field != "value" and not re.fullmatch(r"[0-9]{1,18}", operand):
-        raise CommandError(f"condition {text!r}: {field} is compared with a whole number", USAGE)
+        raise CommandError(
+            f"invalid condition {text!r}: {field} must be compared with an integer", USAGE
+        )
     return field, _unquote(key), cast(Relation, operator), operand
 
 
@@ -48,7 +52,7 @@ def parse_operation(text: str) -> list[str]:
         raise CommandError(f"operation {text!r}: {error}", USAGE) from error
     if not words or ARGUMENTS.get(words[0]) != len(words) - 1:
         raise CommandError(
-            f"operation {text!r} is not 'put KEY VALUE', 'get KEY' or 'del KEY'", USAGE
+            f"invalid operation {text!r}: expected 'put KEY VALUE', 'get KEY' or 'del KEY'", USAGE
         )
     return words
 

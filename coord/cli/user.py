@@ -25,12 +25,12 @@ Roles = Annotated[
     typer.Option(
         "--role",
         metavar="ROLE[@NAMESPACE]",
-        help="reader, worker, submitter, operator, admin, or one of `coord role`; @* is for all "
-        "namespaces; repeatable.",
+        help="Role: reader, worker, submitter, operator, admin, or one created with `coord role`. "
+        "Append @* for all namespaces. Repeatable.",
     ),
 ]
 WithPassword = Annotated[
-    bool, typer.Option("--password", help="Ask for a password, or read it from standard input.")
+    bool, typer.Option("--password", help="Prompt for a password, or read it from standard input.")
 ]
 
 
@@ -38,7 +38,7 @@ WithPassword = Annotated[
 async def create(
     cli: Remote, name: Name, role: Roles = None, password: WithPassword = False
 ) -> None:
-    """Make a user. It can log in if it has a password; `coord token create` makes tokens for it."""
+    """Create a user, who can log in with a password or use tokens from `coord token create`."""
     roles = [Binding.parse(one) for one in role or ()]
     secret = ask_password(f"Password for {name}: ", twice=True) if password else None
     async with cli.client() as client:
@@ -50,20 +50,22 @@ async def set_user(
     cli: Remote,
     name: Name,
     role: Roles = None,
-    no_roles: Annotated[bool, typer.Option("--no-roles", help="Take all roles away.")] = False,
+    no_roles: Annotated[bool, typer.Option("--no-roles", help="Remove all roles.")] = False,
     password: WithPassword = False,
     no_password: Annotated[
-        bool, typer.Option("--no-password", help="Take the password away: only tokens are left.")
+        bool, typer.Option("--no-password", help="Remove the password. Tokens keep working.")
     ] = False,
     revision: Revision = None,
 ) -> None:
-    """Change a user. The roles given are all that it has afterwards.
+    """Update a user. Roles given here replace the current ones.
 
-    The command refuses to overwrite what somebody else changes at the same time."""
+    The command fails if the user is modified concurrently."""
     if bool(role) + no_roles > 1 or password + no_password > 1:
-        raise typer.BadParameter("an option and its opposite are given: choose one")
+        raise typer.BadParameter("an option cannot be combined with its --no- form: choose one")
     if not (role or no_roles or password or no_password):
-        raise typer.BadParameter("say what to change: --role, --password, ...")
+        raise typer.BadParameter(
+            "specify what to change: --role, --password, --no-roles or --no-password"
+        )
     secret = "" if no_password else None
     if password:
         secret = ask_password(f"New password for {name}: ", twice=True)
@@ -85,12 +87,14 @@ async def get(cli: Remote, name: Name) -> None:
 @remote(app, "list")
 async def list_users(
     cli: Remote,
-    limit: Annotated[int, whole("--limit", low=1, high=100_000, help="At most so many.")] = 1_000,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=100_000, help="Maximum number of results.")
+    ] = 1_000,
     after: Annotated[
-        str, typer.Option("--after", metavar="USER", help="Only those behind this one.")
+        str, typer.Option("--after", metavar="USER", help="Show only users after this name.")
     ] = "",
 ) -> None:
-    """List users in order of their names."""
+    """List users, ordered by name."""
     async with cli.client(use_session=False) as client:
         users = await client.auth.list_users(limit=limit, after=after)
     if cli.out.is_json:
@@ -102,24 +106,24 @@ async def list_users(
 
 @remote(app, "delete")
 async def delete(cli: Remote, name: Name) -> None:
-    """Delete a user, and end all its tokens."""
+    """Delete a user and revoke all of their tokens."""
     async with cli.client() as client:
         await client.auth.delete_user(name)
     if cli.out.is_json:
         cli.out.json({"user": name, "deleted": True})
     else:
-        cli.out.line(f"user {name} is deleted")
+        cli.out.line(f"user {name} was deleted")
 
 
 @remote(app, "disable")
 async def disable(cli: Remote, name: Name) -> None:
-    """Refuse a user until `coord user enable`. Its tokens and roles are kept."""
+    """Disable a user until `coord user enable`. Their tokens and roles are kept."""
     await _set_disabled(cli, name, True)
 
 
 @remote(app, "enable")
 async def enable(cli: Remote, name: Name) -> None:
-    """Let a user in again."""
+    """Enable a disabled user."""
     await _set_disabled(cli, name, False)
 
 
@@ -188,13 +192,13 @@ def recover(
         Path, typer.Option("--config", metavar="FILE", help="The coord.toml of a node.")
     ],
     out: Annotated[
-        Path, typer.Option("--out", metavar="FILE", help="Where the new credentials go.")
+        Path, typer.Option("--out", metavar="FILE", help="File to write the new credentials to.")
     ] = Path("admin.credentials"),
 ) -> None:
-    """Get back in as the administrator after a lock-out, on the machine of a node.
+    """Recover administrator access after a lockout. Run this on a node's machine.
 
-    The command makes new credentials for the user admin, and puts the hash of their token into the
-    configuration of the node."""
+    The command creates new credentials for the user admin and writes the hash of their token to the
+    node's configuration."""
     from coord.cli.init_files import recover_admin_with
 
     recover_admin_with(config, out)

@@ -71,7 +71,9 @@ def json_argument(argument: str, what: str) -> bytes:
         raise CommandError(f"{what} cannot be used: {problem}", USAGE)
     if _STARTS_AS_JSON.match(text):
         raise CommandError(
-            f"{what} begins like JSON, but is not: {problem}; put a text in double quotes", USAGE
+            f"{what} looks like JSON but is invalid: {problem}; to send a string, put it in "
+            "double quotes",
+            USAGE,
         )
     if _resembles_json(argument, text):
         note(f"warning: {what} looks like JSON but is not ({problem}); it is sent as a string")
@@ -82,7 +84,7 @@ def json_list_argument(argument: str, what: str) -> list[Any]:
     """Return the values of an argument that is a JSON list; none if it is empty."""
     found = json.loads(json_argument(argument, what) or b"[]")
     if not isinstance(found, list):
-        raise CommandError(f"{what} must be a JSON list, as [1, 2], not {argument!r}", USAGE)
+        raise CommandError(f"{what} must be a JSON list such as [1, 2], not {argument!r}", USAGE)
     return found
 
 

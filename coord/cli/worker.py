@@ -22,7 +22,9 @@ OF_SESSION = ("locks_held", "ttl_ms", "remaining_ms", "opened_unix_ms")
 
 app = group("worker", "Agents that claim tasks.")
 
-Worker = Annotated[str, typer.Argument(metavar="WORKER", help="Its id, as in 'coord worker list'.")]
+Worker = Annotated[
+    str, typer.Argument(metavar="WORKER", help="Worker id, as shown by 'coord worker list'.")
+]
 COLUMNS = (
     "worker",
     Column("name", wraps=True),
@@ -44,7 +46,7 @@ async def list_workers(
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List the workers with what they offer, and how much of it is in use."""
+    """List the workers with their capacity and usage."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         offers = await _offers(client, allowed)
@@ -82,13 +84,13 @@ def undeclared(session: SessionInfo) -> WorkerInfo:
 
 @remote(app, "drain")
 async def drain(cli: Remote, worker: Worker) -> None:
-    """Hand a worker nothing more. It keeps the tasks that it has."""
+    """Stop assigning tasks to a worker. It keeps its running tasks."""
     await _drain(cli, as_session_id(worker), draining=True)
 
 
 @remote(app, "resume")
 async def resume(cli: Remote, worker: Worker) -> None:
-    """Let a drained worker take part again."""
+    """Resume assigning tasks to a drained worker."""
     await _drain(cli, as_session_id(worker), draining=False)
 
 
@@ -99,12 +101,12 @@ async def _drain(cli: Remote, session_id: int, *, draining: bool) -> None:
     if cli.out.is_json:
         cli.out.json({"id": str(session_id), "draining": draining})
     else:
-        cli.out.line(f"worker {session_id} {'is draining' if draining else 'takes part again'}")
+        cli.out.line(f"worker {session_id} {'is draining' if draining else 'accepts tasks again'}")
 
 
 @remote(app, "explain")
 async def explain(cli: Remote, worker: Worker) -> None:
-    """Explain why a worker is given nothing: for each of its queues, what holds the ready tasks."""
+    """Explain why a worker gets no tasks: what blocks the ready tasks in each of its queues."""
     session_id = as_session_id(worker)
     async with cli.client() as client:
         found = await client.workers.explain(session_id)

@@ -43,7 +43,7 @@ from coord.terminal.options import whole
 
 STATES = tuple(str(state) for state in WorkflowState if state)
 
-app = group("workflow", "Workflows: start, look at, follow, decide, control.")
+app = group("workflow", "Workflows: start, inspect, watch, approve and control.")
 
 
 @remote(app, "start")
@@ -53,8 +53,8 @@ async def start(
         str,
         typer.Argument(
             metavar="FILE",
-            help="YAML or JSON; FILE.py:FUNCTION for a workflow in Python; or the name of a stored"
-            " definition.",
+            help="A YAML or JSON file, FILE.py:FUNCTION for a Python workflow, or the name of a "
+            "stored definition.",
         ),
     ],
     workflow_id: Annotated[
@@ -62,8 +62,8 @@ async def start(
         typer.Option(
             "--id",
             metavar="ID",
-            help="The same start again under this id changes nothing.",
-            show_default="one is made",
+            help="Workflow id. Repeating the same start with this id has no effect.",
+            show_default="generated",
         ),
     ] = "",
     given: Annotated[
@@ -71,7 +71,8 @@ async def start(
         typer.Option(
             "--input",
             metavar="JSON|@FILE|-",
-            help="What it works on: JSON, or else a text; @FILE reads a file, - standard input.",
+            help="Workflow input, as JSON or plain text. @FILE reads a file, and - reads standard "
+            "input.",
             show_default="nothing",
         ),
     ] = "",
@@ -81,11 +82,14 @@ async def start(
         whole(
             "--retention-ms",
             high=LONGEST_WAIT_MS,
-            help="How long it is kept after its end. 0 means a day.",
+            help="How long to keep the finished workflow. 0 means one day.",
         ),
     ] = 0,
     wait: Annotated[
-        bool, typer.Option("--wait", help="Wait for its end; exit 1 if it does not complete.")
+        bool,
+        typer.Option(
+            "--wait", help="Wait for the workflow to finish; exit with 1 if it does not complete."
+        ),
     ] = False,
 ) -> None:
     """Start a workflow and print its id, or its result with --wait."""
@@ -95,7 +99,7 @@ async def start(
     try:
         data = found.checked_input(data) if in_python else data
     except (TypeError, ValueError) as error:
-        raise CommandError(f"--input does not fit {definition}: {error}", USAGE) from None
+        raise CommandError(f"--input is not valid for {definition}: {error}", USAGE) from None
     attributes = facts_argument(attribute or (), "--attribute")
     async with cli.client() as client:
         if in_python:
@@ -105,7 +109,7 @@ async def start(
         )
         if wait:
             name = started.workflow_id
-            note(f"{name} is started; 'coord workflow watch {name}' shows it")
+            note(f"{name} started; follow it with 'coord workflow watch {name}'")
             await client.workflows.wait(name)
             _report_end(cli, await client.workflows.get(name))
             return
@@ -144,19 +148,21 @@ async def get(
 @remote(app, "list")
 async def list_workflows(
     cli: Remote,
-    name: Annotated[str, typer.Option(metavar="NAME", help="Only of this definition.")] = "",
+    name: Annotated[str, typer.Option(metavar="NAME", help="Filter by definition name.")] = "",
     state: Annotated[
-        str, typer.Option(metavar="STATE", help=f"Only in this state: {', '.join(STATES)}.")
+        str, typer.Option(metavar="STATE", help=f"Filter by state: {', '.join(STATES)}.")
     ] = "",
     where: WhereOption = None,
-    limit: Annotated[int, whole("--limit", low=1, high=10_000, help="At most so many.")] = 100,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 100,
     before: Annotated[
         int,
         whole(
             "--before",
             high=AMOUNT,
             metavar="REVISION",
-            help="Only those that were started before it.",
+            help="Show only workflows started before this revision.",
             show_default=False,
         ),
     ] = 0,
@@ -179,10 +185,13 @@ async def list_workflows(
     if cli.out.is_json:
         cli.out.json({"workflows": [workflow_json(one) for one in found], **age_json(allowed)})
     else:
-        nothing = "no such workflows" if name or state or where or before else "no workflows"
+        nothing = "no matching workflows" if name or state or where or before else "no workflows"
         cli.out.table(*workflow_table(found), nothing)
     if len(found) == limit:
-        note(f"only {limit:,} are listed; --before {found[-1].create_revision} lists older ones")
+        note(
+            f"showing the first {limit:,}; use --before {found[-1].create_revision} to see older "
+            "ones"
+        )
     show_age(allowed)
 
 
@@ -190,22 +199,22 @@ async def list_workflows(
 async def approvals(
     cli: Remote,
     name: Annotated[str, typer.Option(metavar="NAME", help="Filter by definition name.")] = "",
-    limit: Annotated[int, whole("--limit", low=1, high=10_000, help="Maximum rows.")] = 100,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 100,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
-    """List what waits for a person: open approvals, and dead tasks with on_exhausted: ask."""
+    """List pending decisions: open approvals, and dead tasks with on_exhausted: ask."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         found = await client.workflows.approvals(name, limit=limit, stale=allowed)
     if cli.out.is_json:
         cli.out.json({"approvals": [pending_json(one) for one in found], **age_json(allowed)})
     else:
-        cli.out.table(
-            PENDING_ROW, [pending_row(one) for one in found], "nothing waits for a person"
-        )
+        cli.out.table(PENDING_ROW, [pending_row(one) for one in found], "no pending decisions")
     if len(found) == limit:
-        note(f"only {limit:,} are listed; raise --limit or filter with --name")
+        note(f"showing the first {limit:,}; raise --limit or filter with --name")
     show_age(allowed)
 
 
@@ -214,18 +223,19 @@ async def results(
     cli: Remote,
     workflow_id: WorkflowId,
     node: Annotated[
-        str, typer.Argument(metavar="[NODE]", help="Which node.", show_default="the last one")
+        str, typer.Argument(metavar="[NODE]", help="Node name.", show_default="the last one")
     ] = "",
     first: Annotated[
-        int, whole("--first", high=AMOUNT, help="From this number on, which count from 0.")
+        int, whole("--first", high=AMOUNT, help="Index of the first result, counting from 0.")
     ] = 0,
     limit: Annotated[
         int | None,
-        whole("--limit", low=1, high=AMOUNT, help="At most so many.", show_default="all"),
+        whole("--limit", low=1, high=AMOUNT, help="Maximum number of results.", show_default="all"),
     ] = None,
 ) -> None:
-    """Print the results that a node has by now, each on a line. A map has one for each of its
-    tasks; a line stays empty for a task without one."""
+    """Print a node's results so far, one per line.
+
+    A map has one line for each of its tasks. The line is empty if the task has no result."""
     shown = cli.out.json_list("results") if cli.out.is_json else None
     number = first
     async with cli.client() as client:
@@ -248,11 +258,13 @@ async def history(
     cli: Remote,
     workflow_id: WorkflowId,
     after: Annotated[
-        int, whole("--after", high=AMOUNT, help="Only events behind this number.")
+        int, whole("--after", high=AMOUNT, help="Show only events after this number.")
     ] = 0,
-    limit: Annotated[int, whole("--limit", low=1, high=10_000, help="At most so many.")] = 10_000,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 10_000,
 ) -> None:
-    """Show what has happened to a workflow, oldest first."""
+    """Show a workflow's events, oldest first."""
     async with cli.client() as client:
         events = await client.workflows.history(workflow_id, after=after, limit=limit)
     if cli.out.is_json:
@@ -263,7 +275,7 @@ async def history(
 
 @remote(app, "explain")
 async def explain(cli: Remote, workflow_id: WorkflowId) -> None:
-    """Explain what the nodes of a workflow wait for."""
+    """Explain what a workflow's nodes are waiting for."""
     async with cli.client() as client:
         found = await client.workflows.explain(workflow_id)
     if cli.out.is_json:

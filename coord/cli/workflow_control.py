@@ -34,25 +34,25 @@ async def cancel(
         whole(
             "--grace-ms",
             high=LONGEST_WAIT_MS,
-            help="How long running tasks may go on. 0 means 10 seconds.",
+            help="Grace period for running tasks. 0 means 10 seconds.",
         ),
     ] = 0,
 ) -> None:
-    """Cancel a workflow. What it has done is compensated, where its definition says how."""
+    """Cancel a workflow, and run the compensations that its definition declares."""
     async with cli.client() as client:
         state = await client.workflows.cancel(workflow_id, reason, grace_ms=grace_ms)
     _report(cli, workflow_id, state)
 
 
 async def pause(cli: Remote, workflow_id: WorkflowId, reason: Reason = "") -> None:
-    """Let nothing more begin. Tasks that run go on."""
+    """Pause a workflow. Running tasks continue, but nothing new starts."""
     async with cli.client() as client:
         state = await client.workflows.pause(workflow_id, reason)
     _report(cli, workflow_id, state)
 
 
 async def resume(cli: Remote, workflow_id: WorkflowId, reason: Reason = "") -> None:
-    """Let a paused workflow go on."""
+    """Resume a paused workflow."""
     async with cli.client() as client:
         state = await client.workflows.resume(workflow_id, reason)
     _report(cli, workflow_id, state)
@@ -61,16 +61,23 @@ async def resume(cli: Remote, workflow_id: WorkflowId, reason: Reason = "") -> N
 async def signal(
     cli: Remote,
     workflow_id: WorkflowId,
-    name: Annotated[str, typer.Argument(metavar="NAME", help="What a node waits for.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Signal name.")],
     value: Annotated[
         str,
-        typer.Option(metavar=_JSON, help="The value: JSON, or else a text.", show_default="null"),
+        typer.Option(
+            metavar=_JSON, help="Signal value, as JSON or plain text.", show_default="null"
+        ),
     ] = "",
     signal_id: Annotated[
-        str, typer.Option("--id", metavar="ID", help="Sent again under this id, it does not count.")
+        str,
+        typer.Option(
+            "--id",
+            metavar="ID",
+            help="Deduplication id. A second signal with the same id is ignored.",
+        ),
     ] = "",
 ) -> None:
-    """Send a workflow a signal. It stays until a node takes it."""
+    """Send a signal to a workflow. It is buffered until a node receives it."""
     data = json_argument(value, "--value") or b"null"
     async with cli.client() as client:
         is_new = await client.workflows.signal(workflow_id, name, data, signal_id=signal_id)
@@ -90,25 +97,27 @@ async def decide(
     answer: Annotated[
         str,
         typer.Option(
-            metavar=_JSON, help="JSON, or else a text, for the nodes after it.", show_default="none"
+            metavar=_JSON,
+            help="Answer for downstream nodes, as JSON or plain text.",
+            show_default="none",
         ),
     ] = "",
     by: Annotated[
         str,
         typer.Option(
             metavar="NAME",
-            help="Who decides; a quorum counts each name once. In a cluster with users, it is the"
-            " user.",
-            show_default="the name of who is logged in",
+            help="Name of the approver; a quorum counts each name once. A secured cluster uses "
+            "the authenticated user.",
+            show_default="your login name",
         ),
     ] = "",
     wait: Annotated[
         bool, typer.Option("--wait", help="If the approval is not open yet, wait until it is.")
     ] = False,
 ) -> None:
-    """Approve or reject what a workflow asks."""
+    """Approve or reject a pending approval."""
     if approve is None:
-        raise CommandError("say --approve or --reject", USAGE)
+        raise CommandError("specify --approve or --reject", USAGE)
     data = json_argument(answer, "--answer")
     async with cli.client() as client:
         if wait:
@@ -123,7 +132,9 @@ async def decide(
     else:
         cli.out.line(f"{node} of {workflow_id} is {decision_text(found)}")
         if found.state is NodeState.OPEN:
-            note("each name counts once: others answer as users of their own, or with --by NAME")
+            note(
+                "each name counts once: other approvers must log in as themselves, or use --by NAME"
+            )
 
 
 def _who_is_logged_in() -> str:
@@ -134,16 +145,16 @@ def _who_is_logged_in() -> str:
 
 
 async def retry(cli: Remote, workflow_id: WorkflowId, node: NodeName, reason: Reason = "") -> None:
-    """Run a failed node again, and resume its workflow if that has failed.
+    """Retry a failed node, and resume its workflow if it has failed.
 
-    PART/NODE names a node of the child workflow of node PART."""
+    PART/NODE names a node in the child workflow of node PART."""
     async with cli.client() as client:
         state = await client.workflows.retry(workflow_id, node, reason)
-    _report_node(cli, workflow_id, node, state, "tried again")
+    _report_node(cli, workflow_id, node, state, "being retried")
 
 
 async def skip(cli: Remote, workflow_id: WorkflowId, node: NodeName, reason: Reason = "") -> None:
-    """Skip a node that has not ended."""
+    """Skip an unfinished node."""
     async with cli.client() as client:
         state = await client.workflows.skip(workflow_id, node, reason)
     _report_node(cli, workflow_id, node, state)
@@ -154,23 +165,28 @@ async def complete(
     workflow_id: WorkflowId,
     node: NodeName,
     result: Annotated[
-        str, typer.Option(metavar=_JSON, help="JSON, or else a text.", show_default="empty")
+        str,
+        typer.Option(
+            metavar=_JSON, help="Result of the node, as JSON or plain text.", show_default="empty"
+        ),
     ] = "",
     fact: Annotated[
         list[str] | None,
         typer.Option(
             "--fact",
             metavar="NAME=VALUE",
-            help="For the conditions after it; may be repeated. Write a float as NAME:=0.5.",
+            help="Fact for downstream conditions; repeatable. Write a float as NAME:=0.5.",
         ),
     ] = None,
     items: Annotated[
         str,
-        typer.Option(metavar=_JSON, help="A JSON list for the maps over it.", show_default="none"),
+        typer.Option(
+            metavar=_JSON, help="JSON list of items for downstream maps.", show_default="none"
+        ),
     ] = "",
     reason: Reason = "",
 ) -> None:
-    """Complete a node that has not ended, in the place of its worker."""
+    """Complete an unfinished node manually, in place of its worker."""
     data, facts = json_argument(result, "--result"), facts_with_floats(fact or (), "--fact")
     given = json_list_argument(items, "--items")
     async with cli.client() as client:
@@ -181,21 +197,21 @@ async def complete(
 
 
 async def redrive(cli: Remote, workflow_id: WorkflowId, reason: Reason = "") -> None:
-    """Resume a workflow that has failed or timed out, and keep what succeeded.
+    """Resume a workflow that has failed or timed out, keeping the results that succeeded.
 
-    In a running workflow, retry all dead tasks that wait for a decision (on_exhausted: ask). Both
-    include child workflows."""
+    In a running workflow, retry all dead tasks that are waiting for a decision (on_exhausted: ask).
+    Both cases include child workflows."""
     async with cli.client() as client:
         count = await client.workflows.redrive(workflow_id, reason)
         found = None if count else await client.workflows.get(workflow_id, without_nodes=True)
     if cli.out.is_json:
         cli.out.json({"id": workflow_id, "redriven": count})
     elif found is None:
-        cli.out.line(f"{counted(count, 'task')} of {workflow_id} put back")
+        cli.out.line(f"{counted(count, 'task')} of {workflow_id} requeued")
     elif found.finished:
         cli.out.line(f"{workflow_id} is {found.state}, so there is nothing to resume")
     else:
-        cli.out.line(f"{workflow_id} has no dead task that waits for a decision")
+        cli.out.line(f"{workflow_id} has no dead task that is waiting for a decision")
 
 
 async def fork(
@@ -207,7 +223,7 @@ async def fork(
         typer.Option(
             "--id",
             metavar="ID",
-            help="The id of the new run. Repeating the fork with it changes nothing.",
+            help="Id of the new run. Repeating the fork with this id has no effect.",
             show_default="generated",
         ),
     ] = "",
@@ -226,10 +242,10 @@ async def fork(
         ),
     ] = "",
 ) -> None:
-    """Start a new run that keeps the results before a node, and print its id.
+    """Start a new run that keeps the results upstream of a node, and print its id.
 
-    The node and all that depend on it run again, and so do nodes that were compensated or did not
-    succeed."""
+    The node and everything that depends on it run again, as do nodes that were compensated or did
+    not succeed."""
     data = None if given is None else json_argument(given, "--input")
     found = any_definition(definition) if definition else None
     async with cli.client() as client:

@@ -18,40 +18,45 @@ from coord.workflow.bundle import Bundle
 from coord.workflow.describing import definition_data
 
 DefinitionName = Annotated[
-    str, typer.Argument(metavar="NAME", help="Its name, which means the newest one; or a digest.")
+    str, typer.Argument(metavar="NAME", help="Definition name (for its latest version) or digest.")
 ]
 _ROW: Final = ("name", Column("version", rank=2), "digest", Column("workflows", rank=1))
 
-app = group("definition", "Stored definitions, which workflows can be started with by name.")
+app = group("definition", "Stored workflow definitions, which can be started by name.")
 
 
 @remote(app, "put")
 async def put(
     cli: Remote,
-    definition_file: Annotated[str, typer.Argument(metavar="FILE", help="In YAML or JSON.")],
+    definition_file: Annotated[str, typer.Argument(metavar="FILE", help="YAML or JSON file.")],
 ) -> None:
-    """Store the definition in a file. Workflows that run keep theirs."""
+    """Store a definition from a file. Running workflows keep their current definition."""
     found = definition_argument(definition_file)
     if not isinstance(found, Bundle):
-        raise CommandError(f"there is no file {definition_file!r}", USAGE)
+        raise CommandError(f"file {definition_file!r} not found", USAGE)
     async with cli.client() as client:
         stored = await client.workflows.put(found)
     if cli.out.is_json:
         shown = {"name": found.name, "version": stored.version, "digest": stored.digest}
         cli.out.json(shown)
     else:
-        cli.out.line(f"{found.name} is stored as version {stored.version}")
+        cli.out.line(f"{found.name} stored as version {stored.version}")
 
 
 @remote(app, "list")
 async def list_definitions(
     cli: Remote,
     after: Annotated[
-        str, typer.Option(metavar="NAME", help="Only those behind this name.", show_default="all")
+        str,
+        typer.Option(
+            metavar="NAME", help="Show only definitions after this name.", show_default="all"
+        ),
     ] = "",
-    limit: Annotated[int, whole("--limit", low=1, high=10_000, help="At most so many.")] = 1_000,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 1_000,
 ) -> None:
-    """List the newest definition of each name."""
+    """List the latest version of each definition."""
     async with cli.client() as client:
         found = await client.workflows.list_definitions(limit, after)
     if cli.out.is_json:
@@ -60,12 +65,12 @@ async def list_definitions(
         rows = [(one.name, one.version, one.digest[:12], one.running) for one in found]
         cli.out.table(_ROW, rows, "no definitions")
     if len(found) == limit:
-        note(f"only {limit:,} are listed; --after {found[-1].name} lists the next ones")
+        note(f"showing the first {limit:,}; use --after {found[-1].name} to see more")
 
 
 @remote(app, "get")
 async def get(cli: Remote, name: DefinitionName) -> None:
-    """Print a definition in YAML, as it could stand in a file."""
+    """Print a stored definition as YAML."""
     async with cli.client() as client:
         found = await client.workflows.get_definition(name)
     assert found.definition is not None
@@ -79,7 +84,7 @@ async def get(cli: Remote, name: DefinitionName) -> None:
 
 @remote(app, "delete")
 async def delete(cli: Remote, name: DefinitionName) -> None:
-    """Delete a definition. Workflows that were started with it go on."""
+    """Delete a definition. Workflows that were started with it continue."""
     async with cli.client() as client:
         found = await client.workflows.get_definition(name)
         await client.workflows.delete_definition(found.digest)
@@ -87,7 +92,7 @@ async def delete(cli: Remote, name: DefinitionName) -> None:
         cli.out.json(_json(found))
         return
     still = f", but kept for {counted(found.running, 'workflow')}" if found.running else ""
-    cli.out.line(f"version {found.version} of {found.name} is deleted{still}")
+    cli.out.line(f"version {found.version} of {found.name} was deleted{still}")
 
 
 def _json(one: DefinitionInfo) -> dict[str, Any]:

@@ -32,7 +32,7 @@ def facts_with_floats(arguments: Iterable[str], what: str) -> Mapping[str, FactV
         try:
             found[name.removesuffix(":")] = float(text)
         except ValueError:
-            raise CommandError(f"{what} {name}= takes a number, not {text!r}", USAGE) from None
+            raise CommandError(f"{what} {name}= requires a number, not {text!r}", USAGE) from None
     return found
 
 
@@ -43,11 +43,13 @@ def search_argument(arguments: Iterable[str], what: str) -> Mapping[str, FactVal
     for argument in arguments:
         parts = _CONDITION.fullmatch(argument)
         if parts is None:
-            raise CommandError(f"{what} must be like user=7 or cost>=100, not {argument!r}", USAGE)
+            raise CommandError(
+                f"{what} must look like user=7 or cost>=100, not {argument!r}", USAGE
+            )
         name, sign, text = parts.groups()
         value, known = _fact(text, f"{what} {name}"), found.get(name, Between())
         if not isinstance(known, Between) or (sign == "=" and name in found):
-            raise CommandError(f"{what} names {name!r} twice", USAGE)
+            raise CommandError(f"{what} specifies {name!r} twice", USAGE)
         found[name] = value if sign == "=" else _narrowed(known, sign, value, f"{what} {argument}")
     return found
 
@@ -56,12 +58,12 @@ def _narrowed(known: Between, sign: str, value: FactValue, what: str) -> Between
     """Return a range with one more end. It begins with its low end, and ends before its high
     one."""
     if isinstance(value, bool | float):
-        raise CommandError(f"{what}: a range has whole numbers or texts", USAGE)
+        raise CommandError(f"{what}: range bounds must be integers or strings", USAGE)
     if sign in {">", "<="}:
         value = f"{value}\0" if isinstance(value, str) else _within_bounds(value + 1, what)
     is_low = sign.startswith(">")
     if (known.low if is_low else known.high) is not None:
-        raise CommandError(f"{what}: the range has this end already", USAGE)
+        raise CommandError(f"{what}: this bound of the range is given twice", USAGE)
     return known._replace(low=value) if is_low else known._replace(high=value)
 
 
@@ -76,10 +78,12 @@ def _fact(text: str, what: str) -> FactValue:
         return value
     if isinstance(value, float) or value is None:
         return text
-    raise CommandError(f"{what} must be a text, a whole number, true or false, not {text!r}", USAGE)
+    raise CommandError(f"{what} must be a string, an integer, true or false, not {text!r}", USAGE)
 
 
 def _within_bounds(number: int, what: str) -> int:
     if -_LARGEST <= number <= _LARGEST:
         return number
-    raise CommandError(f"{what}: whole numbers have at most 18 digits; put a text in quotes", USAGE)
+    raise CommandError(
+        f"{what}: integers can have at most 18 digits; quote the value to pass a string", USAGE
+    )

@@ -51,19 +51,18 @@ def _warning(problem: Problem) -> str:
 
 
 def _has_mistakes(name: str, error: DefinitionError) -> CommandError:
-    return CommandError(f"{name} has {counted(len(error.problems), 'mistake')}")
+    return CommandError(f"{name} has {counted(len(error.problems), 'error')}")
 
 
 async def validate(
     cli: Remote,
     names: Annotated[
-        list[str], typer.Argument(metavar="FILE...", help="Workflows in YAML or JSON.")
+        list[str], typer.Argument(metavar="FILE...", help="Workflow files in YAML or JSON.")
     ],
 ) -> None:
-    """Check files of workflows, and print every mistake with its line and column. This needs no
-    cluster.
+    """Validate workflow files offline, and print every error with its line and column.
 
-    Exit 1 if there are any. Warnings do not change the exit code."""
+    Exit with 1 if there are errors. Warnings do not affect the exit code."""
     problems: list[Problem] = []
     found: list[tuple[str, Bundle]] = []
     for name in names:
@@ -86,7 +85,7 @@ async def validate(
         for problem in problems:
             cli.out.line(str(problem))
     if problems:
-        raise CommandError(f"found {counted(len(problems), 'mistake')}")
+        raise CommandError(f"found {counted(len(problems), 'error')}")
 
 
 def problem_json(problem: Problem) -> dict[str, Any]:

@@ -22,7 +22,7 @@ def is_function(text: str) -> bool:
 def any_definition(text: str) -> Any:
     """Return a workflow function, the definition in a file, or the name of a stored one."""
     if text.endswith(".py"):
-        raise CommandError(f"name the workflow in the file: {text}:FUNCTION", USAGE)
+        raise CommandError(f"specify which workflow in the file to use: {text}:FUNCTION", USAGE)
     module, _, name = text.rpartition(":")
     if str(Path.cwd()) not in sys.path:
         sys.path.insert(0, str(Path.cwd()))
@@ -37,7 +37,7 @@ def any_definition(text: str) -> Any:
     except (Exception, SystemExit) as error:
         raise CommandError(f"cannot load {text!r}: {type(error).__name__}: {error}") from None
     if not is_workflow:
-        raise CommandError(f"{module} has no function {name!r} with @agent.workflow()")
+        raise CommandError(f"{module} has no function {name!r} decorated with @agent.workflow()")
     return found
 
 
@@ -55,7 +55,7 @@ def _load(name: str) -> Any:
     path = Path(name)
     spec = importlib.util.spec_from_file_location(path.stem, path)
     if not path.is_file() or spec is None or spec.loader is None:
-        raise CommandError(f"there is no file {name!r}")
+        raise CommandError(f"file {name!r} not found")
     sys.path.insert(0, str(path.resolve().parent))
     module = sys.modules[path.stem] = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)

@@ -65,15 +65,16 @@ async def graph(
     workflow: Annotated[
         str,
         typer.Argument(
-            metavar="WORKFLOW|FILE", help="An id; or, without states, a file or FILE.py:FUNCTION."
+            metavar="WORKFLOW|FILE",
+            help="Workflow id, or a file or FILE.py:FUNCTION to draw without states.",
         ),
     ],
     form: Annotated[
         GraphFormat,
-        typer.Option("--format", metavar="text|mermaid|dot", help="How to draw it."),
+        typer.Option("--format", metavar="text|mermaid|dot", help="Diagram format."),
     ] = GraphFormat.TEXT,
 ) -> None:
-    """Draw the nodes of a workflow, with their states as they are now."""
+    """Draw a workflow's nodes with their current states."""
     if is_function(workflow):
         nodes = nodes_of(any_definition(workflow).definition.definition)
     elif is_file(workflow):

@@ -6,15 +6,17 @@ from typing import Annotated
 
 import typer
 
-WorkflowId = Annotated[str, typer.Argument(metavar="WORKFLOW", help="Its id.")]
-NodeName = Annotated[str, typer.Argument(metavar="NODE", help="The name of the node.")]
-Reason = Annotated[str, typer.Option("--reason", metavar="TEXT", help="Kept in the history.")]
+WorkflowId = Annotated[str, typer.Argument(metavar="WORKFLOW", help="Workflow id.")]
+NodeName = Annotated[str, typer.Argument(metavar="NODE", help="Node name.")]
+Reason = Annotated[
+    str, typer.Option("--reason", metavar="TEXT", help="Reason to record in the history.")
+]
 AttributesOption = Annotated[
     list[str] | None,
     typer.Option(
         "--attribute",
         metavar="NAME=VALUE",
-        help="A text, whole number, true or false; may be repeated.",
+        help="Attribute whose value is a string, an integer, true or false; repeatable.",
     ),
 ]
 WhereOption = Annotated[
@@ -23,7 +25,6 @@ WhereOption = Annotated[
         "--where",
         "--attribute",
         metavar="NAME=VALUE",
-        help="Only those that were started with this attribute, or with one in a range, such as"
-        " 'cost>=100'; may be repeated.",
+        help="Filter by attribute value or range, such as 'cost>=100'; repeatable.",
     ),
 ]

@@ -22,34 +22,37 @@ _STATES: Final = ("running", "paused")
 async def upgrade(
     cli: Remote,
     workflow_id: Annotated[
-        str, typer.Argument(metavar="WORKFLOW", help="Its id. Omit it with --all or a filter.")
+        str, typer.Argument(metavar="WORKFLOW", help="Workflow id. Omit it with --all or a filter.")
     ],
     definition: Annotated[
         str,
         typer.Argument(
             metavar="FILE",
-            help="YAML or JSON; MODULE:FUNCTION or FILE.py:FUNCTION for a workflow in Python; or"
-            " the name of a stored definition.",
+            help="A YAML or JSON file, MODULE:FUNCTION or FILE.py:FUNCTION for a Python workflow, "
+            "or the name of a stored definition.",
             show_default=False,
         ),
     ] = "",
     every: Annotated[
-        bool, typer.Option("--all", help="Upgrade all running and paused workflows of that name.")
+        bool,
+        typer.Option(
+            "--all", help="Upgrade all running and paused workflows with the definition's name."
+        ),
     ] = False,
     where: WhereOption = None,
     state: Annotated[
-        str, typer.Option(metavar="STATE", help="Only those that are running, or paused.")
+        str, typer.Option(metavar="STATE", help="Filter by state: running or paused.")
     ] = "",
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="List the workflows that match, and change nothing.")
+        bool, typer.Option("--dry-run", help="List the matching workflows without changing them.")
     ] = False,
 ) -> None:
-    """Give running workflows another definition. It may differ in nodes that have not opened.
+    """Upgrade running workflows to a new definition. Only nodes that have not started may differ.
 
-    Exit 1 if a workflow cannot be upgraded; the others are upgraded all the same."""
+    Exit with 1 if any workflow cannot be upgraded; the others are still upgraded."""
     many = every or bool(where) or bool(state)
     if many == bool(definition):
-        usage = "give WORKFLOW and FILE, or only FILE with --all, --where or --state"
+        usage = "specify WORKFLOW and FILE, or only FILE with --all, --where or --state"
         raise CommandError(usage, USAGE)
     if dry_run and not many:
         raise CommandError("--dry-run needs --all, --where or --state", USAGE)
@@ -77,7 +80,7 @@ def _report_one(cli: Remote, workflow_id: str, digest: str) -> None:
     if cli.out.is_json:
         cli.out.json({"id": workflow_id, "digest": digest})
     else:
-        cli.out.line(f"{workflow_id} has the definition {digest[:12]}")
+        cli.out.line(f"{workflow_id} now uses definition {digest[:12]}")
 
 
 def _report_many(cli: Remote, results: Sequence[UpgradeResult], done: str) -> None:

@@ -174,7 +174,7 @@ def _tasks(task_ids: tuple[str, ...]) -> str:
 def progress_text(node: WorkflowNode) -> str:
     """Return how far a map or a loop is."""
     if node.kind == "loop" and node.iteration:
-        return f"time {node.iteration}"
+        return f"iteration {node.iteration}"
     if not node.total:
         return ""
     failed = f", {node.failed:,} failed" if node.failed else ""
@@ -190,10 +190,10 @@ def about(node: WorkflowNode) -> str:
     if node.state in {NodeState.BLOCKED, NodeState.UNKNOWN} and node.after:
         return f"after {after_text(node)}"
     if node.state is NodeState.OPEN:
-        undecided = decision_text(node) if node.decisions else "waits for a decision"
+        undecided = decision_text(node) if node.decisions else "waiting for a decision"
         if node.question:
             undecided = f"{undecided}: {gist(node.question)}"
-        waits = {"approve": undecided, "wait": "waits for a signal or its time"}
+        waits = {"approve": undecided, "wait": "waiting for a signal or timer"}
         child = f"workflow {node.workflow_id}" if node.workflow_id else ""
         return waits.get(node.kind, child)
     return ""

@@ -17,16 +17,19 @@ _TENTHS = 10
 
 
 async def watch(cli: Remote, workflow_id: WorkflowId) -> None:
-    """Show a workflow and the progress of its nodes until it has ended.
+    """Show the progress of a workflow and its nodes until it finishes.
 
-    If standard output is not a terminal, each change is a line, and with -o json each is the whole
-    workflow in one line. Exit 1 if the workflow does not complete."""
+    If standard output is not a terminal, each change is printed as a line. With -o json, each line
+    is the whole workflow. Exit with 1 if the workflow does not complete."""
     async with cli.client() as client:
         changes = client.workflows.watch(workflow_id)
         try:
             workflow = await _show(cli, changes)
         except asyncio.CancelledError:
-            note(f"the workflow goes on; 'coord workflow watch {workflow_id}' shows it again")
+            note(
+                "the workflow is still running; watch it again with 'coord workflow watch "
+                f"{workflow_id}'"
+            )
             raise
     check_completed(workflow)
 

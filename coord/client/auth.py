@@ -135,7 +135,7 @@ class Auth:
             if not reply.more or not reply.users:
                 break
             after = reply.users[-1].name
-        raise NotFoundError(f"there is no user {name!r}", "USER_NOT_FOUND", {"user": name})
+        raise NotFoundError(f"user {name!r} not found", "USER_NOT_FOUND", {"user": name})
 
     async def list_users(
         self, *, limit: int = 1_000, after: str = "", timeout_ms: int | None = None

@@ -35,7 +35,7 @@ class Binding:
         """Parse a binding such as `worker`, `worker@team-a` or `reader@*`."""
         role, at, namespace = text.partition("@")
         if not role or (at and not namespace):
-            raise ValueError(f"a role is ROLE or ROLE@NAMESPACE, not {text!r}")
+            raise ValueError(f"a role must be ROLE or ROLE@NAMESPACE, not {text!r}")
         return cls(role, namespace)
 
     def __str__(self) -> str:
@@ -91,13 +91,15 @@ class Rule:
         things, colon, names = rest.partition(":")
         if not things or (colon and not names) or (names and "," in things):
             raise ValueError(
-                "a rule is VERB THING or VERB THING:NAMES, such as 'submit queue:mail-*', not"
-                f" {text!r}"
+                "a rule must be VERB THING or VERB THING:NAMES, such as 'submit queue:mail-*', "
+                f"not {text!r}"
             )
-        for kind, known, given in (("verb", VERBS, verbs), ("thing", THINGS, things)):
+        for kind, known, given in (("verb", VERBS, verbs), ("resource type", THINGS, things)):
             for one in given.split(","):
                 if one not in known:
-                    raise ValueError(f"a rule has no {kind} {one!r}; known are {', '.join(known)}")
+                    raise ValueError(
+                        f"unknown {kind} {one!r} in a rule; use one of {', '.join(known)}"
+                    )
         first, end = _interval(things, names)
         return tuple(
             cls(verb, thing, first, end) for verb in verbs.split(",") for thing in things.split(",")
@@ -205,7 +207,7 @@ def _interval(thing: str, names: str) -> tuple[bytes, bytes]:
     if dots:
         end = end.removeprefix(f"{thing}:")
         if end and end <= first:
-            raise ValueError(f"the interval {names!r} is empty: the first name comes first")
+            raise ValueError(f"the range {names!r} is empty: its start must sort before its end")
         return first.encode(), end.encode()
     if names.endswith("*"):
         return names[:-1].encode(), _behind(names[:-1].encode())

@@ -31,8 +31,7 @@ def to_permille(share: Share) -> int:
         return share
     if share and not 1 / _PERMILLE <= share < 1:
         raise ValueError(
-            f"a share cannot be {share!r}: write a fraction from 0.001 to 0.999, or thousandths as"
-            " an int"
+            f"invalid share {share!r}: use a fraction from 0.001 to 0.999, or thousandths as an int"
         )
     return round(share * _PERMILLE)
 
@@ -42,7 +41,7 @@ def option_value(name: str, value: Any) -> Any:
     `on_exhausted` may be a word, as in workflow files."""
     if name == "on_exhausted" and isinstance(value, str):
         if value not in _ON_EXHAUSTED:
-            raise TypeError(f"on_exhausted is 'dead', 'pause' or 'ask', not {value!r}")
+            raise TypeError(f"on_exhausted must be 'dead', 'pause' or 'ask', not {value!r}")
         return _ON_EXHAUSTED.index(value)
     if name == "retry_jitter_permille":
         return to_permille(value)

@@ -341,11 +341,11 @@ def _compare_message(compare: Compare) -> pb.Compare:
     operand = compare.operand
     if compare.target == "value":
         if isinstance(operand, int):
-            raise TypeError("a value is compared with bytes or text")
+            raise TypeError("a value must be compared with bytes or a string")
         message.target, message.value = pb.Compare.VALUE, to_bytes(operand)
         return message
     if not isinstance(operand, int):
-        raise TypeError(f"{compare.target} is compared with an integer")
+        raise TypeError(f"{compare.target} must be compared with an integer")
     match compare.target:
         case "version":
             message.target, message.version = pb.Compare.VERSION, operand

@@ -213,7 +213,7 @@ class Limits:
         for info in reply.limits:
             if info.name == name:
                 return _limit(info)
-        raise NotFoundError(f"there is no limit {name!r}", "LIMIT_NOT_FOUND")
+        raise NotFoundError(f"limit {name!r} not found", "LIMIT_NOT_FOUND")
 
     async def keys(
         self,

@@ -306,7 +306,10 @@ class Locks:
         )
         if grant is None:
             raise LockNotAcquiredError(
-                f"lock {name!r} was not free within {wait_ms} ms", "LOCK_NOT_ACQUIRED", None, True
+                f"lock {name!r} did not become free within {wait_ms} ms",
+                "LOCK_NOT_ACQUIRED",
+                None,
+                True,
             )
         refreshing = asyncio.ensure_future(self._keep_refreshed(grant)) if ttl_ms else None
         try:
@@ -422,7 +425,7 @@ class Locks:
             return await self._core.keeper.get(deadline)
         grant.lost.set()
         raise SessionExpiredError(
-            f"the session that held lock {grant.name!r} is over", "SESSION_NOT_FOUND"
+            f"the session that held lock {grant.name!r} has ended", "SESSION_NOT_FOUND"
         )
 
     async def _keep_refreshed(self, grant: LockGrant) -> None:

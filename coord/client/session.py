@@ -43,7 +43,7 @@ CLOSE_SESSION = ClientMethod(_SERVICE + "Close", pb.CloseSessionRequest, pb.Clos
 
 WINDOW = 2_048  # sequences between the oldest one held and the newest; the cluster keeps 4096
 CLOSE_TIMEOUT_MS = 2_000
-TOO_MANY = "too many calls of this client are under way"
+TOO_MANY = "this client has too many calls in flight"
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +150,7 @@ class Session:
 
     async def _wait_for_room(self, deadline: Deadline) -> None:
         if self.lost.is_set():
-            raise SessionExpiredError("the session is over", "SESSION_NOT_FOUND")
+            raise SessionExpiredError("the session has ended", "SESSION_NOT_FOUND")
         self._room.clear()
         try:
             await asyncio.wait_for(self._room.wait(), deadline.remaining_s)
@@ -265,7 +265,7 @@ class SessionKeeper:
         if isinstance(trouble, DefiniteError):
             return given_up(trouble, deadline)
         why = f": {trouble}" if trouble is not None else ""
-        message = f"no session could be opened within {deadline.timeout_ms} ms{why}"
+        message = f"could not open a session within {deadline.timeout_ms} ms{why}"
         return UnavailableError(message, "UNREACHABLE", retryable=True)
 
     def _note_trouble(self, error: CoordError) -> None:

@@ -81,7 +81,7 @@ class Demo:
                 async with asyncio.timeout(LONGEST_SECONDS):
                     await self._until_done(work, measuring)
             except TimeoutError:
-                raise DemoError(f"not done after {LONGEST_SECONDS} s") from None
+                raise DemoError(f"not finished after {LONGEST_SECONDS} s") from None
             finally:
                 await _cancel(*work, measuring)
             ended = time.monotonic()
@@ -105,7 +105,7 @@ class Demo:
                 task.result()
             running -= done
             if not self._fleet.running:
-                raise DemoError("no agent is running any more; look at their logs with --keep")
+                raise DemoError("all agents have exited; rerun with --keep to inspect their logs")
 
     async def _follow(self, limit: int) -> None:
         """Start the workflow, and show its progress until it has completed."""
@@ -132,9 +132,9 @@ class Demo:
         self._screen.say(f"SIGKILL to {victims}", style="bold red")
         await asyncio.to_thread(self._cluster.wait_ready)
         kill.new_leader = await asyncio.to_thread(self._cluster.wait_for_leader)
-        self._screen.say(f"{kill.new_leader} leads", style="green")
+        self._screen.say(f"{kill.new_leader} is the leader", style="green")
         await asyncio.to_thread(self._cluster.start, leader)
-        self._screen.say(f"{leader} is started again and answers", style="green")
+        self._screen.say(f"{leader} has restarted and is responding", style="green")
 
     async def _judge(
         self, client: Client, limit: int, failover_ms: int | None, duration_ms: int
@@ -151,7 +151,7 @@ class Demo:
         matches = self._report.read_text(encoding="utf-8") == reference
         broken = [*counts.broken, *differing]
         if not matches:
-            broken.append("the report is not the one a single process computes")
+            broken.append("the report differs from the one that a single process computes")
         kill = self._kill
         if kill and kill.new_leader in {"", kill.node}:
             broken.append("no other node became leader")

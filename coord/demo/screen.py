@@ -77,7 +77,7 @@ class Screen:
                 Text("verdict: every task was committed exactly once", style="bold green")
             )
         else:
-            self.console.print(Text("verdict: it does not hold", style="bold red"))
+            self.console.print(Text("verdict: verification failed", style="bold red"))
 
 
 def _facts(verdict: Verdict) -> Sequence[tuple[str, object]]:
@@ -94,13 +94,13 @@ def _facts(verdict: Verdict) -> Sequence[tuple[str, object]]:
     else:
         facts.append(("attempts re-run", verdict.attempts_rerun))
     if verdict.attempts_failed:
-        facts.append(("attempts failed", f"{verdict.attempts_failed}; --keep keeps the logs"))
+        facts.append(("attempts failed", f"{verdict.attempts_failed}; use --keep to keep the logs"))
     facts += [
-        ("all nodes' states", "equal" if verdict.digests_equal else "DIFFERENT"),
+        ("node states", "equal" if verdict.digests_equal else "DIFFERENT"),
         ("report", verdict.report),
         (
-            "single process says",
-            "the same, byte for byte" if verdict.report_matches else "SOMETHING ELSE",
+            "single-process report",
+            "identical, byte for byte" if verdict.report_matches else "DIFFERENT",
         ),
     ]
     return facts

@@ -76,9 +76,9 @@ def count_tasks(
     completed = {task.task_id for task in tasks if task.state.name == "COMPLETED"}
     broken = []
     if submitted != expected:
-        broken.append(f"{expected} tasks were to be submitted, the queues count {submitted}")
+        broken.append(f"expected {expected} submitted tasks, but the queues count {submitted}")
     if len(tasks) != expected:
-        broken.append(f"{expected} tasks were submitted, the store knows {len(tasks)}")
+        broken.append(f"{expected} tasks were submitted, but the store has {len(tasks)}")
     if len(completed) != expected:
         broken.append(f"{expected - len(completed)} tasks were not committed")
     if commits != len(completed):

@@ -175,9 +175,7 @@ class LocalCluster:
         deadline = time.monotonic() + timeout_ms / 1000
         while (leader := self.leader()) is None:
             if time.monotonic() >= deadline:
-                raise LocalClusterError(
-                    f"no node has led for {timeout_ms} ms; look at 'coord local logs'"
-                )
+                raise LocalClusterError(f"no leader for {timeout_ms} ms; check 'coord local logs'")
             time.sleep(POLL_SECONDS)
         return leader
 
@@ -336,14 +334,14 @@ class LocalCluster:
         count, base = len(found.nodes), state.base_port(found.nodes)
         if self._nodes not in {None, count} or self._base_port not in {None, base}:
             raise LocalClusterError(
-                f"{self.directory} holds a cluster of {count} nodes with base port {base}; "
-                "leave --nodes and --base-port out, or use another --dir, or remove this one "
-                "with 'coord local down --wipe'"
+                f"{self.directory} contains a cluster of {count} nodes with base port {base}; "
+                "omit --nodes and --base-port, use another --dir, or remove it with 'coord local "
+                "down --wipe'"
             )
         if self._secure and not found.secure:
             raise LocalClusterError(
-                f"{self.directory} holds a cluster that is not secured; use another --dir, or "
-                "remove this one with 'coord local down --wipe'"
+                f"{self.directory} contains a cluster that is not secured; use another --dir, or "
+                "remove it with 'coord local down --wipe'"
             )
 
     @staticmethod
@@ -352,7 +350,7 @@ class LocalCluster:
             if node.node_id == node_id:
                 return node
         known = ", ".join(node.node_id for node in cluster.nodes)
-        raise LocalClusterError(f"no node {node_id!r} in this cluster; it has {known}")
+        raise LocalClusterError(f"no node {node_id!r} in this cluster; its nodes are {known}")
 
     @staticmethod
     def _alive(cluster: state.ClusterState) -> dict[str, ProcessRecord]:
@@ -379,7 +377,7 @@ class LocalCluster:
             deadline = time.monotonic() + 5
             while (process_state(record) is ProcessState.PAUSED) is not paused:
                 if time.monotonic() > deadline:
-                    raise LocalClusterError(f"node {node_id} did not react to {number.name}")
+                    raise LocalClusterError(f"node {node_id} did not respond to {number.name}")
                 time.sleep(POLL_SECONDS / 5)
 
     def _start(self, cluster: state.ClusterState, node_ids: list[str], timeout_ms: int) -> None:
@@ -431,7 +429,7 @@ class LocalCluster:
                     raise LocalClusterError(self._explain_end(node_id))
             if time.monotonic() > deadline:
                 raise LocalClusterError(
-                    f"no leader serves yet; see the logs in {self.directory}/n*/node.log"
+                    f"no leader is ready yet; see the logs in {self.directory}/n*/node.log"
                 )
             time.sleep(POLL_SECONDS)
 
@@ -459,7 +457,7 @@ class LocalCluster:
 
     def _explain_end(self, node_id: str) -> str:
         tail = "\n".join(f"  {line}" for line in self.logs(node_id, 5))
-        return f"node {node_id} ended while starting; its last words:\n{tail}"
+        return f"node {node_id} exited during startup; its last log lines:\n{tail}"
 
     def _wipe(self, cluster: state.ClusterState) -> None:
         """Remove what this class has made, and the directory itself if nothing else is in it."""

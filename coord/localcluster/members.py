@@ -21,7 +21,7 @@ def join(endpoints: Sequence[str], node: NodeLayout, access: Access, timeout_ms:
         except BaseException as error:
             leave(endpoints, node.node_id, access, timeout_ms)
             if isinstance(error, CoordError):
-                raise LocalClusterError(f"{node.node_id} did not join: {error}") from error
+                raise LocalClusterError(f"{node.node_id} could not join: {error}") from error
             raise
 
 
@@ -32,7 +32,7 @@ def leave(endpoints: Sequence[str], node_id: str, access: Access, timeout_ms: in
             if any(member.id == node_id for member in client.cluster.members()):
                 client.cluster.remove_member(node_id)
         except CoordError as error:
-            raise LocalClusterError(f"{node_id} is not removed: {error}") from error
+            raise LocalClusterError(f"{node_id} could not be removed: {error}") from error
 
 
 def _client(endpoints: Sequence[str], access: Access, timeout_ms: int) -> Client:

@@ -83,8 +83,8 @@ class Playground:
         coord = _coord_command()
         down = f"{coord} local down --wipe --dir {shlex.quote(str(self.cluster.directory))}"
         return [
-            f"kept, still running: {self._directory}",
-            f"look at it: {access} {coord} status",
+            f"the cluster is still running in {self._directory}",
+            f"inspect it: {access} {coord} status",
             f"stop it:    {down} && rm -r {shlex.quote(str(self._directory))}",
         ]
 
@@ -138,7 +138,8 @@ def playground(
             access["COORD_CREDENTIALS"] = str(cluster.credentials_file)
         os.environ.update(access)
         environment.update(access)
-        say(f"{cluster.wait_for_leader()} leads{f'; starting {agents} agents' if agents else ''}")
+        next_step = f"; starting {agents} agents" if agents else ""
+        say(f"{cluster.wait_for_leader()} is the leader{next_step}")
         for number in range(1, agents + 1):
             place.fleet.start(f"a{number}")
         yield place

@@ -46,7 +46,7 @@ class SecuredCluster:
         """Return the settings that secure a node."""
         files = self._files()
         if files is None:
-            raise LocalClusterError(f"{self._folder} is gone; remove the cluster with --wipe")
+            raise LocalClusterError(f"{self._folder} is missing; remove the cluster with --wipe")
         return {
             "tls_dir": str(files.certificates_of(node_id)),
             "admin_token_hash": files.admin_token_hash(),

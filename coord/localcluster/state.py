@@ -48,12 +48,12 @@ class ClusterState:
 def make_layout(nodes: int, base_port: int, peer_offset: int) -> list[NodeLayout]:
     """Return nodes n1, n2, ... on consecutive ports."""
     if not 1 <= nodes <= MAX_NODES:
-        raise LocalClusterError(f"a local cluster has 1 to {MAX_NODES} nodes, not {nodes}")
+        raise LocalClusterError(f"a local cluster must have 1 to {MAX_NODES} nodes, not {nodes}")
     if peer_offset < nodes:
         raise LocalClusterError(f"peer_offset must be at least {nodes}, so that ports differ")
     if not 1 <= base_port <= 65_535 - peer_offset - nodes:
         raise LocalClusterError(
-            f"base port must lie between 1 and {65_535 - peer_offset - nodes}, not {base_port}"
+            f"the base port must be between 1 and {65535 - peer_offset - nodes}, not {base_port}"
         )
     return [
         NodeLayout(f"n{i + 1}", base_port + i, base_port + peer_offset + i) for i in range(nodes)
@@ -70,7 +70,7 @@ def next_node(nodes: list[NodeLayout], peer_offset: int) -> NodeLayout:
     while a later node has a higher one."""
     last = max(nodes, key=number_of)
     if len(nodes) >= MAX_NODES or number_of(last) >= peer_offset:
-        raise LocalClusterError(f"a local cluster has {MAX_NODES} nodes at most")
+        raise LocalClusterError(f"a local cluster can have at most {MAX_NODES} nodes")
     return NodeLayout(
         f"n{number_of(last) + 1}", last.client_port + 1, last.client_port + 1 + peer_offset
     )
@@ -92,7 +92,9 @@ def load(path: Path) -> ClusterState | None:
     try:
         return _from_json(raw)
     except (KeyError, TypeError, ValueError) as error:
-        raise LocalClusterError(f"{path} is not a cluster file of this version") from error
+        raise LocalClusterError(
+            f"{path} is not a cluster file that this version can read"
+        ) from error
 
 
 def save(path: Path, state: ClusterState) -> None:

@@ -49,11 +49,11 @@ class Trust:
             link = read_pem(folder / LINK) if (folder / LINK).exists() else b""
         except OSError as error:
             raise ProvisionError(
-                f"{error.filename} cannot be read ({error.strerror}); only who has the key of the "
-                "authority can sign certificates"
+                f"cannot read {error.filename} ({error.strerror}); signing certificates requires "
+                "the CA's private key"
             ) from None
         except ValueError as error:
-            raise ProvisionError(f"{folder} holds no authority: {error}") from None
+            raise ProvisionError(f"{folder} does not contain a valid CA: {error}") from None
         return cls(authority, roots, b"" if _has_ended(link) else link)
 
     def save(self, folder: Path) -> None:

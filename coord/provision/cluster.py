@@ -81,7 +81,9 @@ class ClusterFiles:
         plan = self.plan.with_node(node)
         _check_names(plan.nodes)
         if (self.directory / node.node_id).exists():
-            raise ProvisionError(f"{self.directory / node.node_id} exists; move it away first")
+            raise ProvisionError(
+                f"{self.directory / node.node_id} already exists; move or delete it first"
+            )
         grown = replace(self, plan=plan)
         grown._write_node(node, self._trust(), self.admin_token_hash())
         grown._write_record()
@@ -108,10 +110,12 @@ class ClusterFiles:
     def certify_user(self, name: str) -> Path:
         """Make a file with a certificate for a user, and return its path."""
         if not _USER.fullmatch(name):
-            raise ProvisionError(f"{name!r} cannot name a user; allowed: {USER_RULE}")
+            raise ProvisionError(f"invalid user name {name!r}; use {USER_RULE}")
         path = self.directory / _USERS / f"{name}{_SUFFIX}"
         if path.exists():
-            raise ProvisionError(f"{path} exists; move it away to make a new certificate")
+            raise ProvisionError(
+                f"{path} already exists; move or delete it to create a new certificate"
+            )
         save_credentials(path, self._credentials(name, self._trust()))
         return path
 
@@ -125,7 +129,7 @@ class ClusterFiles:
         except CredentialsError as error:
             raise ProvisionError(str(error)) from None
         if not token:
-            raise ProvisionError(f"{self.credentials} has no token; put back the original file")
+            raise ProvisionError(f"{self.credentials} has no token; restore the original file")
         return token
 
     def _trust(self) -> Trust:
@@ -203,7 +207,7 @@ def create(directory: Path, plan: ClusterPlan, days: int = CERTIFICATE_DAYS) -> 
     check_plan(plan)
     _check_names(plan.nodes)
     if directory.exists() and (not directory.is_dir() or any(directory.iterdir())):
-        raise ProvisionError(f"{directory} is not empty; name a directory that does not exist")
+        raise ProvisionError(f"{directory} is not empty; choose a new directory")
     directory.parent.mkdir(parents=True, exist_ok=True)
     unfinished = Path(tempfile.mkdtemp(prefix=f".{directory.name}-", dir=directory.parent))
     try:
@@ -224,11 +228,11 @@ def open_files(directory: Path, days: int = CERTIFICATE_DAYS) -> ClusterFiles | 
     except (FileNotFoundError, NotADirectoryError):
         return None
     except (ValueError, KeyError, TypeError):
-        raise ProvisionError(f"{path} was not made by this version of `coord init`") from None
+        raise ProvisionError(f"{path} was not created by this version of `coord init`") from None
     return replace(files, legacy=not (directory / _AUTHORITY / _STANDARD).exists())
 
 
 def _check_names(nodes: Sequence[NodePlan]) -> None:
     for node in nodes:
         if node.node_id.lower() in _TAKEN:
-            raise ProvisionError(f"a node cannot be called {node.node_id!r}; take another name")
+            raise ProvisionError(f"the node id {node.node_id!r} is reserved; choose another")

@@ -95,7 +95,7 @@ def plan_in(text: str) -> ClusterPlan:
     """Return the plan in a record. Raises ValueError, KeyError or TypeError if it is none."""
     values: dict[str, Any] = json.loads(text)
     if values.pop("format") != _FORMAT:
-        raise ValueError("another format")
+        raise ValueError("unsupported format")
     nodes = tuple(NodePlan(**node) for node in values.pop("nodes"))
     return ClusterPlan(nodes=nodes, **values)
 
@@ -113,7 +113,7 @@ def nodes_in(text: str) -> tuple[NodePlan, ...]:
 def local_nodes(count: int, base_port: int = CLIENT_PORT) -> tuple[NodePlan, ...]:
     """Return nodes n1, n2, ... on this machine, on consecutive ports."""
     if not 1 <= count <= MAX_MEMBERS:
-        raise ProvisionError(f"a cluster has 1 to {MAX_MEMBERS} nodes, not {count}")
+        raise ProvisionError(f"a cluster must have 1 to {MAX_MEMBERS} nodes, not {count}")
     return tuple(
         NodePlan(f"n{i + 1}", LOCAL_HOST, base_port + i, base_port + PEER_OFFSET + i)
         for i in range(count)
@@ -125,12 +125,12 @@ def node_in(text: str) -> NodePlan:
     ProvisionError."""
     node_id, equals, place = text.strip().partition("=")
     if not equals or not place:
-        raise ProvisionError(f"a node is written ID=HOST or ID=HOST:PORT, not {text.strip()!r}")
+        raise ProvisionError(f"a node must be ID=HOST or ID=HOST:PORT, not {text.strip()!r}")
     check_node_id(node_id)
     host, port = _host_and_port(place)
     if host in _ANY_HOST:
         raise ProvisionError(
-            f"{node_id} needs a name or an address at which the others reach it, not {host}"
+            f"{node_id} needs a host name or address that other nodes can reach, not {host}"
         )
     return NodePlan(node_id, host, port, port + PEER_OFFSET)
 
@@ -140,7 +140,7 @@ def check_node_id(node_id: str) -> None:
     try:
         checked_name(node_id)
     except ValueError:
-        raise ProvisionError(f"{node_id!r} cannot name a node; allowed: {NAME_RULE}") from None
+        raise ProvisionError(f"invalid node id {node_id!r}; use {NAME_RULE}") from None
 
 
 def check_plan(plan: ClusterPlan) -> None:
@@ -148,26 +148,24 @@ def check_plan(plan: ClusterPlan) -> None:
     try:
         checked_name(plan.cluster_id)
     except ValueError:
-        raise ProvisionError(
-            f"{plan.cluster_id!r} cannot name a cluster; allowed: {NAME_RULE}"
-        ) from None
+        raise ProvisionError(f"invalid cluster id {plan.cluster_id!r}; use {NAME_RULE}") from None
     check_nodes(plan.nodes)
 
 
 def check_nodes(nodes: Sequence[NodePlan]) -> None:
     """Raise ProvisionError if these cannot be the nodes of one cluster."""
     if len(nodes) > MAX_MEMBERS:
-        raise ProvisionError(f"a cluster has 1 to {MAX_MEMBERS} nodes, not {len(nodes)}")
+        raise ProvisionError(f"a cluster must have 1 to {MAX_MEMBERS} nodes, not {len(nodes)}")
     names = [node.node_id.lower() for node in nodes]  # as names in certificates are compared
     addresses = [one for node in nodes for one in (node.client_address, node.peer_address)]
     for one in (*names, *addresses):
         if names.count(one) + addresses.count(one) > 1:
-            raise ProvisionError(f"{one} is there twice: every node has an id and ports of its own")
+            raise ProvisionError(f"{one} appears twice: every node needs its own id and ports")
 
 
 def _host_and_port(place: str) -> tuple[str, int]:
     if place.count(":") > 1 and not place.startswith("["):
-        raise ProvisionError(f"an IPv6 address stands in brackets: [{place}]")
+        raise ProvisionError(f"an IPv6 address must be in brackets: [{place}]")
     host, port = place, str(CLIENT_PORT)
     if not place.endswith("]") and ":" in place:
         host, _, port = place.rpartition(":")

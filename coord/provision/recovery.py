@@ -29,14 +29,16 @@ def recover_admin(configuration: Path, out: Path) -> None:
     """Make new credentials for the administrator, and put the hash of their token into the
     configuration of a node. Raises ProvisionError."""
     if out.exists():
-        raise ProvisionError(f"{out} exists; name another file with --out")
+        raise ProvisionError(f"{out} already exists; choose another file with --out")
     try:
         text = read_text(configuration)
         settings = parse_toml(text)
     except OSError as error:
         raise ProvisionError(f"{configuration} cannot be read: {error.strerror}") from None
     except ValueError:
-        raise ProvisionError(f"{configuration} is not TOML; name the file of a node") from None
+        raise ProvisionError(
+            f"{configuration} is not valid TOML; pass a node's configuration file"
+        ) from None
     if "tls_dir" not in settings:
         raise ProvisionError(f"{configuration} has no tls_dir: the node is not secured")
     folder = configuration.parent / str(settings["tls_dir"])

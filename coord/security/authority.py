@@ -56,9 +56,9 @@ class Authority:
         loaded = serialization.load_pem_private_key(key, None)
         found = x509.load_pem_x509_certificate(certificate)
         if not isinstance(loaded, ec.EllipticCurvePrivateKey):
-            raise ValueError("the key of the authority is not an elliptic curve key")  # noqa: TRY004
+            raise ValueError("the CA's key is not an elliptic curve key")  # noqa: TRY004
         if found.public_key() != loaded.public_key():
-            raise ValueError("the certificate and the key of the authority do not belong together")
+            raise ValueError("the CA's certificate and key do not match")
         return cls(found, loaded)
 
     @property

@@ -39,7 +39,7 @@ def read_bundle(text: bytes) -> tuple[Trusted, ...]:
             raise ValueError(f"certificate {len(found) + 1} is damaged: {error}") from None
         found.append(Trusted(certificate, _until(comments)))
     if not found:
-        raise ValueError("there is no certificate in it")
+        raise ValueError("it contains no certificate")
     return tuple(found)
 
 
@@ -69,5 +69,7 @@ def _until(comments: list[str]) -> dt.datetime | None:
     except ValueError:
         until = None
     if until is None or until.tzinfo is None:
-        raise ValueError(f"{lines[-1]!a} is no time; write '{_UNTIL}2027-01-31T00:00:00Z'")
+        raise ValueError(
+            f"{lines[-1]!a} is not a valid time; use the form '{_UNTIL}2027-01-31T00:00:00Z'"
+        )
     return until

@@ -36,10 +36,10 @@ def problem_of(certificate: bytes, roots: bytes, now: dt.datetime) -> str:
     except ValueError:
         return "it is damaged"
     if now < chain[0].not_valid_before_utc:
-        return "it is not valid yet, or the clock of this machine is wrong"
+        return "it is not valid yet, or this machine's clock is wrong"
     if now >= chain[0].not_valid_after_utc:
         return "it has expired"
-    return key_problem(chain[0]) if trust_path(chain, trusted) else "it is from another authority"
+    return key_problem(chain[0]) if trust_path(chain, trusted) else "it was issued by another CA"
 
 
 def _issuer_of(

@@ -77,7 +77,7 @@ def credentials_in(name: str, text: str) -> Credentials:
     }
     loaded = Credentials(**values)
     if bool(loaded.certificate) != bool(loaded.key):
-        raise CredentialsError(f"{name}: a certificate and its key belong together: give both")
+        raise CredentialsError(f"{name}: certificate and key must be given together")
     return loaded
 
 
@@ -213,13 +213,15 @@ def checked_token(text: str) -> str:
     if not text:
         return ""
     if text.startswith("coord-join."):
-        raise CredentialsError("this token takes in a node: use it with `coord serve --join TOKEN`")
+        raise CredentialsError(
+            "this is a join token for a node: use it with `coord serve --join TOKEN`"
+        )
     if not text.isascii() or not text.isprintable() or " " in text:
-        raise CredentialsError("the token is damaged: copy all of it, in one line")
+        raise CredentialsError("the token is malformed: copy all of it, on one line")
     if text.startswith("coord.") and text.count(".") < 2:
-        raise CredentialsError("the token is damaged: copy all of it, in one line")
+        raise CredentialsError("the token is malformed: copy all of it, on one line")
     if text.count(".") != 2:
-        raise CredentialsError("this is not a token: one begins with 'coord.', or is a JWT")
+        raise CredentialsError("this is not a token: a token begins with 'coord.' or is a JWT")
     return text
 
 
@@ -251,7 +253,9 @@ def _text_in(name: str) -> str:
     try:
         with open(name, "rb") as file:
             if is_exposed(os.fstat(file.fileno())):
-                raise CredentialsError(f"others can read {name}; {exposure_advice(name)}")
+                raise CredentialsError(
+                    f"{name} is readable by other users; {exposure_advice(name)}"
+                )
             return read_text(file, _MAX_FILE_BYTES)
     except (OSError, ValueError) as error:
         if isinstance(error, CredentialsError):
@@ -270,19 +274,17 @@ def _values_in(name: str, text: str) -> dict[str, Any]:
     unknown = sorted(values.keys() - _FIELDS.keys())
     if unknown:
         raise CredentialsError(
-            f"{name}: there is no setting {unknown[0]!r}; known are {', '.join(_FIELDS)}"
+            f"{name}: unknown setting {unknown[0]!r}; valid settings: {', '.join(_FIELDS)}"
         )
     return values
 
 
 def _typed(name: str, key: str, value: Any) -> str | bytes:
     if not isinstance(value, str):
-        raise CredentialsError(f"{name}: {key} must be a text in quotes")
+        raise CredentialsError(f"{name}: {key} must be a quoted string")
     if _FIELDS[key]:
         if "-----BEGIN" not in value:
-            raise CredentialsError(
-                f"{name}: {key} must be a PEM text, which begins with -----BEGIN"
-            )
+            raise CredentialsError(f"{name}: {key} must be PEM text, beginning with -----BEGIN")
         return value.encode()
     return value
 

@@ -111,7 +111,7 @@ class JwtChecker:
             keys = _keys_in(data)
         except (OSError, ValueError, KeyError, TypeError, jwt.PyJWTError) as error:
             where = self._rules.issuer if file is None else file
-            raise JwtError(f"the keys for JWTs cannot be read from {where}: {error}") from error
+            raise JwtError(f"cannot read the JWT keys from {where}: {error}") from error
         self._keys, self._loaded_at = keys, self._clock()
         with contextlib.suppress(JwtError):
             self._looked_for = self._key_id(text)
@@ -123,7 +123,7 @@ class JwtChecker:
         if not candidates and self._key_id(text) != self._looked_for:
             waited_s = _PAUSE_S if self._tried_at is None else self._clock() - self._tried_at
             raise KeysPendingError(max(0.0, _PAUSE_S - waited_s))
-        refused: Exception = jwt.InvalidSignatureError("no known key has signed it")
+        refused: Exception = jwt.InvalidSignatureError("it is not signed by a known key")
         for one in candidates:
             try:
                 claims = jwt.decode(
@@ -143,8 +143,8 @@ class JwtChecker:
             name = claims[rules.user_claim]
             if isinstance(name, str) and name:
                 return JwtUser(name, float(claims["exp"]) + _LEEWAY_S)
-            refused = jwt.InvalidTokenError(f"its claim {rules.user_claim} is not a name")
-        raise JwtError(f"the JWT is refused: {str(refused)[:200]}")
+            refused = jwt.InvalidTokenError(f"its {rules.user_claim} claim is not a valid name")
+        raise JwtError(f"the JWT was rejected: {str(refused)[:200]}")
 
     def _candidates(self, text: str) -> list[_Key]:
         """Return the keys that may have signed a token. Raises JwtError like `_key_id`."""
@@ -155,7 +155,7 @@ class JwtChecker:
         """Return the id of a token's key, if it has one. Raises JwtError if the text is no JWT, or
         is signed with an algorithm that is not allowed."""
         if len(text) > MAX_CHARS:
-            raise JwtError(f"the JWT has {len(text)} characters; allowed are {MAX_CHARS}")
+            raise JwtError(f"the JWT has {len(text)} characters; the maximum is {MAX_CHARS}")
         try:
             header = jwt.get_unverified_header(text)
         except (jwt.PyJWTError, ValueError, RecursionError):
@@ -164,7 +164,7 @@ class JwtChecker:
             ) from None
         if header.get("alg") not in self._rules.algorithms:
             allowed = ", ".join(self._rules.algorithms)
-            raise JwtError(f"the JWT is signed with another algorithm; allowed: {allowed}")
+            raise JwtError(f"the JWT is signed with an unsupported algorithm; allowed: {allowed}")
         return str(header.get("kid") or "")
 
 
@@ -179,7 +179,7 @@ def _fetch(url: str) -> bytes:
         raise ValueError("the address must begin with https://")
     data = download(url, _MAX_KEYS_BYTES + 1, _TIMEOUT_S)
     if len(data) > _MAX_KEYS_BYTES:
-        raise ValueError(f"the answer has more than {_MAX_KEYS_BYTES} bytes")
+        raise ValueError(f"the response is larger than {_MAX_KEYS_BYTES} bytes")
     return data
 
 
@@ -189,7 +189,7 @@ def _keys_in(data: bytes) -> tuple[_Key, ...]:
     else:
         found = [_Key(_public_key(part), None) for part in _pem_blocks(data)]
     if not 1 <= len(found) <= _MAX_KEYS:
-        raise ValueError(f"{len(found)} keys found; allowed is 1 to {_MAX_KEYS}")
+        raise ValueError(f"found {len(found)} keys; expected 1 to {_MAX_KEYS}")
     return tuple(found)
 
 

@@ -102,17 +102,17 @@ class NodeCertificates:
             return WrongCertificate(Mismatch.NOT_A_NODE, f"its certificate is damaged: {error}")
         identity = identity_of(found)
         if identity is None or not is_node(found):
-            who = identity.uri if identity else "somebody without a name in this system"
-            why = f"its certificate belongs to {who}, and is not a server certificate of a node"
+            who = identity.uri if identity else "an unknown identity"
+            why = f"its certificate belongs to {who} and is not a node certificate"
             return WrongCertificate(Mismatch.NOT_A_NODE, why)
         if identity.cluster_id != self._own.cluster_id:
-            why = f"its certificate is of cluster {identity.cluster_id!a}"
+            why = f"its certificate belongs to cluster {identity.cluster_id!a}"
             return WrongCertificate(Mismatch.WRONG_CLUSTER, why)
         if identity.name != node_id:
-            why = f"its certificate belongs to {identity.name!a}, and not to {node_id!a}"
+            why = f"its certificate belongs to {identity.name!a}, not to {node_id!a}"
             return WrongCertificate(Mismatch.WRONG_NODE, why)
         if self.is_revoked(found.serial_number):
-            why = f"its certificate {found.serial_number:x} is revoked; give it a new one"
+            why = f"its certificate {found.serial_number:x} is revoked; issue a new one"
             return WrongCertificate(Mismatch.REVOKED, why)
         return None
 

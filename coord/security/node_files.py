@@ -117,7 +117,9 @@ def load_node_files(
         dialling=_context(path, key_path, pem, ssl.PROTOCOL_TLS_CLIENT),
     )
     if _read_all(*paths) != texts:
-        raise CertificateError(f"{directory}: the files changed while they were read; try again")
+        raise CertificateError(
+            f"{directory}: the files changed while they were being read; try again"
+        )
     if problem := handshake_problem(files.accepting, files.dialling):
         raise CertificateError(
             f"{path}: a test handshake with this certificate chain failed ({problem}); {_RENEW}"
@@ -129,7 +131,7 @@ def _read_all(roots: Path, certificate: Path, key: Path) -> tuple[bytes, bytes, 
     directory = roots.parent
     if not directory.is_dir():
         raise CertificateError(
-            f"{directory}: there is no such directory; 'coord init' makes the certificates"
+            f"{directory}: no such directory; create the certificates with 'coord init'"
         )
     for path in (key, directory / AUTHORITY_KEY_FILE):
         _check_private(path)
@@ -141,7 +143,7 @@ def _read(path: Path) -> bytes:
         return read_pem(path)
     except FileNotFoundError:
         raise CertificateError(
-            f"{path}: is missing; 'coord init' makes the certificates of a cluster"
+            f"{path}: is missing; create the certificates with 'coord init'"
         ) from None
     except OSError as error:
         raise CertificateError(f"{path}: cannot be read: {error.strerror}") from None
@@ -154,7 +156,9 @@ def _check_private(path: Path) -> None:
     except OSError:
         return  # reading it says why
     if is_exposed(found):
-        raise CertificateError(f"{path}: others can read this private key; {exposure_advice(path)}")
+        raise CertificateError(
+            f"{path}: this private key is readable by other users; {exposure_advice(path)}"
+        )
 
 
 def _trusted_roots(path: Path, text: bytes, now: dt.datetime) -> tuple[Trusted, ...]:
@@ -166,8 +170,8 @@ def _trusted_roots(path: Path, text: bytes, now: dt.datetime) -> tuple[Trusted, 
     if not trusted:
         last = max(map(ends_at, found))
         raise CertificateError(
-            f"{path}: no authority in it is trusted any more (the last until {_text(last)}, and "
-            f"the clock says {_text(now)}); {_RENEW}, or set the clock"
+            f"{path}: none of its CAs is still trusted (the last was trusted until {_text(last)}, "
+            f"and the clock says {_text(now)}); {_RENEW}, or correct the clock"
         )
     return trusted
 
@@ -178,7 +182,7 @@ def _chain(path: Path, text: bytes) -> list[x509.Certificate]:
         for certificate in chain:
             _ = certificate.extensions  # parsed on first use
     except (ValueError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
-        raise CertificateError(f"{path}: is not a certificate in PEM; {_RENEW}") from None
+        raise CertificateError(f"{path}: is not a PEM certificate; {_RENEW}") from None
     return chain
 
 
@@ -187,15 +191,15 @@ def _check_key(path: Path, text: bytes, leaf_path: Path, leaf: x509.Certificate)
         key = serialization.load_pem_private_key(text, None)
     except TypeError:
         raise CertificateError(
-            f"{path}: is encrypted, and a node cannot ask for a password; decrypt it"
+            f"{path}: is encrypted, and a node cannot prompt for a password; decrypt it"
         ) from None
     except ValueError:
-        raise CertificateError(f"{path}: is not a private key in PEM; {_RENEW}") from None
+        raise CertificateError(f"{path}: is not a PEM private key; {_RENEW}") from None
     except UnsupportedAlgorithm:
         raise CertificateError(f"{path}: is not an RSA, P-256 or P-384 key; {_RENEW}") from None
     if not _has_key(leaf, key.public_key()):
         raise CertificateError(
-            f"{path}: does not belong to {leaf_path.name}; use a matching pair, with the node's "
+            f"{path}: does not match {leaf_path.name}; use a matching pair, with the node's "
             "certificate first in its file"
         )
 
@@ -211,13 +215,13 @@ def _check_time(path: Path, certificate: x509.Certificate, now: dt.datetime) -> 
     begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now < begins:
         raise CertificateError(
-            f"{path}: is valid only from {_text(begins)} on, and the clock of this machine says "
-            f"{_text(now)}; set the clock, or wait"
+            f"{path}: is not valid until {_text(begins)}, and this machine's clock says "
+            f"{_text(now)}; correct the clock, or wait"
         )
     if now >= ends:
         raise CertificateError(
-            f"{path}: expired at {_text(ends)}, and the clock of this machine says {_text(now)}; "
-            f"{_RENEW}, or set the clock"
+            f"{path}: expired at {_text(ends)}, and this machine's clock says {_text(now)}; "
+            f"{_RENEW}, or correct the clock"
         )
 
 
@@ -225,12 +229,12 @@ def _check_identity(path: Path, certificate: x509.Certificate, wanted: Identity)
     found = identity_of(certificate)
     if found is None:
         raise CertificateError(
-            f"{path}: does not say whose it is; it needs the URI {wanted.uri} among its names"
+            f"{path}: has no identity; add the URI {wanted.uri} to its subject alternative names"
         )
     if found != wanted:
         raise CertificateError(
-            f"{path}: belongs to {found.uri}, and this node is {wanted.uri}; put the certificate "
-            "of this node there, or correct cluster_id or node_id"
+            f"{path}: belongs to {found.uri}, but this node is {wanted.uri}; install this node's "
+            "certificate, or correct cluster_id or node_id"
         )
     missing = [name for use, name in _USES.items() if not _allows(certificate, use)]
     if missing:
@@ -262,7 +266,7 @@ def _check_issuer(path: Path, chain: list[x509.Certificate], roots: tuple[Truste
     found = trust_path(chain, [root.certificate for root in roots])
     if not found:
         raise CertificateError(
-            f"{path}: no authority in {ROOTS_FILE} has signed it; use the files of one cluster, "
+            f"{path}: is not signed by any CA in {ROOTS_FILE}; use files from the same cluster, "
             "and append any intermediate certificates to this one"
         )
     if problem := path_problem(found):
@@ -331,7 +335,7 @@ def _context(certificate: Path, key: Path, roots: bytes, protocol: int) -> ssl.S
         context.load_verify_locations(cadata=roots.decode("ascii"))
         load_key_pair(context, certificate, key)
     except (ssl.SSLError, OSError) as error:
-        raise CertificateError(f"{certificate}: OpenSSL refuses it: {error}; {_RENEW}") from None
+        raise CertificateError(f"{certificate}: rejected by OpenSSL: {error}; {_RENEW}") from None
     return context
 
 

@@ -37,7 +37,7 @@ def hash_password(password: str) -> str:
     ValueError if the password is too short or too long."""
     if not MIN_PASSWORD_CHARS <= len(password) <= MAX_PASSWORD_CHARS:
         raise ValueError(
-            f"the password has {len(password)} characters; allowed is {MIN_PASSWORD_CHARS} to "
+            f"the password has {len(password)} characters; it must have {MIN_PASSWORD_CHARS} to "
             f"{MAX_PASSWORD_CHARS}"
         )
     derivation = Argon2id(
@@ -64,7 +64,7 @@ def check_hash(text: str) -> None:
     )
     if not allowed:
         raise ValueError(
-            f"the password hash has m={memory_kib}, t={iterations}, p={lanes}; allowed is at most "
+            f"the password hash has m={memory_kib}, t={iterations}, p={lanes}; the maximum is "
             f"m={_MAX_MEMORY_KIB}, t={_MAX_ITERATIONS}, p={_MAX_LANES}"
         )
 

@@ -56,7 +56,7 @@ def key_in(request: bytes) -> NewKey:
     found = x509.load_pem_x509_csr(request)
     key = found.public_key()
     if not _is_p256(key):
-        raise ValueError("its key is not one of the curve P-256")
+        raise ValueError("its key is not a P-256 key")
     if not found.is_signature_valid:
         raise ValueError("it is not signed with its own key")
     der = key.public_bytes(

@@ -73,16 +73,16 @@ def token_in(text: str) -> Token:
     parts = text.strip().split(".")
     if len(text) > _MAX_CHARS or len(parts) not in (3, 4) or parts[0] not in tuple(TokenKind):
         raise ValueError(
-            "this is not a token of a cluster: it begins with 'coord.' or 'coord-join.'"
+            "this is not a cluster token: a token begins with 'coord.' or 'coord-join.'"
         )
     if not _SECRET.fullmatch(parts[2]):
-        raise ValueError("the token is damaged: copy all of it, in one line")
+        raise ValueError("the token is malformed: copy all of it, on one line")
     endpoints: tuple[str, ...] = ()
     if len(parts) == 4:
         try:
             endpoints = tuple(_decode(parts[3]).decode().split(","))
         except (binascii.Error, UnicodeDecodeError):
-            raise ValueError("the token is damaged: copy all of it, in one line") from None
+            raise ValueError("the token is malformed: copy all of it, on one line") from None
     return Token(TokenKind(parts[0]), parts[2], parts[1], endpoints)
 
 

@@ -75,7 +75,10 @@ class Printer:
             self._row(row, widths)
         left_out = [head.name for n, head in enumerate(heads) if n not in kept]
         if left_out:
-            note = f"(not shown in {self.width} columns: {', '.join(left_out)}; -o json has all)"
+            note = (
+                f"(omitted to fit {self.width} columns: {', '.join(left_out)}; use -o json to see "
+                "everything)"
+            )
             self.line(Text(note, style="dim"))
 
     def facts(self, facts: Mapping[str, object]) -> None:

@@ -21,7 +21,7 @@ def whole(
     """Make an option that takes a whole number from `low` to `high`."""
     return typer.Option(
         *names,
-        parser=_within(int, "a whole number", low, high),
+        parser=_within(int, "an integer", low, high),
         metavar=metavar,
         help=help,
         show_default=show_default,
@@ -36,7 +36,9 @@ def version_of(program: str) -> Any:
             typer.echo(f"{program} {metadata.version('coord-store')}")
             raise typer.Exit
 
-    return typer.Option("--version", callback=show, is_eager=True, help="Show it.")
+    return typer.Option(
+        "--version", callback=show, is_eager=True, help="Show the version and exit."
+    )
 
 
 def decimal(

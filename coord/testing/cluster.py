@@ -152,12 +152,12 @@ class LocalCluster:
         """Advance virtual time. Everything that falls due runs in order before this returns."""
         if seconds > _MOST_SECONDS:
             raise ValueError(
-                f"advance({seconds}) are {seconds / 86_400:.0f} days: it takes seconds, not"
-                " milliseconds; for long times, write advance(days=3)"
+                f"advance({seconds}) is {seconds / 86400:.0f} days: it takes seconds, not "
+                "milliseconds; for long periods, write advance(days=3)"
             )
         time = timedelta(seconds=seconds, minutes=minutes, hours=hours, days=days)
         if time < timedelta():
-            raise ValueError(f"time goes forward only, not by {time.total_seconds()} seconds")
+            raise ValueError(f"time can only move forward, not by {time.total_seconds()} seconds")
         await self._time.sleep_until(self._time.now_ms + round(time.total_seconds() * 1_000))
         while self._is_behind():
             await self._time.sleep_until(self._time.now_ms + 1)
@@ -170,8 +170,10 @@ class LocalCluster:
         """Crash the current worker. Await this inside a handler; it never returns."""
         fleet, process = self._caller()
         if fleet is None or process is None:
-            raise RuntimeError("only a handler can crash its worker; a test calls Workers.kill()")
-        self._crashes.happened.append("where the handler has asked for it")
+            raise RuntimeError(
+                "only a handler can crash its worker; in a test, call Workers.kill()"
+            )
+        self._crashes.happened.append("where the handler requested it")
         fleet.crash(process)
         await asyncio.get_running_loop().create_future()
 

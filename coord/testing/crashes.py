@@ -16,7 +16,7 @@ from coord.client.journal_types import split_key
 
 _WRITTEN: Final = {
     JournalState.STEP: "the outcome of step",
-    JournalState.EFFECT_BEGUN: "the beginning of effect",
+    JournalState.EFFECT_BEGUN: "the start of effect",
     JournalState.EFFECT_DONE: "the outcome of effect",
     JournalState.EFFECT_NOT_DONE: "the withdrawal of effect",
 }
@@ -76,9 +76,9 @@ class Exposed:
 
         async def call(*args: Any, **options: Any) -> Any:
             what = told(*args)
-            await self._pass_point(f"before the cluster knew {what}")
+            await self._pass_point(f"before the cluster recorded {what}")
             answer = await method(*args, **options)
-            await self._pass_point(f"after the cluster knew {what}")
+            await self._pass_point(f"after the cluster recorded {what}")
             return answer
 
         return call

@@ -25,7 +25,7 @@ async def crash_everywhere(
         cluster.check_replays()
         points = tuple(cluster.points)
     if not points:
-        raise ValueError("no worker has done anything: the test has to start one (cluster.work)")
+        raise ValueError("no worker did anything: the test must start one with cluster.work")
     for number, where in enumerate(points):
         async with LocalCluster(seed=seed, crash_at=number) as cluster:
             try:
@@ -33,7 +33,7 @@ async def crash_everywhere(
                 cluster.check_replays()
             except Exception as error:
                 error.add_note(
-                    f"A worker had crashed {where}: LocalCluster(seed={seed}, crash_at={number})"
+                    f"A worker crashed {where}: LocalCluster(seed={seed}, crash_at={number})"
                 )
                 raise
     return len(points)

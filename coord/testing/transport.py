@@ -226,12 +226,12 @@ class InMemoryChannel:
 
     def _serve(self, path: str, call: _Call) -> asyncio.Task[None] | None:
         if asyncio.get_running_loop() is not self._loop:
-            raise RuntimeError("a cluster in memory can be used on its own event loop only")
+            raise RuntimeError("an in-memory cluster can only be used on its own event loop")
         if self._is_cut:
             return None
         method = self._server.service(_Details(path, call.metadata))
         if method is None:
-            call.end(grpc.StatusCode.UNIMPLEMENTED, f"there is no method {path}")
+            call.end(grpc.StatusCode.UNIMPLEMENTED, f"unknown method {path}")
             return None
         serving = self._loop.create_task(_run(method, call), context=self._context)
         self._open[call] = serving

@@ -44,8 +44,8 @@ class VirtualTime:
         selector = getattr(loop, "_selector", None)
         if selector is None:
             raise RuntimeError(
-                f"virtual time needs an event loop of asyncio, not {type(loop).__module__}: let the"
-                " tests run without uvloop"
+                f"virtual time requires an asyncio event loop, not {type(loop).__module__}: run "
+                "the tests without uvloop"
             )
         self._loop: Any = loop
         self._selector: Any = selector
@@ -66,7 +66,9 @@ class VirtualTime:
     def running(self) -> Iterator[VirtualTime]:
         """Rule the event loop, clients and workers while the block runs."""
         if clock.sure_contact_ms:
-            raise RuntimeError("there is a LocalCluster already: use one after the other")
+            raise RuntimeError(
+                "another LocalCluster is already running: close it before starting a new one"
+            )
         loop, real_time, real_executor = self._loop, self._loop.time, self._loop.run_in_executor
         kept = clock.now_s, clock.sure_contact_ms
         clock.now_s, clock.sure_contact_ms = self.time_s, _SURE_CONTACT_MS
@@ -163,9 +165,8 @@ class VirtualTime:
         if not self._sleepers and self.now_ms - self._woken_ms > _ENDLESS_MS:
             self._woken_ms = self.now_ms
             raise StuckTestError(
-                "a year of virtual time has passed, and the test still waits for something:"
-                " a signal that nobody sends, or a task that nobody works on"
-                f"{_places(self._loop)}"
+                "a year of virtual time has passed and the test is still waiting, probably for a "
+                f"signal that is never sent or a task that no worker serves{_places(self._loop)}"
             )
 
 

@@ -122,7 +122,9 @@ class NodeBuilder(Placeholder):
         `after(draft.failed)`."""
         for one in others:
             if not isinstance(one, NodeBuilder | Edge):
-                raise TypeError(f"a node comes after another node or its end, not after {one!r}")
+                raise TypeError(
+                    f"a node can only come after another node or its end, not after {one!r}"
+                )
             self._after.append(one.succeeded if isinstance(one, NodeBuilder) else one)
         return self
 
@@ -130,7 +132,7 @@ class NodeBuilder(Placeholder):
         """Start the node once `count` of its `after` dependencies are satisfied, instead of all.
         Without `after`, the count applies to the nodes that supply its input; with `after`, it
         always waits for those."""
-        self._once("join", count, "keep the one that you mean")
+        self._once("join", count, "remove one of the calls")
         self._data["join"] = count
         return self
 
@@ -160,7 +162,7 @@ class NodeBuilder(Placeholder):
         the workflow's input, map items, plain values, or lists of these. The node depends on every
         node that it refers to."""
         if parts and named:
-            raise TypeError("name all parts of an input, or none")
+            raise TypeError("name all parts of an input, or none of them")
         found: Any = {name: self._part(one) for name, one in named.items()}
         found = found or [self._part(one) for one in parts]
         self._once("input", found, "pass all arguments in one call")
@@ -217,7 +219,9 @@ class NodeBuilder(Placeholder):
         task receives the node's result. Pass an `@agent.task()` function, or task options."""
         given = {**(task.node_options() if task else {}), **options}
         self._data["compensate"] = replace_options(given, self._source)
-        self._once("compensate", self._data["compensate"], "let one task undo all of it")
+        self._once(
+            "compensate", self._data["compensate"], "use a single task that undoes everything"
+        )
         return self
 
     @property
@@ -250,7 +254,9 @@ class NodeBuilder(Placeholder):
     def rename(self, name: str) -> None:
         """Rename the node. Raises ValueError if another node already refers to it."""
         if self._is_referred:
-            raise ValueError(f"{self.name!r} is named by others already: give it its name first")
+            raise ValueError(
+                f"{self.name!r} is already referenced by other nodes: name it before using it"
+            )
         self.name, self.what = name, f"the result of {name!r}"
 
     def _once(self, method: str, given: object, remedy: str) -> None:
@@ -284,7 +290,7 @@ class NodeBuilder(Placeholder):
             self._needed += [value.node] if value.node else []
             return {"item": value.over}  # until `_with_lists` knows its index
         if isinstance(value, Placeholder):
-            raise TypeError(f"{value.what} cannot be a part of an input: pass the node itself")
+            raise TypeError(f"{value.what} cannot be part of an input: pass the node itself")
         json_bytes(value)
         return {"value": value}
 
@@ -337,14 +343,14 @@ def each(values: Mappable) -> Items:
     if isinstance(values, Input):
         return Items("", {"input": path_of(values)})
     if isinstance(values, Placeholder):
-        raise TypeError(f"a map works on a list, and {values.what} is not one")
+        raise TypeError(f"a map needs a list, and {values.what} is not one")
     if isinstance(values, str | bytes | Mapping | Set) or not isinstance(values, Iterable):
-        raise TypeError(f"a map works on a list, not on a {type(values).__name__}: pass a list")
+        raise TypeError(f"a map needs a list, not a {type(values).__name__}")
     found = [*values]
     if any(isinstance(one, Placeholder) for one in found):
         raise TypeError(
-            "a literal list of a map holds plain values: for a list of nodes or parameters, write"
-            " [task.node(one) for one in ...]"
+            "a map's literal list can only hold plain values: for a list of nodes or parameters, "
+            "write [task.node(one) for one in ...]"
         )
     return Items("", {"value": found})
 
@@ -381,7 +387,8 @@ def _with_lists(data: dict[str, Any]) -> dict[str, Any]:
 def _check_condition(condition: object) -> None:
     if not isinstance(condition, Condition):
         raise TypeError(
-            f'a condition is made of facts, as node.facts["pages"] > 3, not {condition!r}'
+            'a condition must be built from facts, such as node.facts["pages"] > 3, not '
+            f"{condition!r}"
         )
 
 
@@ -440,7 +447,7 @@ class WorkflowBuilder:
     def add(self, node: N) -> N:
         """Add a node. Raises ValueError if its name is taken."""
         if node.name in self.nodes:
-            raise ValueError(f"two nodes are called {node.name!r}: give one another name")
+            raise ValueError(f"two nodes are named {node.name!r}: rename one")
         self.nodes[node.name] = node
         return node
 
@@ -476,7 +483,7 @@ class WorkflowBuilder:
         """Rename a node. Raises ValueError if the name is taken or other nodes already refer to the
         node."""
         if name in self.nodes:
-            raise ValueError(f"two nodes are called {name!r}: give one another name")
+            raise ValueError(f"two nodes are named {name!r}: rename one")
         before = node.name
         node.rename(name)
         self.nodes = {name if one == before else one: self.nodes[one] for one in self.nodes}

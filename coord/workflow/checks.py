@@ -28,7 +28,7 @@ _FACTS: Final = {
     "wait": {"signal": "text", "timed_out": "flag"},
     "map": {"done": "number", "failed": "number", "total": "number"},
 }
-_TYPES: Final = {"flag": "true or false", "text": "a text", "number": "a number"}
+_TYPES: Final = {"flag": "true or false", "text": "a string", "number": "a number"}
 
 
 def graph_problems(
@@ -40,10 +40,10 @@ def graph_problems(
         return found  # the other checks take long on a graph beyond the limits
     found = [*islice(_Checker(definition, unclear).problems(), MAX_PROBLEMS + 1)]
     if len(found) > MAX_PROBLEMS:
-        found[-1] = Problem("too many mistakes; the rest was not checked", found[-1].path)
+        found[-1] = Problem("too many errors; the rest was not checked", found[-1].path)
     most = definition.guards.max_depth or MAX_DEPTH
     if depth > most:
-        text = f"workflows stand {depth} deep in this one, and guards.max_depth is {most}"
+        text = f"workflows are nested {depth} deep in this one, but guards.max_depth is {most}"
         found.append(Problem(f"{text}: start some of them from tasks", ("guards", "max_depth")))
     return found
 
@@ -51,12 +51,15 @@ def graph_problems(
 def _size_problems(definition: pb.WorkflowDefinition) -> Iterator[Problem]:
     edges = sum(len(node.after) for node in definition.nodes)
     if (size := definition.ByteSize()) > MAX_BYTES:
-        text = f"this has {size} bytes, more than {MAX_BYTES}: keep large inputs elsewhere"
+        text = f"this has {size} bytes, but the limit is {MAX_BYTES}: store large inputs elsewhere"
         yield Problem(text, ("nodes",))
     if not definition.nodes:
-        yield Problem("a workflow has at least one node: add one", ("nodes",))
+        yield Problem("a workflow needs at least one node", ("nodes",))
     if edges > MAX_EDGES:
-        text = f"{edges} edges are more than {MAX_EDGES}: put a node between the many and the many"
+        text = (
+            f"{edges} edges exceed the limit of {MAX_EDGES}: join large groups of nodes through "
+            "an intermediate node"
+        )
         yield Problem(text, ("nodes",))
 
 
@@ -98,7 +101,7 @@ class _Checker:
     def _name(self, name: str) -> Iterator[Problem]:
         is_long = len(name.encode()) > _MAX_NODE_NAME_BYTES
         if not name or "/" in name or not name.isprintable() or is_long:
-            text = f"a node cannot be called {name[:60]!r}: use a short text without a slash"
+            text = f"invalid node name {name[:60]!r}: use a short name without a slash"
             yield Problem(text, ("nodes", name), of_key=True)
 
     def _references(self, node: pb.NodeSpec) -> Iterator[Problem]:
@@ -111,7 +114,7 @@ class _Checker:
             others = (
                 [one for one in self._nodes if one not in path] if self._hints_left >= 0 else []
             )
-            yield Problem(f"there is no node {name!r}{did_you_mean(name, others)}", path)
+            yield Problem(f"unknown node {name!r}{did_you_mean(name, others)}", path)
 
     def _circles(self) -> Iterator[Problem]:
         left = [name for name in self._nodes if name not in self._above]
@@ -119,7 +122,7 @@ class _Checker:
         for start in left:
             way = self._way_back(start, seen)
             if way:
-                text = f"{' -> '.join([*way, way[0]])} is a circle: remove one of these edges"
+                text = f"{' -> '.join([*way, way[0]])} is a cycle: remove one of these edges"
                 yield Problem(text, ("nodes", way[0], "after"))
 
     def _way_back(self, start: str, seen: set[str]) -> list[str]:
@@ -159,12 +162,12 @@ class _Checker:
         if name not in self._nodes:
             yield from self._missing(name, path)
         elif name == node.name:
-            yield Problem(f"{name!r} has not run yet: {why} of a node before it", path)
+            yield Problem(f"{name!r} has not run yet: {why} of an upstream node", path)
         elif not self._is_unclear(node.name) and name not in self._above[node.name]:
             if node.name in self._above.get(name, ()):
-                text = f"{name!r} comes after {node.name!r}: {why} of a node before it"
+                text = f"{name!r} comes after {node.name!r}: {why} of an upstream node"
             else:
-                text = f"{name!r} may not have ended yet: add it to after"
+                text = f"{name!r} may not have finished yet: add it to after"
             yield Problem(text, path)
 
     # ---- what nodes work on
@@ -175,13 +178,18 @@ class _Checker:
         path: Path = ("nodes", node.name, "map")
         does = node.WhichOneof("does")
         if does not in {"task", "workflow", None}:
-            text = "only tasks and workflows are done once for each item: remove map"
+            text = "only tasks and workflows can be mapped: remove map"
             yield Problem(text, path)
         if does == "workflow" and node.map.batch > 1:
-            yield Problem("a workflow takes one item: remove batch", (*path, "batch"))
+            yield Problem(
+                "a mapped workflow takes one item at a time: remove batch", (*path, "batch")
+            )
         for name in ("loop", "args"):
             if node.HasField(name):
-                text = f"a node with a map has no {name}: its input is the item; see input for more"
+                text = (
+                    f"a node with a map cannot have {name}: its input is the item; use input to "
+                    "pass more"
+                )
                 yield Problem(text, ("nodes", node.name, name))
         for number, one in enumerate(lists_in(node.map)):
             place = (*path, "over", number) if len(node.map.lists) > 1 else (*path, "over")
@@ -210,7 +218,7 @@ class _Checker:
 
     def _loop(self, node: pb.NodeSpec) -> Iterator[Problem]:
         if node.HasField("loop") and node.WhichOneof("does") not in {"task", "workflow", None}:
-            text = "only tasks and workflows are repeated: remove loop"
+            text = "only tasks and workflows can loop: remove loop"
             yield Problem(text, ("nodes", node.name, "loop"))
 
     def _arguments(self, node: pb.NodeSpec) -> Iterator[Problem]:
@@ -220,16 +228,16 @@ class _Checker:
             place = (one.name or 0, number) if one.in_list else (one.name or number,)
             path: Path = ("nodes", node.name, "input", *place)
             if one.WhichOneof("is") == "node":
-                yield from self._comes_before(one.node, node, path, "take the result")
+                yield from self._comes_before(one.node, node, path, "use the result")
             elif one.WhichOneof("is") == "fact_of":
-                yield from self._comes_before(one.fact_of, node, path, "take a fact")
+                yield from self._comes_before(one.fact_of, node, path, "use a fact")
                 yield from self._known_fact(
                     pb.Condition.Fact(node=one.fact_of, name=one.field), path
                 )
             elif one.item and not node.HasField("map"):
-                yield Problem("there is an item in a node with a map only: add map", path)
+                yield Problem("item is only available in a node with a map: add map", path)
             elif one.item and one.list_index >= (count := len(node.map.lists) or 1):
-                text = f"the lists of this map have the indexes 0 to {count - 1}"
+                text = f"the lists of this map have indexes 0 to {count - 1}"
                 yield Problem(f"{text}: add list {one.list_index} to over", path)
 
     def _computed(self, node: pb.NodeSpec) -> Iterator[Problem]:
@@ -237,16 +245,16 @@ class _Checker:
             place = place_of(one.name)
             path: Path = ("nodes", node.name, *place)
             if one.node or one.fact_of:
-                yield from self._comes_before(one.node or one.fact_of, node, path, "take a value")
+                yield from self._comes_before(one.node or one.fact_of, node, path, "use a value")
             if one.fact_of:
                 fact = pb.Condition.Fact(node=one.fact_of, name=one.field)
                 yield from self._known_fact(fact, path)
             elif one.item and place[0] != "compensate" and not node.HasField("map"):
-                yield Problem("there is an item in a node with a map only: add map", path)
+                yield Problem("item is only available in a node with a map: add map", path)
             elif one.item and place[0] != "compensate" and node.map.batch > 1:
                 yield Problem("the items of a batch can differ in this value: remove batch", path)
             elif one.list_index >= (1 if place[0] == "compensate" else len(node.map.lists) or 1):
-                yield Problem(f"there is no list with the index {one.list_index} here", path)
+                yield Problem(f"there is no list with index {one.list_index} here", path)
 
     # ---- conditions
 
@@ -273,7 +281,10 @@ class _Checker:
             text = f"{fact.node!r} has no fact {fact.name!r}{did_you_mean(fact.name, known)}"
             yield Problem(text, (*path, "fact"))
         elif _type_of(fact) not in {None, known[fact.name]}:
-            text = f"{fact.node}.{fact.name} is {_TYPES[known[fact.name]]}: compare it with that"
+            text = (
+                f"{fact.node}.{fact.name} is {_TYPES[known[fact.name]]}: compare it with a value "
+                "of that type"
+            )
             yield Problem(text, path)
 
     def _types_of_facts(self) -> Iterator[Problem]:
@@ -288,8 +299,8 @@ class _Checker:
                 before = types.setdefault((fact.node, fact.name), kind or "") if kind else kind
                 if kind and before != kind:
                     text = (
-                        f"{fact.node}.{fact.name} is compared with {_TYPES[str(before)]} elsewhere,"
-                        f" and here with {_TYPES[kind]}: only one of them can be right"
+                        f"{fact.node}.{fact.name} is compared with {_TYPES[str(before)]} "
+                        f"elsewhere, but with {_TYPES[kind]} here: use the same type in both"
                     )
                     yield Problem(text, place)
 
@@ -311,8 +322,8 @@ class _Checker:
         if sum(counts.values()) > most:
             name = max(counts, key=lambda one: counts[one])
             text = (
-                f"there may be {sum(counts.values())} tasks, {counts[name]} of them in {name!r},"
-                f" and guards.max_tasks is {most}: raise it, or lower max_iterations"
+                f"there may be {sum(counts.values())} tasks, {counts[name]} of them in {name!r}, "
+                f"but guards.max_tasks is {most}: raise it, or lower max_iterations"
             )
             yield Problem(text, ("guards", "max_tasks"))
 
@@ -321,7 +332,7 @@ class _Checker:
         for node in self._definition.nodes:
             is_time = node.HasField("wait") and not node.wait.signals
             if deadline_ms and is_time and node.wait.timeout_ms >= deadline_ms:
-                text = f"the workflow ends before that, after {deadline_ms} ms: raise deadline_ms"
+                text = f"the workflow times out earlier, after {deadline_ms} ms: raise deadline_ms"
                 yield Problem(text, ("nodes", node.name, "sleep_ms"))
 
 

@@ -92,12 +92,12 @@ class _Reader:
 
     def _nodes(self, nodes: dict[str, Any]) -> list[pb.NodeSpec]:
         if len(nodes) > MAX_NODES:
-            text = f"{len(nodes)} nodes are more than {MAX_NODES}"
-            return self._give_up(f"{text}: use a map, or a workflow in this one", ("nodes",))
+            text = f"{len(nodes)} nodes exceed the limit of {MAX_NODES}"
+            return self._give_up(f"{text}: use a map or a nested workflow", ("nodes",))
         specs = []
         for name, node in nodes.items():
             if len(self.problems) > MAX_PROBLEMS:
-                text = "too many mistakes; this node and those after it were not checked"
+                text = "too many errors; this node and those after it were not checked"
                 return self._give_up(text, ("nodes", name))
             specs.append(self.node(name, node))
         for node in self._after_map:
@@ -121,10 +121,13 @@ class _Reader:
         path: Path = ("nodes", name)
         found = pb.NodeSpec(name=name)
         if not isinstance(data, dict):
-            text = f"a node is a mapping, as {{queue: web, type: read_page}}, not {shown(data)}"
+            text = (
+                "a node must be a mapping such as {queue: web, type: read_page}, not "
+                f"{shown(data)}"
+            )
             has_no_space = any(f":{sign}" in name for sign in "{['\"")
             if has_no_space:  # YAML takes it for a part of the name
-                text = "write a space behind the colon"
+                text = "add a space after the colon"
             self.problems.append(Problem(text, path, of_key=has_no_space))
             self.unclear.add(name)
             return found
@@ -169,7 +172,7 @@ class _Reader:
     def _input(self, found: pb.NodeSpec, form: GraphForm, data: Any, path: Path) -> None:
         given = [name for name in ("args", "args_base64", "input") if name in data]
         if len(given) > 1:
-            text = f"{given[0]} is the whole input already: remove {given[1]}"
+            text = f"{given[0]} already defines the whole input: remove {given[1]}"
             self.problems.append(Problem(text, (*path, given[1])))
         elif given == ["args"]:
             found.args = self._json(form.args, (*path, "args"))
@@ -177,20 +180,23 @@ class _Reader:
             try:
                 found.args = base64.b64decode(form.args_base64, validate=True)
             except (binascii.Error, ValueError) as error:
-                self.problems.append(Problem(f"this is not base64: {error}", (*path, given[0])))
+                self.problems.append(Problem(f"invalid base64: {error}", (*path, given[0])))
         elif given:
             self._arguments(found, form.input, (*path, "input"))
 
     def _arguments(self, found: pb.NodeSpec, data: Any, path: Path) -> None:
         if not isinstance(data, dict | list) or not data:
-            text = f"input is a list or a mapping of arguments, not {shown(data)}"
+            text = f"input must be a list or a mapping of arguments, not {shown(data)}"
             self.problems.append(Problem(text, path))
             return
         names = [*data] if isinstance(data, dict) else range(len(data))
         for name in names:
             one, in_list = data[name], isinstance(data[name], list) and bool(data[name])
             if in_list and not isinstance(name, str) and len(names) > 1:
-                text = "a list has no place here: name the arguments, as {pages: [a, b], title: c}"
+                text = (
+                    "a list is not allowed here: name the arguments, as in {pages: [a, b], title: "
+                    "c}"
+                )
                 self.problems.append(Problem(text, (*path, name)))
                 continue
             one = {"value": []} if one == [] else one
@@ -211,8 +217,8 @@ class _Reader:
             return found
         if len(data.keys() - {"field"}) != 1 or ("field" in data and "node" not in data):
             text = (
-                "an argument is one of node (with a field, if you like), fact, input, value or"
-                f" item, not {shown(data)}"
+                "an argument must be one of node (with an optional field), fact, input, value or "
+                f"item, not {shown(data)}"
             )
             self.problems.append(Problem(text, path))
         elif "value" in data:
@@ -226,7 +232,7 @@ class _Reader:
             if node and fact:
                 found.fact_of, found.field = node, fact
             else:
-                text = f"a fact is named by its node and itself, as plan.url, not {form.fact!r}"
+                text = f"a fact must be NODE.FACT, such as plan.url, not {form.fact!r}"
                 self.problems.append(Problem(text, (*path, "fact")))
         else:
             found.item, found.list_index = True, form.item or 0
@@ -245,7 +251,10 @@ class _Reader:
         kind = kinds[0]
         for name in data:
             if name != kind:
-                text = f"a node with {kind!r} is no task: remove {name!r}, or make it another node"
+                text = (
+                    f"a node with {kind!r} is not a task: remove {name!r}, or move it to a "
+                    "separate node"
+                )
                 self.problems.append(Problem(text, (*path, name), of_key=True))
         form, add = _KINDS[kind]
         if kind == "sleep_ms":
@@ -259,7 +268,7 @@ class _Reader:
         """Find options that mean nothing without a key."""
         for field, key in _OF_KEYS.items():
             if getattr(task, field) not in {0, "queue"} and not getattr(task, key):
-                text = f"{field} means nothing without {key}: add that"
+                text = f"{field} requires {key}"
                 self.problems.append(Problem(text, (*path, field)))
 
     def approval(self, found: pb.NodeSpec, form: ApproveForm, path: Path) -> None:
@@ -286,7 +295,7 @@ class _Reader:
             )
         )
         if not form.signals:
-            text = "this waits for no signal: name one, or write sleep_ms for a time"
+            text = "wait names no signal: add one, or use sleep_ms to wait for a fixed time"
             self.problems.append(Problem(text, (*path, "signals")))
         self._time_out(form, path)
 
@@ -301,7 +310,7 @@ class _Reader:
 
     def _time_out(self, form: ApproveForm | WaitForm, path: Path) -> None:
         if "on_timeout" in form.model_fields_set and form.timeout_ms is None:
-            text = "on_timeout needs a time: add timeout_ms"
+            text = "on_timeout requires timeout_ms"
             self.problems.append(Problem(text, (*path, "on_timeout")))
 
     # ---- JSON
@@ -310,7 +319,7 @@ class _Reader:
         try:
             return json_bytes(value)
         except (ValueError, RecursionError) as error:
-            self.problems.append(Problem(f"this is not JSON: {error}", path))
+            self.problems.append(Problem(f"invalid JSON: {error}", path))
             return b""
 
     def _schema(self, schema: Any, path: Path) -> bytes:

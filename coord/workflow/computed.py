@@ -65,7 +65,7 @@ def take_computed(
     rest = replace_options(data, take)
     found.computed.sort(key=lambda one: one.name)
     if len(found.computed) > MAX_COMPUTED:
-        problems.append(Problem(f"at most {MAX_COMPUTED} options can come from the data", path))
+        problems.append(Problem(f"at most {MAX_COMPUTED} options can be computed from data", path))
     return rest
 
 
@@ -101,8 +101,8 @@ def _source(data: dict[str, Any], path: Path, problems: list[Problem]) -> pb.Arg
             field = "" if form.item is True else form.item
             return pb.Argument(item=True, field=field, list_index=form.list)
     text = (
-        "a value from the data is {input: customer}, {item: customer}, {fact: plan.customer} or"
-        f" {{node: plan, field: customer}}, not {shown(data)}"
+        "a computed value must be {input: customer}, {item: customer}, {fact: plan.customer} or "
+        f"{{node: plan, field: customer}}, not {shown(data)}"
     )
     problems.append(Problem(text, path))
     return None
@@ -117,7 +117,9 @@ def read_keys(found: pb.WorkflowDefinition, form: DefinitionForm, problems: list
         elif isinstance(given, str):
             source = pb.Argument(value=json_bytes(given)) if given else None
         else:
-            text = f"{name} of a workflow is a text or {{input: customer}}, not {shown(given)}"
+            text = (
+                f"{name} of a workflow must be a string or {{input: customer}}, not {shown(given)}"
+            )
             problems.append(Problem(text, (name,)))
         if source is not None:
             source.name = name
@@ -128,7 +130,7 @@ def read_keys(found: pb.WorkflowDefinition, form: DefinitionForm, problems: list
         found.keys.concurrency_limit = 0 if form.concurrency_limit == 1 else form.concurrency_limit
         return
     problems += [
-        Problem(f"{name} means nothing without concurrency_key: add that", (name,))
+        Problem(f"{name} requires concurrency_key", (name,))
         for name in sorted({"concurrency_limit", "concurrency_strategy"} & form.model_fields_set)
     ]
 

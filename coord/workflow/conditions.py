@@ -45,7 +45,10 @@ def condition_of(data: Any, path: Path, problems: list[Problem]) -> pb.Condition
     if len(problems) > before or found is None:
         return None
     if sum(1 for _ in comparisons(found)) > MAX_COMPARISONS:
-        text = f"this has more than {MAX_COMPARISONS} comparisons: let a task decide, by one fact"
+        text = (
+            f"this has more than {MAX_COMPARISONS} comparisons: let a task decide and report one "
+            "fact"
+        )
         problems.append(Problem(text, path))
         return None
     return found
@@ -88,12 +91,18 @@ def fact_value(value: object) -> pb.FactValue | None:
 
 def _read(data: Any, path: Path, problems: list[Problem], depth: int) -> pb.Condition | None:
     if depth > MAX_CONDITION_DEPTH:
-        text = f"conditions are at most {MAX_CONDITION_DEPTH} deep: let a task decide, by one fact"
+        text = (
+            f"conditions can be nested at most {MAX_CONDITION_DEPTH} deep: let a task decide and "
+            "report one fact"
+        )
         problems.append(Problem(text, path))
         return None
     kinds = [kind for kind in _KINDS if isinstance(data, dict) and kind in data]
     if len(kinds) != 1:
-        text = f"a condition has one of {', '.join(_KINDS)}, as {{fact: plan.pages, at_least: 10}}"
+        text = (
+            f"a condition needs one of {', '.join(_KINDS)}, as in {{fact: plan.pages, at_least: "
+            "10}"
+        )
         problems.append(Problem(f"{text}, not {shown(data)}", path))
         return None
     kind = kinds[0]
@@ -101,7 +110,7 @@ def _read(data: Any, path: Path, problems: list[Problem], depth: int) -> pb.Cond
         return _read_fact(data, path, problems)
     for name in data:
         if name != kind:
-            text = f"{name!r} does not go with {kind!r}: remove it"
+            text = f"{name!r} cannot be combined with {kind!r}: remove it"
             problems.append(Problem(text, (*path, name), of_key=True))
     if kind == "not":
         one = _read(data["not"], (*path, "not"), problems, depth + 1)
@@ -128,16 +137,16 @@ def _read_fact(data: dict[str, Any], path: Path, problems: list[Problem]) -> pb.
     signs = [name for name in data if name != "fact"]
     for name in signs:
         if name not in COMPARISONS:
-            text = f"there is no comparison {name!r}{did_you_mean(name, COMPARISONS)}"
+            text = f"unknown comparison {name!r}{did_you_mean(name, COMPARISONS)}"
             problems.append(Problem(text, (*path, name), of_key=True))
             return None
     name, dot, fact = str(data["fact"]).rpartition(".")
     if not (name and dot and fact):
-        text = f"a fact is named by its node and itself, as plan.pages, not {shown(data['fact'])}"
+        text = f"a fact must be NODE.FACT, such as plan.pages, not {shown(data['fact'])}"
         problems.append(Problem(text, (*path, "fact")))
         return None
     if len(signs) != 1:
-        text = f"compare the fact with one of {', '.join(COMPARISONS)}, as {{equals: true}}"
+        text = f"compare the fact using one of {', '.join(COMPARISONS)}, as in {{equals: true}}"
         problems.append(Problem(text, path))
         return None
     sign, wanted = signs[0], data[signs[0]]
@@ -146,11 +155,11 @@ def _read_fact(data: dict[str, Any], path: Path, problems: list[Problem]) -> pb.
         return _read_presence(found, wanted, (*path, sign), problems)
     value = fact_value(0 if isinstance(wanted, float) and not wanted else wanted)  # also -0.0
     if value is None:
-        text = f"a fact is a short text, a finite number, true or false, not {shown(wanted)}"
+        text = f"a fact must be a short string, a finite number, true or false, not {shown(wanted)}"
         problems.append(Problem(text, (*path, sign)))
         return None
     if COMPARISONS[sign] in ORDERED and isinstance(wanted, bool):
-        text = f"true and false are neither more nor less: write equals, not {sign}"
+        text = f"true and false have no order: use equals, not {sign}"
         problems.append(Problem(text, (*path, sign)))
         return None
     found.value.CopyFrom(value)
@@ -161,7 +170,7 @@ def _read_presence(
     fact: pb.Condition.Fact, wanted: object, path: Path, problems: list[Problem]
 ) -> pb.Condition | None:
     if not isinstance(wanted, bool):
-        problems.append(Problem(f"present is true or false, not {shown(wanted)}", path))
+        problems.append(Problem(f"present must be true or false, not {shown(wanted)}", path))
         return None
     one = pb.Condition(fact=fact)
     return one if wanted else _inverse(one)

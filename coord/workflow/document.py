@@ -94,9 +94,7 @@ def _length(event: Scalar) -> int:
         text = str(event.value)
         text.encode()
     except UnicodeEncodeError:
-        raise fatal(
-            "this text is not valid Unicode: write its characters anew", event.mark
-        ) from None
+        raise fatal("this string is not valid Unicode: retype its characters", event.mark) from None
     except ValueError:
         raise fatal("this number has too many digits: put it in quotes", event.mark) from None
     return len(text)
@@ -137,7 +135,7 @@ class _Builder:
             self._take_key(event)
         elif isinstance(event, Open):
             if len(self._frames) == MAX_DEPTH:
-                raise fatal(f"this is more than {MAX_DEPTH} levels deep", event.mark)
+                raise fatal(f"this is nested more than {MAX_DEPTH} levels deep", event.mark)
             self._count(1, 0, event.mark)
             self._frames.append(_Frame(event.data, Spot(event.mark), event.anchor))
         elif isinstance(event, Alias):
@@ -151,10 +149,10 @@ class _Builder:
         self._values += values
         self._characters += characters
         if self._values > MAX_VALUES:
-            raise fatal(f"there are more than {MAX_VALUES} values in this", mark)
+            raise fatal(f"this contains more than {MAX_VALUES} values", mark)
         if self._characters > MAX_CHARACTERS:
             text = f"with its aliases expanded, this has more than {MAX_CHARACTERS} characters"
-            raise fatal(f"{text}: keep large inputs elsewhere", mark)
+            raise fatal(f"{text}: store large inputs elsewhere", mark)
 
     def _expects_key(self) -> bool:
         if not self._frames:
@@ -169,18 +167,18 @@ class _Builder:
             return
         if not isinstance(event, Scalar):
             assert not isinstance(event, Close)
-            raise fatal("a key is a text, not an alias, a mapping or a list", event.mark)
+            raise fatal("a key must be a string, not an alias, a mapping or a list", event.mark)
         length = _length(event)
         self._count(0, length, event.mark)
         frame.spot.characters += length
         key = event.value
         if not isinstance(key, str):
-            text = f"a key is a text: write {shown(str(key))}, not {shown(key)}"
+            text = f"a key must be a string: write {shown(str(key))}, not {shown(key)}"
             self.problems.append(Problem(text, (), *event.mark))
             key = str(key)
         if key in frame.spot.keys:
             line = frame.spot.keys[key].line
-            text = f"{shown(key)} is there twice: it stands on line {line}, too; remove one of them"
+            text = f"{shown(key)} appears twice, here and on line {line}; remove one of them"
             self.problems.append(Problem(text, (), *event.mark))
         frame.spot.keys[key] = event.mark
         frame.key = key
@@ -188,7 +186,8 @@ class _Builder:
     def _take_alias(self, event: Alias) -> None:
         if event.anchor not in self._anchors:
             raise fatal(
-                f"*{event.anchor}: no value before this one has &{event.anchor}", event.mark
+                f"*{event.anchor}: the anchor &{event.anchor} is not defined before this point",
+                event.mark,
             )
         value, spot = self._anchors[event.anchor]
         self._count(spot.size, spot.characters, event.mark)
@@ -240,5 +239,5 @@ def built(events: Iterable[Event]) -> Document:
         if len(builder.problems) > MAX_PROBLEMS:
             raise DefinitionError(builder.problems)
     if builder.done is None:
-        raise fatal("there is nothing in it: a definition has a name and nodes", Mark(1, 1))
+        raise fatal("the document is empty: a definition needs a name and nodes", Mark(1, 1))
     return Document(*builder.done, builder.problems)

@@ -28,20 +28,20 @@ class Placeholder:
 
     def _no_value(self, *_: object, **__: object) -> NoReturn:
         raise PlaceholderError(
-            f"{self.what} has no value here: this code runs once, before the workflow does, and"
-            " only says what is to happen. Pass it to a task that works with it"
+            f"{self.what} has no value here: this code runs once, before the workflow starts, and "
+            "only describes it. Pass it to a task to use its value"
         )
 
     def __bool__(self) -> bool:
         raise PlaceholderError(
-            f"{self.what} has no value here, so `if`, `and`, `or` and `not` cannot ask for it:"
-            " write node.when(...) with &, | and ~"
+            f"{self.what} has no value here, so `if`, `and`, `or` and `not` cannot test it: write "
+            "node.when(...) with &, | and ~"
         )
 
     def __iter__(self) -> Iterator[Any]:
         raise PlaceholderError(
-            f"nobody knows yet how much is in {self.what}: write task.map(node.items) to do"
-            " something for each item of a result"
+            f"the length of {self.what} is not known yet: write task.map(node.items) to process "
+            "each item of a result"
         )
 
     __hash__ = object.__hash__
@@ -70,7 +70,9 @@ class Condition(Placeholder):
 
     def _with(self, kind: str, other: object) -> Condition:
         if not isinstance(other, Condition):
-            raise TypeError(f"a condition goes with another one, not with {other!r}")
+            raise TypeError(
+                f"a condition can only be combined with another condition, not with {other!r}"
+            )
         parts = [*self.data.get(kind, [self.data]), *other.data.get(kind, [other.data])]
         return Condition({kind: parts})
 
@@ -112,8 +114,8 @@ class Fact(Condition):
     def _compared(self, sign: str, value: object) -> Condition:
         if isinstance(value, Placeholder):
             raise PlaceholderError(
-                f"{self.what} can be compared with a text, a number, true or false, but not with"
-                f" {value.what}: let a task compare them, and commit a fact of its own"
+                f"{self.what} can be compared with a string, a number, true or false, but not "
+                f"with {value.what}: compare them in a task that commits the outcome as a fact"
             )
         return Condition({"fact": self.data["fact"], sign: value})
 

@@ -36,7 +36,9 @@ MAX_TOTAL_BYTES: Final = 8 * MAX_FILE_BYTES  # of these files
 MAX_TOTAL_VALUES: Final = 1_000_000
 _MAX_ENCODED_BYTES: Final = 4 * MAX_FILE_BYTES  # in UTF-32
 _KEEPS_BLANK_LINES: Final = re.compile(r"[|>]\d?\+")  # a YAML block whose last lines are content
-_TOO_LARGE: Final = f"this has more than {MAX_FILE_BYTES} bytes: use maps, or several files"
+_TOO_LARGE: Final = (
+    f"this is larger than {MAX_FILE_BYTES} bytes: use maps, or split it into several files"
+)
 _JSON: Final = re.compile(r'\s*{\s*["}]')
 _UNREAD: Final = "0" * DIGEST_LENGTH
 
@@ -84,10 +86,10 @@ class _Files:
             name = child.pop("file")
             child.setdefault("digest", _UNREAD)
             if not isinstance(name, str) or "\0" in name or child["digest"] != _UNREAD:
-                text = "a workflow in this one has either a digest or the name of a file"
+                text = "a nested workflow needs either a digest or a file name"
                 problems.append(Problem(f"{text}, {shown(name)}", place))
             elif path is None:
-                text = "only a file can name other files: write the digest of the other workflow"
+                text = "only a file can include other files: use the digest of the other workflow"
                 problems.append(Problem(text, place))
             else:
                 try:
@@ -107,9 +109,9 @@ class _Files:
         key = real, os.path.realpath(path.parent)  # its own includes are relative to the link
         known = self._known.get(key)
         if real in above:
-            text = f"{name} is the file of a workflow that this one is in: start it from a task"
+            text = f"{name} would include itself: start it from a task instead"
         elif len(above) + (known.depth if known else 0) >= MAX_DEPTH:
-            text = f"workflows are at most {MAX_DEPTH} deep in each other: start this from a task"
+            text = f"workflows can be nested at most {MAX_DEPTH} deep: start this one from a task"
         elif key in self._known or self._is_over_limit:
             return known
         elif text := self._limit_reached():

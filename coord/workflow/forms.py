@@ -38,7 +38,7 @@ def _text(value: str) -> str:
     try:
         size = len(value.encode())
     except UnicodeEncodeError:
-        raise wrong(f"{shown(value)} is not valid Unicode: write its characters anew") from None
+        raise wrong(f"{shown(value)} is not valid Unicode: retype its characters") from None
     if size > MAX_NAME_BYTES:
         raise wrong(f"this has {size} bytes; at most {MAX_NAME_BYTES} are allowed: shorten it")
     if any(ord(one) < 0x20 or ord(one) == 0x7F for one in value):
@@ -48,14 +48,14 @@ def _text(value: str) -> str:
 
 def _name(value: str) -> str:
     if not value:
-        raise wrong("a name cannot be empty: write one, or leave the field out")
+        raise wrong("a name cannot be empty: provide one, or omit the field")
     return _text(value)
 
 
 def _within(low: int, high: int, also: str = "") -> Callable[[int], int]:
     def check(value: int) -> int:
         if not low <= value <= high and not (also and value == 0):
-            raise wrong(f"{value} is out of range: write {also}{low} to {high}")
+            raise wrong(f"{value} is out of range: use {also}{low} to {high}")
         return value
 
     return check
@@ -75,7 +75,7 @@ def _listed(value: Any) -> Any:
 
 def _edge(value: Any) -> Any:
     if not isinstance(value, str | dict):
-        raise wrong(f"after has names of nodes, not {shown(value)}")
+        raise wrong(f"after must contain node names, not {shown(value)}")
     return {"node": value} if isinstance(value, str) else value
 
 
@@ -84,7 +84,7 @@ def _join(value: Any) -> Any:
     if value in ("all", "any"):
         return 0 if value == "all" else 1
     if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= MAX_NODES:
-        raise wrong(f"join is all, any, or a number from 1 on, not {shown(value)}")
+        raise wrong(f"join must be all, any or a positive integer, not {shown(value)}")
     return value
 
 
@@ -93,14 +93,14 @@ def _item(value: Any) -> int:
     if value is True:
         return 0
     if type(value) is not int or not 0 <= value < MAX_NODES:
-        raise wrong(f"item is true, or the index of a list of the map, not {shown(value)}")
+        raise wrong(f"item must be true or the index of one of the map's lists, not {shown(value)}")
     return value
 
 
 def _at_most(most: int) -> Callable[[_C], _C]:
     def check(values: _C) -> _C:
         if len(values) > most:
-            raise wrong(f"these are {len(values)}; at most {most} are allowed")
+            raise wrong(f"this has {len(values)} entries; at most {most} are allowed")
         return values
 
     return check
@@ -108,7 +108,7 @@ def _at_most(most: int) -> Callable[[_C], _C]:
 
 def _once(values: list[str]) -> list[str]:
     if twice := [one for number, one in enumerate(values) if one in values[:number]]:
-        raise wrong(f"each name stands here once: remove one {twice[0]!r}")
+        raise wrong(f"{twice[0]!r} is listed twice: remove one")
     return values
 
 
@@ -120,7 +120,7 @@ def _short(value: str) -> str:
 
 def _item_path(value: Any) -> Any:
     if value is not True and not isinstance(value, str):
-        raise wrong(f"item is true or the name of a field, not {shown(value)}")
+        raise wrong(f"item must be true or a field name, not {shown(value)}")
     return value is True or _name(value)
 
 
@@ -130,7 +130,7 @@ def _key(value: Any) -> Any:
 
 def _digest(value: str) -> str:
     if not _DIGEST.fullmatch(value):
-        raise wrong(f"a digest has 64 hexadecimal digits, which {shown(value)} has not")
+        raise wrong(f"a digest must be 64 hexadecimal digits, not {shown(value)}")
     return value
 
 

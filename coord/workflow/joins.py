@@ -72,8 +72,8 @@ class Joins:
             if len(allowed) < len(_WAYS):
                 ways.append(" or ".join(allowed))
         return (
-            f"this can never open: it needs {name!r} to {' and to '.join(dict.fromkeys(ways))};"
-            " write join: any if one branch is enough"
+            f"this node can never start: it needs {name!r} to "
+            f"{' and to '.join(dict.fromkeys(ways))}; use join: any if one branch is enough"
         )
 
 
@@ -89,7 +89,7 @@ def too_high(node: pb.NodeSpec) -> str:
     """Return the complaint about a join of more edges than a node has, or ""."""
     if node.join <= len(node.after):
         return ""
-    return f"join is {node.join}, and after has only {len(node.after)}: lower join"
+    return f"join is {node.join}, but after has only {len(node.after)}: lower join"
 
 
 def _too_few(node: pb.NodeSpec) -> str:
@@ -106,6 +106,6 @@ def _too_few(node: pb.NodeSpec) -> str:
         return ""
     torn = next(name for name in kinds if most[name] < len(kinds[name]))
     return (
-        f"this can never open: {torn!r} ends in one way only; write one edge"
-        f" {{node: {torn}, on: done}}, or join: any"
+        f"this node can never start: {torn!r} has only one outcome; use a single edge {{node: "
+        f"{torn}, on: done}}, or join: any"
     )

@@ -37,8 +37,8 @@ def _check(text: str) -> None:
     try:
         json.loads(text, parse_constant=reject_constant)
     except json.JSONDecodeError as error:
-        raise fatal(f"this is not JSON: {error.msg}", Mark(error.lineno, error.colno)) from None
+        raise fatal(f"invalid JSON: {error.msg}", Mark(error.lineno, error.colno)) from None
     except RecursionError:
-        raise fatal(f"this is more than {MAX_DEPTH} levels deep", Mark(1, 1)) from None
+        raise fatal(f"this is nested more than {MAX_DEPTH} levels deep", Mark(1, 1)) from None
     except ValueError as error:
-        raise fatal(f"this is not JSON: {error}", Mark(1, 1)) from None
+        raise fatal(f"invalid JSON: {error}", Mark(1, 1)) from None

@@ -28,7 +28,7 @@ def read_lists(found: pb.MapSpec, data: Any, path: Path, problems: list[Problem]
     """Write the lists that `over` describes to a map. Add what is wrong with them to `problems`."""
     several = data if isinstance(data, list) else [data]
     if not 1 <= len(several) <= MAX_LISTS:
-        text = f"a map works on 1 to {MAX_LISTS} lists, not {len(several)}"
+        text = f"a map needs 1 to {MAX_LISTS} lists, not {len(several)}"
         problems.append(Problem(f"{text}; write a literal list as {{value: [1, 2]}}", path))
         found.lists.add()  # so that no further problem follows from this one
         return
@@ -72,8 +72,8 @@ def _list_of(data: Any, path: Path, problems: list[Problem]) -> pb.MapList:
     kinds = [] if form is None else [*form.model_dump(exclude={"field"}, exclude_none=True)]
     if form is None or len(kinds) != 1 or (form.field and not form.node):
         text = (
-            "a map works on the name of a node, or on one of {node: plan, field: urls},"
-            f" {{input: urls}}, {{value: [1, 2]}} and {{flatten: split}}, not {shown(data)}"
+            "a map needs a node name, or one of {node: plan, field: urls}, {input: urls}, {value: "
+            f"[1, 2]}} and {{flatten: split}}, not {shown(data)}"
         )
         problems.append(Problem(text, path))
         return pb.MapList()
@@ -88,12 +88,14 @@ def _list_of(data: Any, path: Path, problems: list[Problem]) -> pb.MapList:
 
 def _literal(values: list[Any], path: Path, problems: list[Problem]) -> pb.MapList:
     if len(values) > MAX_ITEMS:
-        text = f"a map has at most {MAX_ITEMS} items, not {len(values)}: give each more to do"
+        text = (
+            f"a map can have at most {MAX_ITEMS} items, not {len(values)}: use fewer, larger items"
+        )
         problems.append(Problem(text, path))
     try:
         return pb.MapList(value=json_bytes(values))
     except (TypeError, ValueError, RecursionError) as error:
-        problems.append(Problem(f"this is not JSON: {error}", path))
+        problems.append(Problem(f"invalid JSON: {error}", path))
         return pb.MapList()
 
 

@@ -62,7 +62,7 @@ def did_you_mean(name: str, known: Iterable[str]) -> str:
     names = [*known]
     if near := closest(name, names):
         return f"; did you mean {near!r}?"
-    return f"; there are: {', '.join(names)}" if 0 < len(names) <= _MAX_LISTED else ""
+    return f"; available: {', '.join(names)}" if 0 < len(names) <= _MAX_LISTED else ""
 
 
 def closest(name: str, known: Iterable[str]) -> str:

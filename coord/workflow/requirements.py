@@ -43,7 +43,7 @@ def requirement_of(text: str) -> pb.Requirement:
         reader.end("the end, or quotes around the whole value")
         if token.text == ">=" and not _VERSION.fullmatch(values[0]):
             raise ValueError(
-                f"the condition {text!r} could never hold: what is behind >= must be a number or "
+                f"the condition {text!r} can never match: >= must be followed by a number or a "
                 f"version such as 2.1, not {values[0]!r}"
             )
     elif token.text == "in":
@@ -100,7 +100,7 @@ class _Reader:
         try:
             return str(json.loads(token.text))
         except ValueError:
-            self.refuse(token, f"{what} in quotes as in JSON")
+            self.refuse(token, f"{what} as a quoted JSON string")
 
     def words_in_brackets(self) -> list[str]:
         """Read (a, b, ...)."""
@@ -121,5 +121,5 @@ class _Reader:
             self.refuse(token, what)
 
     def refuse(self, token: _Token, what: str) -> NoReturn:
-        place = f"at {self._text[token.start :]!r}" if token.text else "at its end"
-        raise ValueError(f"the condition {self._text!r} is wrong {place}: expected {what}")
+        place = f"at {self._text[token.start :]!r}" if token.text else "at the end"
+        raise ValueError(f"the condition {self._text!r} is invalid {place}: expected {what}")

@@ -146,21 +146,21 @@ def _structure_problems(texts: tuple[str, ...]) -> _Found:
         except ValueError as error:
             problems = [Problem(f"it is not JSON: {error}")]
         except RecursionError:
-            problems = [Problem("this schema is too deep")]
+            problems = [Problem("this schema is nested too deeply")]
         found += [(index, one.message, one.path, one.of_key) for one in problems]
     return found
 
 
 def _problems_in(schema: Any) -> list[Problem]:
     if not isinstance(schema, dict | bool):
-        return [Problem(f"a JSON Schema is a mapping, true or false, not {shown(schema)}")]
+        return [Problem(f"a JSON Schema must be a mapping, true or false, not {shown(schema)}")]
     try:
         kind = validator_for(schema, DRAFT)
     except (AttributeError, TypeError, ValueError):
         return [Problem("$schema must be the URL of a JSON Schema draft", ("$schema",))]
     errors = [*islice(kind(kind.META_SCHEMA).iter_errors(schema), _MAX_ERRORS)]
     found = [
-        Problem(f"this is no JSON Schema: {error_text(one)}", (*one.absolute_path,))
+        Problem(f"invalid JSON Schema: {error_text(one)}", (*one.absolute_path,))
         for one in sorted(errors, key=lambda one: one.json_path)
     ]
     return found or [*islice(_unsupported(schema), _MAX_ERRORS)] or _dangling(schema)
@@ -194,7 +194,7 @@ def _unsupported(schema: Any) -> Iterator[Problem]:
     for path, part in subschemas(schema):
         for name in _REFERENCES:
             if isinstance(target := part.get(name), str) and not target.startswith("#"):
-                text = f"a schema stands by itself: copy {shown(target)} into $defs"
+                text = f"a schema must be self-contained: copy {shown(target)} into $defs"
                 yield Problem(text, (*path, name))
         if isinstance(part.get(_PATTERNS), dict):
             text = f"{_PATTERNS} is not supported: write propertyNames with a pattern"
@@ -209,7 +209,7 @@ def _dangling(schema: Any) -> list[Problem]:
     try:
         missing = [*islice(_missing_targets(schema), _MAX_ERRORS)]
     except (AttributeError, TypeError, ValueError):  # what the library cannot walk through
-        return [Problem("the references of this schema cannot be followed: simplify it")]
+        return [Problem("the references in this schema cannot be resolved: simplify it")]
     return [Problem(f"this schema has no {shown(one)}: add it to $defs") for one in missing]
 
 
@@ -239,7 +239,7 @@ def _wrong_pattern(pattern: str) -> str:
     except MemoryError:
         raise
     except Exception as error:  # besides regex.error: ValueError, KeyError, RecursionError
-        return f"{shown(pattern)} is no regular expression: {str(error)[:200]}"
+        return f"{shown(pattern)} is not a valid regular expression: {str(error)[:200]}"
     return ""
 
 

@@ -13,8 +13,8 @@ from coord.workflow.problems import MAX_PROBLEMS, Path, Problem, closest, did_yo
 F = TypeVar("F", bound=BaseModel)
 
 _TYPES: Final = {
-    "string_type": "a text",
-    "int_type": "a whole number",
+    "string_type": "a string",
+    "int_type": "an integer",
     "bool_type": "true or false",
     "list_type": "a list",
     "dict_type": "a mapping",
@@ -31,20 +31,20 @@ _EXAMPLES: Final = {
     "wait": "{signals: [paid]}",
 }
 _NOT_HERE: Final = {
-    "payload": "write args for the input",
-    "idempotency_key": "the workflow itself makes each task once",
-    "retention_ms": "results are kept for as long as the workflow",
-    "not_before_unix_ms": "write a node with sleep_ms before this one",
-    "timeout_ms": "write attempt_timeout_ms or total_timeout_ms",
-    "timeout": "write attempt_timeout_ms or total_timeout_ms",
-    "depends_on": "write after",
-    "needs": "write after",
-    "if": "write when",
-    "condition": "write when",
-    "name": "its name is the key of the node",
-    "task": "write type",
-    "function": "write type",
-    "retries": "write max_attempts",
+    "payload": "use args for the input",
+    "idempotency_key": "the workflow already creates each task only once",
+    "retention_ms": "results are kept as long as the workflow",
+    "not_before_unix_ms": "add a node with sleep_ms before this one",
+    "timeout_ms": "use attempt_timeout_ms or total_timeout_ms",
+    "timeout": "use attempt_timeout_ms or total_timeout_ms",
+    "depends_on": "use after",
+    "needs": "use after",
+    "if": "use when",
+    "condition": "use when",
+    "name": "a node's key is its name",
+    "task": "use type",
+    "function": "use type",
+    "retries": "use max_attempts",
 }
 
 
@@ -60,7 +60,7 @@ def filled(
     that leaves too little. `others` are fields that the same mapping has beside those of the
     form."""
     if not isinstance(data, dict):
-        problems.append(Problem(f"this is a mapping of fields, not {shown(data)}", path))
+        problems.append(Problem(f"expected a mapping of fields, not {shown(data)}", path))
         return None
     kinds = [*(others or {})]
     left, told = data, False
@@ -170,16 +170,16 @@ def _message(one: ErrorDetails, known: list[str]) -> str:
         if f"{name}_ms" in known:
             known = [f"{name}_ms"]
         elif name in _NOT_HERE:
-            return f"there is no field {name!r} here: {_NOT_HERE[name]}"
-        return f"there is no field {name!r}{did_you_mean(name, known)}"
+            return f"unknown field {name!r}: {_NOT_HERE[name]}"
+        return f"unknown field {name!r}{did_you_mean(name, known)}"
     if kind == "literal_error":
         allowed = one["ctx"]["expected"].replace("'", "")
-        return f"{name} is {allowed}, not {shown(given)}"
+        return f"{name} must be {allowed}, not {shown(given)}"
     if isinstance(one["loc"][-1], int):
         name = "this"
     if kind == "int_type" and name.endswith("_ms"):
-        return f"{name} is a whole number of milliseconds, not {shown(given)}"
+        return f"{name} must be a whole number of milliseconds, not {shown(given)}"
     if kind in _TYPES:
-        example = f", as {_EXAMPLES[name]}," if name in _EXAMPLES else ","
-        return f"{name} is {_TYPES[kind]}{example} not {shown(given)}"
+        example = f", such as {_EXAMPLES[name]}," if name in _EXAMPLES else ","
+        return f"{name} must be {_TYPES[kind]}{example} not {shown(given)}"
     return f"{name}: {one['msg']}"

@@ -35,8 +35,8 @@ def value_problems(schema: bytes, value: bytes, within_s: float = _CPU_S) -> lis
         problems: list[str] = sandbox.call(_compare, *texts, cpu_s=cpu_s)
     except sandbox.OverLimitError:
         return [
-            f"comparing it with its schema takes more than {within_s:g} s or"
-            f" {sandbox.MAX_MEMORY_BYTES >> 20} MiB: simplify the schema"
+            f"validating it against its schema takes more than {within_s:g} s or "
+            f"{sandbox.MAX_MEMORY_BYTES >> 20} MiB: simplify the schema"
         ]
     return problems
 
@@ -48,13 +48,13 @@ def _compare(schema: str, value: str) -> list[str]:
     except ValueError as error:
         return [f"it is not JSON: {error}"]
     except RecursionError:
-        return ["it is too deep"]
+        return ["it is nested too deeply"]
     try:
         errors = [*islice(_validator(schema).iter_errors(data), _MAX_ERRORS)]
     except Unresolvable:
-        return ["its schema refers to a part that it does not have: correct the definition"]
+        return ["its schema has an unresolvable reference: correct the definition"]
     except RecursionError:
-        return ["it, or its schema, is too deep"]
+        return ["it or its schema is nested too deeply"]
     except MemoryError:
         raise
     except Exception as error:  # a reference can lead to a part that was never checked as a schema
@@ -107,7 +107,7 @@ def _multiple_of(validator: Any, step: float, instance: Any, schema: Any) -> Ite
 def _unique_items(validator: Any, unique: bool, instance: Any, schema: Any) -> Iterator[Any]:
     """Use a set: jsonschema compares every pair of items."""
     if unique and isinstance(instance, list) and len({*map(_identity, instance)}) < len(instance):
-        yield jsonschema.ValidationError(f"{instance!r} has an item twice")
+        yield jsonschema.ValidationError(f"{instance!r} has duplicate items")
 
 
 def _identity(value: Any) -> object:

@@ -36,17 +36,17 @@ _GROUPED: Final = re.compile(
 )
 _PLAIN: Final = frozenset({f"{_CORE}{name}" for name in ("null", "bool", "int", "float")})
 _DATA: Final = frozenset({f"{_CORE}map", f"{_CORE}seq", "!"})
-_NO_END: Final = "the text that begins here has no closing quote"
+_NO_END: Final = "the string that begins here has no closing quote"
 # What the parser says, and what that means.
 _WORDS: Final = {
     "character '\\t' that cannot start": "indent with spaces, not with tabs",
-    "that cannot start any token": "put a text that begins with this character in quotes",
-    "expected <block end>": "this line is not indented as those above it",
+    "that cannot start any token": "quote a string that begins with this character",
+    "expected <block end>": "this line is not indented like those above it",
     "mapping values are not allowed": (
-        "there is one colon too many: look at the indentation, and put texts with a colon in quotes"
+        "unexpected colon: check the indentation, and quote strings that contain a colon"
     ),
     "found unexpected end of stream": _NO_END,
-    "could not find expected ':'": "a colon is missing on the line before",
+    "could not find expected ':'": "a colon is missing on the previous line",
 }
 
 
@@ -57,7 +57,7 @@ class _Scanner(Scanner):
         if self.flow_level > MAX_DEPTH:
             start = self.possible_simple_keys.get(MAX_DEPTH) or self.reader
             mark = Mark(start.line + 1, start.column + 1)
-            raise fatal(f"this is more than {MAX_DEPTH} levels deep", mark)
+            raise fatal(f"this is nested more than {MAX_DEPTH} levels deep", mark)
         super().fetch_flow_collection_start(*args, **options)
 
 
@@ -71,7 +71,10 @@ def yaml_events(text: str) -> Iterator[Event]:
             if isinstance(event, DocumentStartEvent):
                 documents += 1
                 if documents > 1:
-                    raise fatal("a file has one definition: put this one elsewhere", _mark(event))
+                    raise fatal(
+                        "a file can hold only one definition: move this one to another file",
+                        _mark(event),
+                    )
             elif (one := _event_of(event, reader)) is not None:
                 yield one
     except MarkedYAMLError as error:
@@ -79,11 +82,11 @@ def yaml_events(text: str) -> Iterator[Event]:
     except ReaderError as error:
         before = text[: error.position]
         mark = Mark(before.count("\n") + 1, len(before) - before.rfind("\n"))
-        raise fatal(f"the character {chr(error.character)!r} cannot stand here", mark) from None
+        raise fatal(f"the character {chr(error.character)!r} is not allowed here", mark) from None
     except DefinitionError:
         raise
     except (YAMLError, ValueError, OverflowError, AssertionError) as error:  # as for "\UFFFFFFFF"
-        raise fatal(f"this is not YAML: {error}", Mark(1, 1)) from None
+        raise fatal(f"invalid YAML: {error}", Mark(1, 1)) from None
 
 
 def _no_break_space(error: MarkedYAMLError, text: str) -> Exception | None:
@@ -93,7 +96,7 @@ def _no_break_space(error: MarkedYAMLError, text: str) -> Exception | None:
     if "\xa0" not in line:
         return None
     mark = Mark(number + 1, line.index("\xa0") + 1)
-    return fatal("this is not YAML: replace the no-break space (U+00A0) with a plain space", mark)
+    return fatal("invalid YAML: replace the no-break space (U+00A0) with a plain space", mark)
 
 
 def _in_words(error: MarkedYAMLError) -> Exception:
@@ -104,7 +107,7 @@ def _in_words(error: MarkedYAMLError) -> Exception:
     if text is _NO_END:
         place = error.context_mark
     mark = Mark(place.line + 1, place.column + 1) if place else Mark(1, 1)
-    return fatal(f"this is not YAML: {text}", mark)
+    return fatal(f"invalid YAML: {text}", mark)
 
 
 def _event_of(event: Any, reader: YAML) -> Event | None:
@@ -136,13 +139,15 @@ def _scalar(event: Any, reader: YAML) -> Scalar:
     try:
         value = reader.constructor.construct_object(ScalarNode(tag, event.value))
     except (ValueError, LookupError, OverflowError, YAMLError):
-        raise fatal(f"{event.value[:60]!r} is no {tag.removeprefix(_CORE)}", mark) from None
+        raise fatal(
+            f"{event.value[:60]!r} is not a valid {tag.removeprefix(_CORE)}", mark
+        ) from None
     return Scalar(mark, value, anchor)
 
 
 def _tagged(event: Any) -> Exception:
     name = str(event.tag).replace(_CORE, "!!")
-    return fatal(f"a definition is plain data: remove the tag {name}", _mark(event))
+    return fatal(f"a definition must be plain data: remove the tag {name}", _mark(event))
 
 
 def _mark(event: Any) -> Mark:

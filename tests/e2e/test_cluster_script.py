@@ -158,7 +158,7 @@ def test_a_lock_held_in_a_terminal_ends_with_ctrl_c(shell: Shell) -> None:
     )
     with holder:
         assert holder.stdout is not None
-        assert holder.stdout.readline().startswith("mine held under fencing token ")
+        assert holder.stdout.readline().startswith("mine held with fencing token ")
         assert shell.json("lock", "get", "mine")["held"] is True
         refused = shell.coord("lock", "acquire", "mine", "--wait-ms", "0", check=False)
         assert refused.returncode == 1

@@ -84,5 +84,5 @@ async def test_a_command_calls_children(tmp_path):
         doubled, failed, misspelt = json.loads(result)
         assert doubled == {"call": "child", "id": 7, "result": 4}
         assert failed["reason"] == "TASK_FAILED"
-        assert "no field 'paylaod'" in misspelt["error"]
+        assert "unknown field 'paylaod'" in misspelt["error"]
         assert len(await client.tasks.list()) == 3

@@ -62,7 +62,7 @@ def wait(folder: str) -> str:
 '''
 
 
-READY = "leases are kept by a process of their own"
+READY = "leases are renewed by a separate process"
 
 
 @pytest.fixture

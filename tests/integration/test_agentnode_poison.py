@@ -97,7 +97,7 @@ async def test_one_poison_among_nine_dies_alone(tmp_path: Path) -> None:
         assert task.lost_leases == 1
     assert len({json.loads(task.result)["pid"] for task in neighbours}) == 8, "each apart"
     assert (poison.state, poison.lost_leases, poison.attempt) == (TaskState.DEAD, 1, 3)
-    assert "memory runs out; it was run apart" in poison.last_error
+    assert "ran out of memory; it ran in a separate process" in poison.last_error
     assert "was killed by signal 9" in told.summary
 
 

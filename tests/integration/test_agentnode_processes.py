@@ -136,7 +136,7 @@ async def test_exec_runs_any_language(
         assert await process.wait() == 0
     assert json.loads(done.result) == {"words": 3}
     assert dead.state is TaskState.DEAD
-    assert "exit code 65" in dead.last_error
+    assert "exited with code 65" in dead.last_error
     assert dead.attempt == 1
 
 
@@ -284,7 +284,7 @@ async def test_refused_claim_is_exit_code_1(endpoints: str, folder: Path, run: l
     run[run.index("--queues") + 1] = "q" * 300
     async with agent(folder, *run) as process:
         assert await process.wait() == 1
-        assert process.log.splitlines()[-1].startswith("agentnode: the cluster refuses")
+        assert process.log.splitlines()[-1].startswith("agentnode: the cluster rejected")
         assert "Traceback" not in process.log
 
 

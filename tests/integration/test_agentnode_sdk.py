@@ -265,7 +265,7 @@ async def test_handlers_that_compute_run_in_processes_that_stay(
         assert {pid for pid, _ in await gather(*await app.compute.map([0.0] * 6))} <= pids
         for number, words in ((signal.SIGKILL, "SIGKILL"), (signal.SIGSEGV, "SIGSEGV")):
             handle = await app.crash.submit(int(number))
-            with pytest.raises(TaskFailedError, match=f"process of the handler was .*{words}"):
+            with pytest.raises(TaskFailedError, match=f"handler's process was .*{words}"):
                 await handle.result()
         hangs = await app.compute.submit(3_600.0)
         started = await anext(hangs.stream())
@@ -301,7 +301,7 @@ async def test_a_worker_that_reloads_runs_what_its_sources_say_now(
         await eventually(lambda: worker.log.count("worker started") == 2)
         assert await said(client) == b'"two"'
         write("'two")
-        await eventually(lambda: "waiting for a change of the sources" in worker.log)
+        await eventually(lambda: "waiting for source changes" in worker.log)
         assert "unterminated string literal" in worker.log
         write("'six'")
         assert await said(client) == b'"six"'

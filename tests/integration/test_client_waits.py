@@ -113,7 +113,9 @@ async def test_a_late_answer_to_a_short_wait_is_no_error() -> None:
         async def call(self, method: Any, request: Any, deadline: Deadline, *, wait_ms: int) -> Any:
             if wait_ms:
                 await asyncio.sleep(deadline.remaining_s)
-                raise DeadlineError("no answer in time", "DEADLINE_EXCEEDED", retryable=True)
+                raise DeadlineError(
+                    "timed out waiting for a response", "DEADLINE_EXCEEDED", retryable=True
+                )
             return await super().call(method, request, deadline, wait_ms=wait_ms)
 
     core: Any = SlowCore(unfinished_calls=10_000)
@@ -221,7 +223,7 @@ async def test_ends_that_do_not_come_in_time_and_tasks_that_nobody_knows(client:
     await client.tasks.cancel(done)
     ends = client.tasks.as_completed([done, left], wait_ms=300)
     assert (await anext(ends)).task_id == done
-    with pytest.raises(DeadlineError, match=f"not at an end in time: {left}"):
+    with pytest.raises(DeadlineError, match=f"timed out waiting for tasks to finish: {left}"):
         await anext(ends)
     with pytest.raises(NotFoundError, match="t9999"):
         await anext(client.tasks.as_completed([left, "t9999"]))

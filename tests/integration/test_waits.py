@@ -147,7 +147,9 @@ async def test_a_task_with_a_wrong_value_waits_anew_when_it_is_retried(client: C
         handle = await publish.submit()
         for wrong in ("yes", {"by": "ada"}):
             await handle.signal("decision", wrong)
-            with pytest.raises(TaskFailedError, match="not what the handler waits for"):
+            with pytest.raises(
+                TaskFailedError, match="does not match the type that the handler expects"
+            ):
                 await handle.result(timeout_ms=20_000)
             assert await client.tasks.retry(handle.task_id) is not TaskState.DEAD
             await suspended(client, handle.task_id)
@@ -212,7 +214,7 @@ async def test_a_handler_that_goes_on_after_its_end_is_told_why_it_does_not_coun
         await suspended(client, handle.task_id)
         await handle.signal("go", "asked")
         assert await handle.result(timeout_ms=20_000) == "asked"
-    assert "waits already, but its handler went on" in capsys.readouterr().out
+    assert "is already suspended, but its handler kept running" in capsys.readouterr().out
 
 
 async def test_a_wait_in_a_task_group_is_a_wait(

@@ -235,9 +235,9 @@ async def test_a_schema_that_is_none_is_refused(client: Client) -> None:
     definition = pb.WorkflowDefinition()
     definition.CopyFrom(read_text(CHAIN).definition)
     wrong = {
-        b'{"type": "nothing"}': "no JSON Schema",
+        b'{"type": "nothing"}': "invalid JSON Schema",
         b"{": "not JSON",
-        b'{"pattern": "("}': "no regular expression",
+        b'{"pattern": "("}': "not a valid regular expression",
         b'{"$ref": "http://example.com"}': r"\$defs",
         b'{"description": "%s"}' % (b"x" * 70_000): "at most 65536",
     }
@@ -292,7 +292,7 @@ async def test_an_upgrade_changes_what_has_not_opened(client: Client) -> None:
 
 async def test_the_end_of_a_workflow_that_did_not_complete(client: Client) -> None:
     await client.workflows.start(read_text(CHAIN), workflow_id="c")
-    with pytest.raises(DeadlineError, match="not at an end in time"):
+    with pytest.raises(DeadlineError, match="timed out waiting for workflow c to finish"):
         await client.workflows.result("c", wait_ms=50)
     assert await client.workflows.cancel("c", "enough", grace_ms=1) in {
         *(WorkflowState.CANCELLING, WorkflowState.CANCELLED)

@@ -99,7 +99,7 @@ def definitions(draw: Any) -> Bundle:
     try:
         return flow.build(draw(st.sampled_from([None, *nodes])))
     except DefinitionError as error:
-        assume(any("can never open" in one.message for one in error.problems))
+        assume(any("can never start" in one.message for one in error.problems))
         assume(False)
         raise
 

@@ -44,14 +44,14 @@ async def test_both_sides_have_to_use_tls(cluster: SecureCluster) -> None:
     address = cluster.endpoints[0]
     async with Client(address, credentials=good) as client:
         await client.kv.put("k", "v")
-    assert "is secured, and this client has no credentials" in await complaint(address, None)
+    assert "is secured, but this client has no credentials" in await complaint(address, None)
     other = Certificates.create().authority.pem
     wrong = Credentials(token=ADMIN.text, roots=other)
-    assert "not from an authority that these credentials trust" in await complaint(address, wrong)
+    assert "not issued by a CA that these credentials trust" in await complaint(address, wrong)
     plain = Node(load_config({"in_memory": True, "listen": f"127.0.0.1:{free_port()}"}))
     await plain.start()
     try:
-        assert "has no TLS" in await complaint(plain.config.listen, good)
+        assert "does not use TLS" in await complaint(plain.config.listen, good)
     finally:
         await plain.stop()
 
@@ -69,8 +69,8 @@ async def test_certificates_of_clients(tmp_path: Path) -> None:
         stranger = Certificates.create().issue(*admin)
         old = certificates.issue_for(*admin, -2 * HOUR, -HOUR)
         early = certificates.issue_for(*admin, HOUR, 2 * HOUR)
-        assert "demands a certificate" in await with_certificate(None)
-        assert "is from another authority" in await with_certificate(stranger)
+        assert "requires a client certificate" in await with_certificate(None)
+        assert "was issued by another CA" in await with_certificate(stranger)
         assert "it has expired" in await with_certificate(old)
         assert "it is not valid yet" in await with_certificate(early)
 

@@ -238,7 +238,7 @@ async def test_a_login_is_kept_for_the_next_commands(admin: Client, tmp_path: Pa
         code, said = await _coord(home, *arguments, typed=PASSWORD)
         assert (code, "ann" in said) == (0, True), said
     code, said = await _coord(home, "status", "--endpoints", f"127.0.0.1:{free_port()}")
-    assert (code, "no node serves" in said) == (3, True), said
+    assert (code, "no node is available" in said) == (3, True), said
 
 
 async def test_a_login_does_not_hand_on_the_certificate_of_the_administrator(

@@ -98,9 +98,9 @@ async def test_what_is_no_join_token_is_not_sent(place: FoundedCluster) -> None:
     token = await place.token()
     admin = (await place.client.auth.create_token()).text
     for text, says in (
-        (token[:60], "damaged"),
-        ("secret", "not a token"),
+        (token[:60], "malformed"),
         (admin, "this is a client token"),
+        ("secret", "not a cluster token"),
     ):
         with pytest.raises(JoinError, match=says) as caught:
             await place.join(text)

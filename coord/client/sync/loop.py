@@ -15,10 +15,10 @@ from coord.client.transport.forks import check_same_process, forks
 
 T = TypeVar("T")
 
-_IN_CALLBACK: Final = "a callback of the client must not make blocking calls"
+_IN_CALLBACK: Final = "a client callback must not make blocking calls"
 _WOULD_DEADLOCK: Final = (
-    "a blocking call here would block the event loop that has to answer it: use the async client,"
-    " or make the call in a thread (asyncio.to_thread)"
+    "a blocking call here would deadlock the event loop: use the async client, or make the call "
+    "in a thread (asyncio.to_thread)"
 )
 
 

@@ -151,7 +151,7 @@ class Batcher(Generic[Item, Result]):
                 await self._deliver(riders)
             except asyncio.CancelledError:
                 for rider in riders:
-                    message = "the client was closed before there was an answer"
+                    message = "the client was closed before a response arrived"
                     _fail(rider, OutcomeUnknownError(message, "OUTCOME_UNKNOWN"))
                 raise
             except Exception as error:
@@ -230,7 +230,9 @@ def _fail(rider: _Rider[Item, Result], error: BaseException) -> None:
 
 
 def _too_late(sent: bool, deadline: Deadline) -> CoordError:
-    message = f"no answer within {deadline.timeout_ms} ms"
+    message = f"no response within {deadline.timeout_ms} ms"
     if sent:
         return DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
-    return UnavailableError(f"{message}: it was never sent", "DEADLINE_TOO_SHORT", retryable=True)
+    return UnavailableError(
+        f"{message}: the request was never sent", "DEADLINE_TOO_SHORT", retryable=True
+    )

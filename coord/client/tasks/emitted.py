@@ -37,7 +37,9 @@ def encode(chunk: Any) -> Encoded:
     else:
         encoded = Encoded(json_of(chunk, exact=False), pb.OUTPUT_FORMAT_JSON)
     if len(encoded.data) > MAX_CHUNK_BYTES:
-        raise ValueError(f"a chunk has at most {MAX_CHUNK_BYTES} bytes, not {len(encoded.data)}")
+        raise ValueError(
+            f"a chunk can have at most {MAX_CHUNK_BYTES} bytes, not {len(encoded.data)}"
+        )
     return encoded
 
 

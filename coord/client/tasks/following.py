@@ -172,7 +172,9 @@ class _Link:
             async with asyncio.timeout(None if self.in_contact else ATTEMPT_TIMEOUT_S):
                 data = await self._rpc.read()
         except TimeoutError:
-            raise DeadlineError("no answer in time", "DEADLINE_EXCEEDED", retryable=True) from None
+            raise DeadlineError(
+                "timed out waiting for a response", "DEADLINE_EXCEEDED", retryable=True
+            ) from None
         except grpc.aio.AioRpcError as error:
             raise from_rpc_error(error) from None
         except asyncio.CancelledError:

@@ -38,14 +38,14 @@ def strategy_of(strategy: int | str) -> int:
     found = ConcurrencyStrategy.__members__.get(strategy.upper().replace("-", "_"))
     if found is None:
         known = ", ".join(one.name.lower() for one in ConcurrencyStrategy)
-        raise ValueError(f"there is no concurrency strategy {strategy!r}: use one of {known}")
+        raise ValueError(f"unknown concurrency strategy {strategy!r}: use one of {known}")
     return found
 
 
 def needs_message(spec: TaskSpec) -> pb.Needs:
     """Return the message. Raises ValueError for a condition that cannot be read."""
     if isinstance(spec.requires, str):
-        raise TypeError("requires is a sequence of conditions, not one text")
+        raise TypeError("requires must be a list of conditions, not a single string")
     return pb.Needs(
         requirements=[requirement_of(text) for text in spec.requires],
         resources=spec.resources,

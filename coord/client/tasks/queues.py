@@ -63,7 +63,7 @@ class Queues:
         for info in reply.queues:
             if info.queue == queue:
                 return _queue(info)
-        raise NotFoundError(f"no queue {queue!r}", "QUEUE_NOT_FOUND")
+        raise NotFoundError(f"queue {queue!r} not found", "QUEUE_NOT_FOUND")
 
     async def stats(
         self, queue: str, *, stale: Stale | None = None, timeout_ms: int | None = None

@@ -174,7 +174,7 @@ class Tasks(HeldTasks):
         """
         self._core.check_usable()
         if isinstance(queues, str):
-            raise TypeError("queues is a sequence of names, not one name")
+            raise TypeError("queues must be a list of names, not a single string")
         terms = ClaimTerms(tuple(queues), lease_ttl_ms, worker, wait_ms > 0)
         line = self._claims.get(terms)
         if line is None:
@@ -211,7 +211,7 @@ class Tasks(HeldTasks):
         """
         self._core.check_usable()
         if isinstance(queues, str):
-            raise TypeError("queues is a sequence of names, not one name")
+            raise TypeError("queues must be a list of names, not a single string")
         if not 1 <= slots <= MAX_SLOTS:
             raise ValueError(f"slots must be 1 to {MAX_SLOTS}, not {slots}")
         terms = WorkTerms(tuple(queues), slots, lease_ttl_ms, worker)
@@ -302,7 +302,7 @@ class Tasks(HeldTasks):
         (task,) = await self.wait([task_id], timeout_ms=timeout_ms)
         if task.finished:
             return result_of(task)
-        message = f"task {task_id} is not at an end in time ({task.state.name.lower()})"
+        message = f"timed out waiting for task {task_id} to finish ({task.state.name.lower()})"
         raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
 
     async def stream(

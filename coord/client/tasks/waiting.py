@@ -149,7 +149,7 @@ class Ends:
                 return ended
             if left_ms <= 0:
                 more = f" and {len(task_ids) - 1} more" if len(task_ids) > 1 else ""
-                message = f"not at an end in time: {min(task_ids)}{more}"
+                message = f"timed out waiting for tasks to finish: {min(task_ids)}{more}"
                 raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
 
 
@@ -160,4 +160,4 @@ def _method(task_ids: Collection[str]) -> _Method:
 def _check_known(reply: pb.WaitTasksResponse) -> None:
     if reply.unknown_task_ids:
         names = ", ".join(reply.unknown_task_ids[:10])
-        raise NotFoundError(f"not (or no longer) known: {names}", "TASK_NOT_FOUND")
+        raise NotFoundError(f"not found, or already purged: {names}", "TASK_NOT_FOUND")

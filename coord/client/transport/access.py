@@ -52,8 +52,8 @@ class Access:
         self._look_at_s = self._ask_at_s = 0.0
         if not _fits_metadata(self._source.current.token):
             raise ValueError(
-                "the token contains a character that no token has, such as a typographic quote or"
-                " a line break: copy it again"
+                "the token contains an invalid character, such as a typographic quote or a line "
+                "break: copy it again"
             )
         self._adopt()
 
@@ -114,13 +114,12 @@ class Access:
             return error
         if self.security is INSECURE:
             advice = (
-                "is secured, and this client has no credentials: give a token or a file with them"
-                " (COORD_TOKEN, COORD_CREDENTIALS)"
+                "is secured, but this client has no credentials: pass a token or a credentials "
+                "file (COORD_TOKEN, COORD_CREDENTIALS)"
             )
         elif not self.credentials.certificate:
             advice = (
-                "demands a certificate from its clients: put `certificate` and `key` into the file"
-                " with the credentials"
+                "requires a client certificate: add `certificate` and `key` to the credentials file"
             )
         else:
             from coord.security.chains import problem_of  # loads cryptography, which takes 60 ms
@@ -128,7 +127,7 @@ class Access:
             problem = problem_of(self.credentials.certificate, self.roots, dt.datetime.now(dt.UTC))
             if not problem:
                 return error
-            advice = f"refuses the certificate of these credentials: {problem}; get a new one"
+            advice = f"rejected the client certificate: {problem}; get a new one"
         return no_trust(f"the node at {address} {advice}")
 
     def _adopt(self) -> None:

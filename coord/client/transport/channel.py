@@ -160,7 +160,9 @@ class Connection:
         except grpc.aio.AioRpcError as error:
             raise from_rpc_error(error) from None
         except TimeoutError:
-            raise DeadlineError("no answer in time", "DEADLINE_EXCEEDED", retryable=True) from None
+            raise DeadlineError(
+                "timed out waiting for a response", "DEADLINE_EXCEEDED", retryable=True
+            ) from None
         except grpc.aio.UsageError as error:
             raise UnavailableError(str(error), "UNREACHABLE", retryable=True) from None
         except asyncio.CancelledError:

@@ -35,7 +35,7 @@ def endpoints_of(given: str | Iterable[str] | None) -> tuple[str, ...]:
 
 def _checked(endpoint: str, source: str) -> str:
     if not isinstance(endpoint, str):
-        raise TypeError(f"an endpoint is a text HOST:PORT, not {type(endpoint).__name__}")
+        raise TypeError(f"an endpoint must be a HOST:PORT string, not {type(endpoint).__name__}")
     endpoint = endpoint.strip()
     found = _ENDPOINT.fullmatch(endpoint)
     if not found or not 0 < int(found[2]) < 65_536:

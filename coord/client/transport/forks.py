@@ -12,10 +12,10 @@ import os
 
 from coord.client.transport.errors import ClientClosedError
 
-_MADE_BEFORE = "the client was made before a fork; make a new one in this process"
+_MADE_BEFORE = "the client was created before a fork; create a new one in this process"
 _USED_BEFORE = (
-    "this process was forked from one that had used a coord client, which gRPC does not survive:"
-    " fork before the first client is used, or start processes with the spawn method"
+    "this process was forked after a coord client was used, which gRPC does not support: fork "
+    "before using the first client, or start processes with the spawn method"
 )
 
 

@@ -79,9 +79,9 @@ class Pending(Generic[Request, Result]):
         if number in self.queue:
             waiting.set_exception(never_sent())
         else:
-            message = "no answer in time"
+            message = "timed out waiting for a response"
             waiting.set_exception(DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True))
 
 
 def never_sent() -> CoordError:
-    return UnavailableError("no connection could be made", "UNREACHABLE", retryable=True)
+    return UnavailableError("could not connect", "UNREACHABLE", retryable=True)

@@ -322,7 +322,7 @@ class _Attempts:
         """Return the error with which the call ends when the client is closed."""
         unknown = self._unknown is not None or (self.under_way and not self._reads)
         if unknown:
-            message = "the client was closed before there was an answer"
+            message = "the client was closed before a response arrived"
             return OutcomeUnknownError(message, "OUTCOME_UNKNOWN")
         return ClientClosedError("the client is closed", "CLIENT_CLOSED")
 
@@ -341,10 +341,12 @@ class _Attempts:
             if self._reads:
                 self._unknown = None
         if self._unknown is not None:
-            message = f"no answer {within}; last: {self._last}"
+            message = f"no response {within}; last error: {self._last}"
             return DeadlineError(message, "DEADLINE_EXCEEDED", self._unknown.metadata, True)
         if self._last is None:
-            return UnavailableError(f"no time was left {within}", "DEADLINE_TOO_SHORT", None, True)
+            return UnavailableError(
+                f"the request could not be sent {within}", "DEADLINE_TOO_SHORT", None, True
+            )
         # A node that answers knows more than nodes that do not.
         if isinstance(self._last, UnavailableError) and self._no_leader is not None:
             return given_up(self._no_leader, self.deadline)
@@ -358,7 +360,7 @@ def given_up(last: CoordError, deadline: Deadline) -> CoordError:
 
 
 def _unknown_since_refused(error: CoordError) -> CoordError:
-    message = f"the caller was refused before the outcome was known: {error.message}"
+    message = f"access was denied before the outcome was known: {error.message}"
     return OutcomeUnknownError(message, "OUTCOME_UNKNOWN")
 
 

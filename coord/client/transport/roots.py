@@ -133,8 +133,8 @@ async def roots_of(
     known = matching(told, fingerprint)
     if not known:
         raise no_trust(
-            f"the node at {address} belongs to another cluster than the token: check the endpoints,"
-            " or get a new token"
+            f"the node at {address} belongs to a different cluster than the token: check the "
+            "endpoints, or get a new token"
         )
     return await ask(known, own, timeout_s)
 
@@ -194,7 +194,7 @@ async def _greeted(address: str, timeout_s: float, *, direct: bool = False) -> G
         raise error if direct else naming_proxy(error, address)
     if greeting.speaks is Speaks.PLAIN:
         raise no_trust(
-            f"the node at {address} has no TLS, so credentials are not shown to it: leave them out,"
-            " or secure the node"
+            f"the node at {address} does not use TLS, so the credentials were not sent: omit "
+            "them, or secure the node"
         )
     return greeting

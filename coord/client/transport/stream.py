@@ -162,7 +162,7 @@ def _as_end(error: grpc.aio.AioRpcError, *, answered: bool) -> CoordError:
     """Return what the end of the stream means for the calls that were written to it. A node that
     refuses a caller from the start has carried out nothing."""
     if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-        return NoStreamsError("the node has no streams of calls", "UNIMPLEMENTED")
+        return NoStreamsError("the node does not support call streams", "UNIMPLEMENTED")
     meaning = from_rpc_error(error)
     refused = isinstance(meaning, UnauthenticatedError | PermissionDeniedError) and not answered
     return meaning if refused or isinstance(meaning, UnavailableError) else _broken()

@@ -10,19 +10,19 @@ from typing import Final
 
 _ETCD: Final = {
     "etcdserver: key is not provided": "the key must not be empty",
-    "etcdserver: key not found": "there is no such key",
-    "etcdserver: value is provided": "a put that keeps the value must not bring one",
-    "etcdserver: lease is provided": "a put that keeps the lease must not bring one",
-    "etcdserver: requested lease not found": "there is no such lease",
-    "etcdserver: duplicate key given in txn request": "the transaction writes one key twice",
+    "etcdserver: key not found": "key not found",
+    "etcdserver: value is provided": "a put that keeps the current value must not specify a value",
+    "etcdserver: lease is provided": "a put that keeps the current lease must not specify a lease",
+    "etcdserver: requested lease not found": "lease not found",
+    "etcdserver: duplicate key given in txn request": "the transaction writes the same key twice",
     "etcdserver: too many operations in txn request": "the transaction has too many operations",
-    "etcdserver: invalid sort option": "there is no such order",
+    "etcdserver: invalid sort option": "invalid sort order",
     "etcdserver: request is too large": "the request is too large",
     "etcdserver: mvcc: required revision has been compacted": (
-        "the revision asked for is compacted; what it held is gone"
+        "the requested revision has been compacted"
     ),
     "etcdserver: mvcc: required revision is a future revision": (
-        "the revision asked for lies in the future"
+        "the requested revision is in the future"
     ),
 }
 _ETCD_PREFIX: Final = re.compile(r"^etcdserver: (mvcc: )?")
@@ -34,38 +34,38 @@ _ENDED: Final = (
     *("socket closed", "connection reset", "goaway", "recvmsg", "stream removed", "broken pipe"),
     *("transport closed", "connection closed", "keepalive", "ping timeout", "endpoint closing"),
 )
-HUNG_UP: Final = "the node has closed the connection at once"
+HUNG_UP: Final = "the node closed the connection immediately"
 _CONNECTING: Final = (
     ("socket closed", HUNG_UP),
-    ("connection refused", "nobody listens there"),
-    ("no route to host", "there is no route to that host"),
+    ("connection refused", "connection refused"),
+    ("no route to host", "no route to host"),
     ("network is unreachable", "the network is unreachable"),
     ("dns resolution failed", "the host name cannot be resolved"),
     ("errors resolving", "the host name cannot be resolved"),
-    ("timed out", "connecting took too long"),
-    ("timeout", "connecting took too long"),
+    ("timed out", "connection timed out"),
+    ("timeout", "connection timed out"),
 )
 _HANDSHAKES: Final = (
     (
         "wrong_version_number",
-        "{node} has no TLS, so credentials are not shown to it: leave them out, or secure the node",
+        "{node} does not use TLS, so the credentials were not sent: omit them, or secure the node",
     ),
     (
         "certificate has expired",
-        "the certificate of {node} has expired, or the clock of this machine is wrong",
+        "the certificate of {node} has expired, or this machine's clock is wrong",
     ),
     (
         "certificate is not yet valid",
-        "the certificate of {node} is not valid yet, or the clock of this machine is wrong",
+        "the certificate of {node} is not valid yet, or this machine's clock is wrong",
     ),
     (
         "certificate_verify_failed",
-        "the certificate of {node} is not from an authority that these credentials trust: check the"
-        " endpoints, or get new credentials",
+        "the certificate of {node} was not issued by a CA that these credentials trust: check the "
+        "endpoints, or get new credentials",
     ),
     (
         "hostname verification",
-        "the certificate of {node} has another name than the server_name of these credentials",
+        "the certificate of {node} does not match the server_name in these credentials",
     ),
 )
 _NODE: Final = re.compile(r"ipv[46]:(\S+?):? ")
@@ -83,9 +83,9 @@ def own_words(message: str) -> str:
         what = "request" if asked else "answer"
         advice = "send" if asked else "ask for"
         size, most = too_large["size"], too_large["most"]
-        return f"the {what} has {size} bytes; {most} at most: {advice} less at a time"
+        return f"the {what} has {size} bytes, but the limit is {most}: {advice} less at a time"
     if message.lower().startswith(_ENDED):
-        return "the connection to the node ended during the call"
+        return "the connection to the node was lost during the call"
     return message
 
 
@@ -95,7 +95,7 @@ def not_connected(message: str) -> str:
     for sign, words in _CONNECTING:
         if sign in lowered:
             return words
-    return "no connection could be made"
+    return "could not connect"
 
 
 def not_trusted(message: str) -> str:

@@ -73,7 +73,7 @@ def _fact(name: str, value: object) -> pb.FactValue:
         return pb.FactValue(number=value)
     if isinstance(value, str):
         return pb.FactValue(text=value)
-    raise TypeError(f"{name!r} must be a text, a whole number or a bool, not {value!r}")
+    raise TypeError(f"{name!r} must be a string, an integer or a bool, not {value!r}")
 
 
 def version_message(version: AppVersion | None) -> deployment_pb2.AppVersion | None:

@@ -89,8 +89,9 @@ def _drawn(given: object) -> Bundle:
         return found
     if callable(given):
         name = getattr(given, "__name__", None) or shown(given)
-        raise TypeError(f"{name} is no workflow: pass a function with @agent.workflow()")
+        raise TypeError(
+            f"{name} is not a workflow: pass a function decorated with @agent.workflow()"
+        )
     raise TypeError(
-        "a workflow needs a definition, or the name or the digest of one that is stored, not "
-        f"{shown(given)}"
+        f"expected a workflow definition, or the name or digest of a stored one, not {shown(given)}"
     )

@@ -16,7 +16,7 @@ def check_completed(workflow: Workflow) -> None:
         raise WorkflowFailedError(
             message, workflow_id=name, state=state.name, last_error=workflow.error
         )
-    message = f"workflow {name} is not at an end in time ({state})"
+    message = f"timed out waiting for workflow {name} to finish ({state})"
     raise DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
 
 
@@ -35,7 +35,7 @@ def check_has_result(workflow: Workflow) -> None:
     check_completed(workflow)
     if workflow.no_result:
         raise WorkflowFailedError(
-            f"workflow {workflow.workflow_id} is completed without a result: {workflow.no_result}",
+            f"workflow {workflow.workflow_id} completed without a result: {workflow.no_result}",
             workflow_id=workflow.workflow_id,
             state=workflow.state.name,
             last_error=workflow.no_result,

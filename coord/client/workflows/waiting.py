@@ -95,6 +95,6 @@ def _open_approval(workflow: Workflow, name: str) -> WorkflowNode | None:
         text = f"node {name!r} of {where} is not an approval"
         raise FailedPreconditionError(text, "NODE_NOT_OPEN")
     if node.state not in {NodeState.BLOCKED, NodeState.OPEN}:
-        text = f"approval {name!r} of {where} is {node.state}, so it takes no decisions"
+        text = f"approval {name!r} of {where} is {node.state}, so it accepts no decisions"
         raise FailedPreconditionError(text, "NODE_NOT_OPEN")
     return node if node.state is NodeState.OPEN else None

@@ -94,7 +94,7 @@ def test_endpoints_come_from_the_environment(
     [
         (["run", "no_such_module", "--queues", "a"], "cannot load 'no_such_module'"),
         (["run", "handlers_for_cli:nope", "--queues", "a"], "has no 'nope'"),
-        (["run", "handlers_for_cli.py", "--queues", ","], "queues: name at least one"),
+        (["run", "handlers_for_cli.py", "--queues", ","], "queues: specify at least one"),
         (["run", "handlers_for_cli.py", "--queues", "a", "--slots", "0"], "slots: must be"),
         (["run", "handlers_for_cli.py", "--queues", "a", "--label", "x"], "label: must be"),
         (["run", "handlers_for_cli.py", "--queues", "a", "--log-format", "x"], "log-format"),
@@ -102,7 +102,7 @@ def test_endpoints_come_from_the_environment(
         (["run", "handlers_for_cli.py", "--queues", "a", "--processes", "0"], "processes"),
         (["run", "handlers_for_cli.py", "--queues", "a", "--endpoints", ","], "endpoints"),
         (["run", "handlers_for_cli.py", "--queues", "a", "--endpoints", "x"], "is not HOST:PORT"),
-        (["exec", "--queues", "a", "--", "/no/such/cmd"], "no command '/no/such/cmd'"),
+        (["exec", "--queues", "a", "--", "/no/such/cmd"], "command not found: '/no/such/cmd'"),
     ],
 )
 def test_wrong_usage_is_one_clear_line(

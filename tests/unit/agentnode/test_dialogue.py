@@ -136,7 +136,7 @@ print(json.dumps([say(line)["error"] for line in lines]))
     broken, *unknown, wait = result_of(task)
     assert "line 1" in broken
     assert unknown == ["it is neither a report nor a request"] * 2
-    assert wait == "a wait takes the name of a signal, or a list of names"
+    assert wait == "a wait takes a signal name or a list of names"
 
 
 async def test_requests_of_one_moment_are_told_apart_and_bounded() -> None:

@@ -105,7 +105,7 @@ async def test_an_exception_leaves_the_effect_unfinished(acting: Acting) -> None
         "UnfinishedSideEffectError",
         "UnfinishedSideEffectError",
     ]
-    assert "begun by attempt 1" in task.errors[-1][0]
+    assert "started by attempt 1" in task.errors[-1][0]
 
 
 async def test_an_effect_that_certainly_did_not_happen_is_tried_again(acting: Acting) -> None:
@@ -127,7 +127,7 @@ async def test_an_outcome_that_is_not_json_says_that_the_effect_has_happened(
     await acting.run(lambda: task.state == "dead")
     ((error, retryable, _),) = task.errors
     assert not retryable
-    assert error.startswith("PermanentError: an effect has happened, but the result of 'mail'")
+    assert error.startswith("PermanentError: the effect took place, but the result of 'mail'")
 
 
 @pytest.mark.parametrize("store", ["journal", "ledger"])
@@ -238,7 +238,7 @@ async def test_a_worker_that_has_lost_the_task_still_tells_what_has_happened() -
     async with running_worker(client, registry):
         await eventually(lambda: len(seen) == 2)
     assert seen[0] == "paid"
-    assert "not held any more" in seen[1]
+    assert "no longer holds the task" in seen[1]
     assert client.journal.states("t1") == {"refund": JournalState.EFFECT_DONE}
 
 

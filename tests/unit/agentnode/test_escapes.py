@@ -122,11 +122,14 @@ def no_source() -> object:
 
 
 ESCAPES: dict[str, tuple[Callable[[], object], str]] = {
-    "raising str": (raises(MuteError()), "MuteError: (its text cannot be had"),
-    "raising str, BaseException": (raises(MuteAtTheCoreError()), "MuteAtTheCoreError: (its text"),
+    "raising str": (raises(MuteError()), "MuteError: (message unavailable"),
+    "raising str, BaseException": (
+        raises(MuteAtTheCoreError()),
+        "MuteAtTheCoreError: (message unavailable",
+    ),
     "text that lies": (raises(LyingError()), "LyingError: a lie"),
     "exception without a class": (raises(FacelessError("f")), "the handler raised FacelessError"),
-    "RetryLater without a number": (raises(NoNumberLater()), "RetryLater needs after_ms"),
+    "RetryLater without a number": (raises(NoNumberLater()), "RetryLater requires after_ms"),
     "SystemExit": (raises(SystemExit(3)), "SystemExit: 3"),
     "KeyboardInterrupt": (raises(KeyboardInterrupt), "KeyboardInterrupt:"),
     "GeneratorExit": (raises(GeneratorExit), "GeneratorExit:"),
@@ -151,7 +154,7 @@ ESCAPES: dict[str, tuple[Callable[[], object], str]] = {
         "PermanentError: the result of handler 'work' cannot be stored",
     ),
     "Infinity": (lambda: {"a": float("-inf")}, "PermanentError: the result of handler 'work'"),
-    "coroutine": (coroutine, "PermanentError: handler 'work' returned something to await"),
+    "coroutine": (coroutine, "PermanentError: handler 'work' returned an awaitable"),
     "one byte too many": (
         lambda: b"x" * (MAX_RESULT_BYTES + 1),
         f"PermanentError: the result of handler 'work' has {MAX_RESULT_BYTES + 1} bytes",
@@ -225,7 +228,7 @@ async def test_no_thread_to_be_had_fails_the_attempt(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(threading.Thread, "start", refuse)
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "dead")
-    assert task.errors[0][0].startswith("no thread could be started")
+    assert task.errors[0][0].startswith("could not start a thread")
 
 
 async def test_a_runner_that_raises_fails_the_attempt() -> None:
@@ -244,7 +247,7 @@ async def test_a_runner_that_raises_fails_the_attempt() -> None:
     task = client.tasks.add()
     async with running_worker(client, Broken()):
         await eventually(lambda: task.state == "dead")
-    assert task.errors[0][0].startswith("the attempt could not be made: LookupError: a bug")
+    assert task.errors[0][0].startswith("the attempt could not be run: LookupError: a bug")
 
 
 async def test_an_outcome_that_cannot_be_sent_fails_the_attempt() -> None:
@@ -260,7 +263,7 @@ async def test_an_outcome_that_cannot_be_sent_fails_the_attempt() -> None:
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "dead")
     assert task.errors[0][0].startswith(
-        "the outcome could not be settled: TypeError: not of this kind"
+        "the outcome could not be reported: TypeError: not of this kind"
     )
 
 
@@ -307,7 +310,7 @@ async def test_an_async_handler_that_cancels_itself_has_failed() -> None:
     task = client.tasks.add()
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "dead")
-    assert task.errors[0][0] == "the handler stopped without being told to"
+    assert task.errors[0][0] == "the handler stopped unexpectedly"
 
 
 @pytest.mark.parametrize("kind", ["", "asyncio"])
@@ -405,7 +408,7 @@ def test_an_async_generator_is_no_handler() -> None:
     async def stream(_: object) -> Any:
         yield 1
 
-    with pytest.raises(TypeError, match="asynchronous generator"):
+    with pytest.raises(TypeError, match="async generator"):
         Registry().task("stream")(stream)
 
 

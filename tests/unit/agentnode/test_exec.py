@@ -82,8 +82,8 @@ async def test_empty_output_is_null_and_unread_input_is_no_problem() -> None:
 @pytest.mark.parametrize(
     ("code", "error", "retryable"),
     [
-        ("echo one >&2; echo two >&2; exit 3", "exit code 3\none\ntwo", True),
-        ("printf 'no end of line' >&2; exit 65", "exit code 65\nno end of line", False),
+        ("echo one >&2; echo two >&2; exit 3", "exited with code 3\none\ntwo", True),
+        ("printf 'no end of line' >&2; exit 65", "exited with code 65\nno end of line", False),
         ("kill -9 $$", "killed by signal 9", True),
         ("echo not json", "output is not JSON", False),
         ("echo NaN", "output is not JSON", False),
@@ -224,4 +224,4 @@ async def test_a_command_leaves_facts_and_items_to_its_workflow() -> None:
     assert "the fact 'n' is [1]" in task.errors[0][0]
     wrong = """echo '@agentnode {"items": "a.txt"}' >&2"""
     task = await run_one(shell(wrong), workflow=pb.WorkflowPart(workflow_id="w", node="n"))
-    assert "items is one str" in task.errors[0][0]
+    assert "items is a single str" in task.errors[0][0]

@@ -130,7 +130,7 @@ async def test_results_that_are_too_many_are_fetched_meanwhile() -> None:
     @agent.task()
     async def count(pages: Results[int]) -> list[Any]:
         assert not pages.is_here
-        with pytest.raises(RuntimeError, match="write `async for`"):
+        with pytest.raises(RuntimeError, match="use `async for`"):
             iter(pages)
         return [pair async for pair in pages.indexed()]
 
@@ -209,7 +209,7 @@ async def test_a_missing_field_of_the_input_is_told() -> None:
         arguments=[pb.Argument(input="topic"), pb.Argument(value=b"1")], workflow_input=b"{}"
     )
     task = await worked(agent, part)
-    assert "no JSON object with a field 'topic': start it with one" in task.errors[0][0]
+    assert "not a JSON object with a field 'topic': start it with one" in task.errors[0][0]
 
 
 async def test_a_batch_of_items_is_a_list() -> None:
@@ -276,10 +276,10 @@ async def test_outside_of_a_workflow_only_the_value_counts() -> None:
     [
         (
             Result(1, facts={"share": float("nan")}),
-            "the fact 'share' is NaN: facts are texts of up to",
+            "the fact 'share' is NaN: facts must be strings of up to",
         ),
         (Result(1, facts={str(n): n for n in range(33)}), "at most 32 facts, not 33"),
-        (Result(1, items=range(10_001)), "at most 10000 items: give each more to do"),
+        (Result(1, items=range(10_001)), "at most 10000 items: use fewer, larger items"),
         (Result(1, items=[1, object()]), "item 1 cannot be sent"),
     ],
 )
@@ -328,7 +328,7 @@ async def test_only_tasks_of_workflows_add_others() -> None:
     task = client.tasks.add()
     async with running_worker(client, agent.registry):
         await eventually(lambda: bool(task.errors))
-    assert "only a task of a workflow can add to it" in task.errors[0][0]
+    assert "only a workflow's task can add nodes to it" in task.errors[0][0]
 
 
 async def test_of_a_task_of_a_map_only_the_value_counts() -> None:

@@ -76,7 +76,7 @@ def test_logs_show_no_values_of_variables(form: str, capsys: pytest.CaptureFixtu
     try:
         handle(TOKEN)
     except ValueError:
-        structlog.get_logger().exception("attempt broke")
+        structlog.get_logger().exception("attempt failed unexpectedly")
     said = capsys.readouterr().err
     assert "the handler has failed" in said
     assert "in handle" in said

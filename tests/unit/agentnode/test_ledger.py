@@ -43,7 +43,7 @@ async def test_every_repeat_sees_the_same_outcome(value: object) -> None:
 async def test_unfinished_effect_is_reported_with_its_attempt() -> None:
     kv = FakeKv()
     await ledger(kv, attempt=1, token=10).begin("mail", repeatable=False)
-    with pytest.raises(UnfinishedSideEffectError, match="begun by attempt 1") as caught:
+    with pytest.raises(UnfinishedSideEffectError, match="started by attempt 1") as caught:
         await ledger(kv, attempt=2, token=20).begin("mail", repeatable=False)
     assert (caught.value.name, caught.value.attempt) == ("mail", 1)
 

@@ -73,7 +73,7 @@ def test_payload_that_does_not_fit_is_a_permanent_failure(payload: bytes, proble
 
     with pytest.raises(PermanentError) as caught:
         handler_of(registry).call(payload, None)
-    assert str(caught.value).startswith("the payload does not fit handler 'order': ")
+    assert str(caught.value).startswith("the payload is not valid for handler 'order': ")
     assert problem in str(caught.value)
 
 
@@ -150,10 +150,10 @@ def test_loads_from_a_file_and_by_name(here: Path) -> None:
     ("source", "reference", "problem"),
     [
         (None, "agentnode_none", "No module named 'agentnode_none'"),
-        (None, "agentnode_none.py", "there is no file"),
+        (None, "agentnode_none.py", "file 'agentnode_none.py' not found"),
         ("1/0", "agentnode_m", "ZeroDivisionError: division by zero"),
         ("def (", "agentnode_m.py", "SyntaxError"),
-        ("x = 1", "agentnode_m", "has no agent: write `agent = Agent()`"),
+        ("x = 1", "agentnode_m", "has no agent: add `agent = Agent()`"),
         ("x = 1", "agentnode_m:y", "has no 'y'"),
         ("x = 1", "agentnode_m:x", "is neither an Agent nor a Registry"),
         (

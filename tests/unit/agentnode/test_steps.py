@@ -151,7 +151,7 @@ async def test_a_full_journal_ends_the_task(stepping: Stepping) -> None:
 
     task = await stepping.run(body, end="dead")
     assert task.errors == [(task.errors[0][0], False, None)]
-    assert "the journal of the task is full" in task.errors[0][0]
+    assert "the task's journal is full" in task.errors[0][0]
 
 
 @pytest.mark.parametrize(
@@ -159,7 +159,7 @@ async def test_a_full_journal_ends_the_task(stepping: Stepping) -> None:
     [
         (object, "cannot be stored"),
         (lambda: float("nan"), "NaN is not JSON"),
-        (lambda: b"x" * 1_048_577, "at most 1048576"),
+        (lambda: b"x" * 1_048_577, "the limit is 1048576"),
     ],
 )
 async def test_an_outcome_that_cannot_be_recorded_ends_the_task(
@@ -184,7 +184,7 @@ async def test_whoever_has_lost_the_task_records_nothing(stepping: Stepping) -> 
             seen.append(str(error))
 
     await stepping.run(body, until=lambda: seen)
-    assert "not held any more" in seen[0]
+    assert "no longer holds the task" in seen[0]
     assert stepping.client.journal.entries == {"t1": []}
 
 
@@ -208,7 +208,7 @@ async def test_the_same_key_twice_at_once_raises() -> None:
 
     @registry.task()
     async def work(_: object, ctx: AsyncTaskContext) -> list[str]:
-        with pytest.raises(StepRunningError, match="give each of them a key"):
+        with pytest.raises(StepRunningError, match="give each call its own key"):
             await asyncio.gather(ctx.step(fetch, "a", key="k"), ctx.step(fetch, "b", key="k"))
         told = [ctx.step(fetch, "a", key="1"), ctx.step(fetch, "a"), ctx.step(fetch, "a")]
         return await asyncio.gather(*told)
@@ -293,7 +293,7 @@ def test_what_cannot_be_read_is_refused_before_it_runs() -> None:
     for returns in (open, "Unknown"):
         with pytest.raises(PermanentError, match="return annotation of 'k' cannot be used"):
             step_of(typed(returns), (), key="k")
-    with pytest.raises(PermanentError, match="does not fit its return annotation"):
+    with pytest.raises(PermanentError, match="does not match its return annotation"):
         step_of(typed(int), (), key="k").decode(b'"text"')
     for key in ("", "k" * 1_025):
         with pytest.raises(ValueError, match="1 to 1024 bytes"):

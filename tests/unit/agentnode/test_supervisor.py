@@ -122,9 +122,9 @@ async def test_a_change_while_a_process_is_being_started_is_not_missed(
 @pytest.mark.parametrize(
     ("code", "words"),
     [
-        (0, "ended with exit code 0"),
+        (0, "exited with code 0"),
         (-11, "was killed by signal 11 (SIGSEGV)"),
-        (-9, "was killed by signal 9 (SIGKILL), as happens when memory runs out"),
+        (-9, "was killed by signal 9 (SIGKILL), possibly because it ran out of memory"),
         (-99, "was killed by signal 99"),
     ],
 )

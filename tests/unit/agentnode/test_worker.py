@@ -229,7 +229,7 @@ async def test_bad_payload_and_bad_result_are_permanent(registry: Registry) -> N
 
     async with running_worker(client, registry):
         await eventually(lambda: bad_payload.state == bad_result.state == "dead")
-    assert "payload does not fit handler 'count'" in bad_payload.errors[0][0]
+    assert "payload is not valid for handler 'count'" in bad_payload.errors[0][0]
     assert "result of handler 'odd' cannot be stored" in bad_result.errors[0][0]
 
 
@@ -285,7 +285,7 @@ async def test_refused_result_becomes_a_permanent_failure(registry: Registry) ->
     registry.task("work")(lambda _: 1)
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "dead")
-    assert task.errors == [("the result was refused: 1048577 bytes", False, None)]
+    assert task.errors == [("the result was rejected: 1048577 bytes", False, None)]
 
 
 async def test_commit_is_repeated_until_somebody_answers(registry: Registry) -> None:
@@ -465,7 +465,7 @@ async def test_handler_that_claims_to_be_cancelled_without_cause_has_failed(
 
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "dead")
-    assert task.errors[0][0] == "the handler stopped without being told to"
+    assert task.errors[0][0] == "the handler stopped unexpectedly"
 
 
 @pytest.mark.parametrize(
@@ -527,7 +527,7 @@ async def test_commit_that_nobody_answers_until_the_lease_is_over_is_called_unkn
             await eventually(lambda: any("elapsed_ms" in line for line in logs))
             await eventually(lambda: worker.running == 0)
     events = [line["event"] for line in logs]
-    assert "task given up, outcome unknown" in events
+    assert "task abandoned, outcome unknown" in events
     assert "task committed" not in events
     assert "fail" not in [name for name, _ in client.tasks.calls]
 

@@ -101,7 +101,7 @@ def write_mixed(path: Path) -> Path:
         (["--model", "register"], 0, "verdict: valid"),
         (["--model", "set"], 1, "lacks [5]"),
         (["--model", "set", "--workload", "set"], 1, "lacks [5]"),
-        (["--model", "queue"], 2, "no workload of model queue; it has: register, set"),
+        (["--model", "queue"], 2, "no workload for model queue; available: register, set"),
         (["--model", "set", "--workload", "bank"], 2, "no workload 'bank'"),
         (["--model", "set", "--workload", "register"], 2, "verdict: unknown"),
         (["--model", "bank", "--workload", "set"], 2, "verdict: unknown"),
@@ -117,7 +117,7 @@ def test_workloads_that_share_a_history_are_told_apart(
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (["--workload", "nonsense"], "no workload 'nonsense'"),
+        (["--workload", "nonsense"], "unknown workload 'nonsense'"),
         (["--nemesis", "nonsense"], "no nemesis 'nonsense'"),
         (["--nemesis", "kill:nonsense"], "kill has no variant"),
         (["--quiet", "5:1"], "--quiet takes MIN:MAX"),

@@ -68,10 +68,10 @@ def test_every_nemesis_meets_every_workload_before_a_pair_meets_again() -> None:
 @pytest.mark.parametrize(
     ("arguments", "complaint"),
     [
-        (["--nodes", "3,x"], "--nodes takes numbers"),
-        (["--nodes", "8"], "--nodes takes numbers"),
-        (["--network", "x"], "no network 'x'"),
-        (["--workload", "set+x"], "no workload 'x'"),
+        (["--nodes", "3,x"], "--nodes must be comma-separated numbers"),
+        (["--nodes", "8"], "--nodes must be comma-separated numbers"),
+        (["--network", "x"], "unknown network 'x'"),
+        (["--workload", "set+x"], "unknown workload 'x'"),
         (["--nemesis", "kill,x"], "no nemesis 'x'"),
     ],
 )

@@ -72,14 +72,14 @@ def test_the_history_is_one(tmp_path: Path) -> None:
     [
         (["--seeds", "5"], "A:B"),
         (["--seeds", "x:y"], "A:B"),
-        (["--seeds", "5:5"], "no seed"),
+        (["--seeds", "5:5"], "the range is empty"),
         (["--engine", "other"], "hardened, stock"),
         (["--profile", "other"], "everything"),
         (["--nodes", "2"], "3 to 7"),
-        (["--seeds", "0:2", "--keep", "1"], "one seed"),
-        (["--seeds", "0:1", "--keep", "9999"], "faults 0 to"),
+        (["--seeds", "0:2", "--keep", "1"], "requires a single seed"),
+        (["--seeds", "0:1", "--keep", "9999"], "faults are numbered 0 to"),
         (["--seeds", "0:1", "--keep", "a"], "numbers"),
-        (["--seeds", "0:2", "--history", "x"], "one seed"),
+        (["--seeds", "0:2", "--history", "x"], "requires a single seed"),
     ],
 )
 def test_bad_usage(

@@ -204,4 +204,4 @@ def test_without_a_cluster_it_is_exit_code_3(
     result = cli("--endpoints", endpoint, "--timeout-ms", "300", *command.good())
     said = one_line(result, 3)
     assert endpoint in said
-    assert "may have happened" not in said
+    assert "may still have taken effect" not in said

@@ -38,7 +38,7 @@ def test_submit_and_wait_tells_the_id_before_it_waits(
 
     cli.client.replies |= {"tasks.submit": SubmittedTask("t1", 9, False), "tasks.wait": wait}
     assert cli("task", "submit", "-q", "q", "--wait").out == "42\n"
-    assert told == ["t1 is submitted; waiting for its end\n"]
+    assert told == ["t1 submitted; waiting for it to finish\n"]
 
 
 def test_submit_and_wait_ends_after_its_bound(cli: Cli) -> None:
@@ -49,7 +49,8 @@ def test_submit_and_wait_ends_after_its_bound(cli: Cli) -> None:
     result = cli("task", "submit", "-q", "q", "--wait-ms", "200")
     assert (result.code, result.out) == (1, "")
     assert result.err.splitlines()[-1] == (
-        "error: task t1 is not at an end after 200 ms (ready); 'coord task wait t1' goes on waiting"
+        "error: task t1 is not finished after 200 ms (ready); run 'coord task wait t1' to "
+        "keep waiting"
     )
     assert cli.client.calls[-1][2]["timeout_ms"] <= 200
 
@@ -61,7 +62,7 @@ def test_ctrl_c_while_waiting_says_how_to_go_on(cli: Cli) -> None:
     }
     result = cli("task", "submit", "-q", "q", "--wait")
     assert result.code == 130
-    assert "t1 is submitted" in result.err
+    assert "t1 submitted" in result.err
 
 
 @pytest.mark.parametrize(
@@ -79,7 +80,7 @@ def test_an_error_while_waiting_does_not_lose_the_id(
     result = cli("task", "submit", "-q", "q", "--wait")
     assert result.code == code
     assert "t1" in result.err.splitlines()[-1]
-    assert "may have happened" not in result.err
+    assert "may still have taken effect" not in result.err
 
 
 def test_wait_for_several_tasks(cli: Cli) -> None:
@@ -96,7 +97,7 @@ def test_wait_for_several_tasks(cli: Cli) -> None:
     cli.client.replies["tasks.wait"] = [make_task("t1"), make_task("t2")]
     result = cli("task", "wait", "t1", "t2", "--wait-ms", "1")
     assert (result.code, result.err.count("\n")) == (1, 1)
-    assert "2 tasks are not at an end after 1 ms" in result.err
+    assert "2 tasks are not finished after 1 ms" in result.err
 
 
 # ---- a repeated idempotency key
@@ -118,7 +119,7 @@ def test_a_key_used_again_for_something_else_is_told(
     command = ["task", "submit", "-q", "q", "--idempotency-key", "k", *arguments]
     result = cli(*command)
     assert (result.code, result.out) == (0, "t1\n")
-    assert ("yours was not submitted" in result.err) is bool(differs)
+    assert ("your task was not submitted" in result.err) is bool(differs)
     assert cli(*command, "-o", "json").json.get("differs", []) == differs
 
 
@@ -171,10 +172,10 @@ def test_an_error_of_several_lines_is_one_line_in_a_list_and_several_alone(cli: 
     ("arguments", "reply", "words", "key"),
     [
         (["task", "list"], "tasks.list", "no tasks", "tasks"),
-        (["task", "list", "-q", "x"], "tasks.list", "no such tasks", "tasks"),
+        (["task", "list", "-q", "x"], "tasks.list", "no matching tasks", "tasks"),
         (["queue", "list"], "queues.list", "no queues", "queues"),
         (["worker", "list"], "sessions.list", "no workers", "workers"),
-        (["session", "list"], "sessions.list", "no sessions", "sessions"),
+        (["session", "list"], "sessions.list", "no open sessions", "sessions"),
         (["kv", "get", "--prefix", "a"], "kv.get_prefix", "no keys", "kvs"),
     ],
 )
@@ -199,14 +200,14 @@ def test_a_list_that_is_cut_says_how_to_go_on(cli: Cli) -> None:
 
 def test_a_queue_is_not_made_by_a_slip(cli: Cli) -> None:
     cli.client.replies |= {
-        "queues.get": errors.NotFoundError("no queue 'typo'", "QUEUE_NOT_FOUND"),
+        "queues.get": errors.NotFoundError("queue 'typo' not found", "QUEUE_NOT_FOUND"),
         "queues.pause": None,
         "queues.resume": None,
     }
     for verb in ("pause", "resume"):
         result = cli("queue", verb, "typo")
         assert (result.code, result.err.count("\n")) == (1, 1)
-        assert "no queue 'typo'" in result.err
+        assert "queue 'typo' not found" in result.err
     assert names(cli) == ["queues.get", "queues.get"]
     assert cli("queue", "pause", "new", "--create").code == 0
     assert names(cli)[2:] == ["queues.pause"]
@@ -236,15 +237,19 @@ NEW = ["--address", "h:9", "--peer-address", "h:109"]
     ("arguments", "code", "words"),
     [
         (["n1", "n1", *NEW], 2, "OLD and NEW are both 'n1'"),
-        (["n1", "n2", *NEW], 1, "n2 is a member already, at h:2 and h:102"),
-        (["n1", "n2", "--address", "h:2", "--peer-address", "h:102"], 1, "votes already"),
+        (["n1", "n2", *NEW], 1, "n2 is already a member at h:2 and h:102"),
+        (
+            ["n1", "n2", "--address", "h:2", "--peer-address", "h:102"],
+            1,
+            "is already a voting member",
+        ),
         (
             ["n1", "n9", "--address", "h:2", "--peer-address", "h:109"],
             1,
-            "h:2 is the address of n2",
+            "h:2 is already the address of n2",
         ),
         (["n1", "n9", "--address", "h:9", "--peer-address", "h:103"], 1, "the address of n3"),
-        (["nx", "n9", *NEW], 1, "there is no member 'nx', only n1, n2, n3"),
+        (["nx", "n9", *NEW], 1, "member 'nx' not found (members: n1, n2, n3)"),
         (["n1", "n9", "--address", "h:9", "--peer-address", "h:9"], 2, "must differ"),
         (["n1", "n9", "--address", "h", "--peer-address", "h:9"], 2, "--address must be HOST:PORT"),
     ],
@@ -331,8 +336,9 @@ def test_no_leader_says_how_many_members_answer(cli: Cli) -> None:
     }
     result = cli("task", "list")
     assert (result.code, result.err.count("\n")) == (3, 1)
-    assert result.err.startswith("error: no majority, so no leader: of 3 members only n1 answers")
-    assert "2 are needed (NO_LEADER)" in result.err
+    assert result.err == (
+        "error: no leader: a majority needs 2 of 3 members; reachable: n1 (NO_LEADER)\n"
+    )
 
 
 def test_an_election_is_not_told_as_a_lost_majority(cli: Cli) -> None:
@@ -343,6 +349,17 @@ def test_an_election_is_not_told_as_a_lost_majority(cli: Cli) -> None:
         ),
     }
     assert cli("task", "list").err == "error: no leader is known (NO_LEADER)\n"
+
+
+def test_status_suggests_coord_dev_when_no_node_answers(cli: Cli) -> None:
+    down = errors.UnavailableError("connection refused", "UNREACHABLE")
+    cli.client.replies["cluster.status"] = down
+    result = cli("status", "--endpoints", "h:1")
+    assert (result.code, result.out) == (3, "")
+    assert result.err == (
+        "error: no node is available at h:1: connection refused; check --endpoints, "
+        "or start a development cluster with `coord dev`\n"
+    )
 
 
 def test_status_waits_a_second_unless_told_otherwise(cli: Cli) -> None:

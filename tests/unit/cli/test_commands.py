@@ -112,21 +112,21 @@ def test_errors_are_one_line_and_an_exit_code(
     assert result.err.startswith(f"error: {error.message}")
     assert error.reason in result.err
     assert result.err.count("\n") == 1
-    assert ("may have happened" in result.err) is not error.definite
+    assert ("may still have taken effect" in result.err) is not error.definite
 
 
 def test_an_unreachable_cluster_is_named_with_its_addresses(cli: Cli) -> None:
     cli.client.replies["tasks.get"] = errors.UnavailableError("connection refused", "UNREACHABLE")
     result = cli("task", "get", "t9", "--endpoints", "h:1,h:2")
     assert (result.code, result.out) == (3, "")
-    assert result.err == "error: no node serves at h:1,h:2: connection refused\n"
+    assert result.err == "error: no node is available at h:1,h:2: connection refused\n"
 
 
 def test_a_number_beyond_the_protocol_is_a_usage_error(cli: Cli) -> None:
     cli.client.replies["locks.release_by_token"] = ValueError("Value out of range: 1")
     result = cli("lock", "release", "l", "--token", "99999999999999999999999")
     assert (result.code, result.err.count("\n"), cli.client.calls) == (2, 1, [])
-    assert "'--token': must be a whole number from 1 to 18,446,744,073,709,551,615" in result.err
+    assert "'--token': must be an integer from 1 to 18,446,744,073,709,551,615" in result.err
     assert cli("lock", "release", "l", "--token", "7").err == "error: Value out of range: 1\n"
 
 
@@ -205,7 +205,7 @@ def test_status_without_a_leader(cli: Cli) -> None:
     [
         ([make_digest(1), make_digest(2), make_digest(3)], 0, True, ""),
         ([make_digest(1), make_digest(2, digest="bb")], 1, False, "differ at index 5"),
-        ([make_digest(1), make_digest(2, index=6, digest="bb")], 1, None, "did not reach one"),
+        ([make_digest(1), make_digest(2, index=6, digest="bb")], 1, None, "did not reach the same"),
         ([make_digest(1), make_digest(2, error=errors.UnavailableError("x"))], 0, True, ""),
     ],
 )
@@ -242,7 +242,7 @@ def test_digest_of_a_cluster_that_does_not_answer(cli: Cli) -> None:
 def test_leader_transfer(cli: Cli) -> None:
     cli.client.replies["cluster.transfer_leader"] = LeaderTransfer("n3", 4)
     assert cli("leader", "transfer", "n3", "-o", "json").json == {"leader": "n3", "term": 4}
-    assert cli("leader", "transfer").out == "n3 leads in term 4\n"
+    assert cli("leader", "transfer").out == "n3 is the leader in term 4\n"
     assert [call[1] for call in cli.client.calls] == [("n3",), ("",)]
 
 
@@ -384,7 +384,7 @@ def test_the_journal_of_a_task(cli: Cli) -> None:
         "written_unix_ms": 5_000,
     }
     cli.client.replies["journal.read"] = []
-    assert cli("task", "journal", "t1").out == "nothing is recorded\n"
+    assert cli("task", "journal", "t1").out == "the journal is empty\n"
 
 
 def test_the_journal_shows_a_failure_as_its_exception(cli: Cli) -> None:
@@ -407,7 +407,7 @@ def test_signals(cli: Cli) -> None:
     assert cli.client.calls[-1] == ("tasks.signal", ("t1", "go", b'{"by": 1}'), {"signal_id": "a"})
     mistaken = cli("task", "signal", "t1", "go", "--value", '{"by": on}')
     assert (mistaken.code, mistaken.out) == (2, "")
-    assert mistaken.err.startswith("error: --value begins like JSON, but is not: ")
+    assert mistaken.err.startswith("error: --value looks like JSON but is invalid: ")
 
 
 # ---- queues and workers
@@ -511,7 +511,7 @@ def test_acquiring_a_held_lock_without_waiting(cli: Cli) -> None:
 def test_a_lock_nobody_has(cli: Cli) -> None:
     cli.client.replies["locks.get"] = None
     result = cli("lock", "get", "l")
-    assert (result.code, result.err) == (1, "error: nobody holds lock 'l' or waits for it\n")
+    assert (result.code, result.err) == (1, "error: lock 'l' has no holder and no waiters\n")
 
 
 # ---- keys and values
@@ -530,7 +530,7 @@ def test_kv_get(cli: Cli) -> None:
 def test_kv_get_of_a_key_that_is_not_there(cli: Cli) -> None:
     cli.client.replies |= {"kv.get": None, "kv.get_prefix": []}
     result = cli("kv", "get", "k")
-    assert (result.code, result.err) == (1, "error: no key 'k'\n")
+    assert (result.code, result.err) == (1, "error: key 'k' not found\n")
     assert cli("kv", "get", "k", "--prefix").code == 0
 
 

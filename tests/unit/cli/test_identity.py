@@ -126,11 +126,11 @@ def test_a_role_is_told_as_it_is_written(cli: Cli) -> None:
 @pytest.mark.parametrize(
     ("rule", "said"),
     [
-        ("submit", "a rule is VERB THING"),
-        ("submit queue:", "a rule is VERB THING"),
-        ("read queue,key:a", "a rule is VERB THING"),
-        ("delete key", "no verb 'delete'"),
-        ("read keys", "no thing 'keys'"),
+        ("submit", "a rule must be VERB THING"),
+        ("submit queue:", "a rule must be VERB THING"),
+        ("read queue,key:a", "a rule must be VERB THING"),
+        ("delete key", "unknown verb 'delete'"),
+        ("read keys", "unknown resource type 'keys'"),
         ("read key:b..a", "is empty"),
     ],
 )
@@ -208,27 +208,27 @@ def test_the_log_is_listed_exported_and_verified_over_its_pages(cli: Cli, tmp_pa
         file.write_text(cli("audit", "export", "--after", after).out)
         found = cli("audit", "verify", str(file))
         assert found.code == 0
-        assert ("records before 4 are not here" in found.out) is not is_whole
+        assert ("records before 4 are no longer available" in found.out) is not is_whole
 
 
 def test_a_list_says_when_the_oldest_records_are_gone(cli: Cli) -> None:
     _serve(cli, _records(5)[2:])
-    assert "records before 3 are not here" in cli("audit", "list").err
+    assert "records before 3 are no longer available" in cli("audit", "list").err
     assert cli("audit", "list", "--after", "2").err == ""
 
 
 def test_the_first_record_that_is_wrong_is_named(cli: Cli, tmp_path: Path) -> None:
     records = _records(5)
     _serve(cli, [*records[:2], replace(records[2], user="bob"), *records[3:]])
-    assert "record 3 does not follow from record 2" in cli("audit", "verify").err
+    assert "the hash chain is broken between records 2 and 3" in cli("audit", "verify").err
     _serve(cli, [*records[:2], *records[3:]])
-    assert "record 4 does not follow from record 2" in cli("audit", "verify").err
+    assert "the hash chain is broken between records 2 and 4" in cli("audit", "verify").err
     _serve(cli, records)
     file = tmp_path / "audit.jsonl"
     lines = cli("audit", "export").out.splitlines()
     file.write_text("\n".join([*lines[:3], json.dumps(json.loads(lines[3]) | {"times": 2})]))
     found = cli("audit", "verify", str(file))
-    assert (found.code, "record 4 does not" in found.err) == (1, True)
+    assert (found.code, "between records 3 and 4" in found.err) == (1, True)
     file.write_text("{}\n")
     assert "line 1 of" in cli("audit", "verify", str(file)).err
 

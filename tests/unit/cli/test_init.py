@@ -36,7 +36,7 @@ def test_the_same_command_again_changes_nothing(cli: Cli, tmp_path: Path) -> Non
     first = cli(*command).out
     before = (tmp_path / "c" / "admin.credentials").read_bytes()
     second = cli(*command).out
-    assert "is not changed" in second
+    assert "is unchanged" in second
     assert first.splitlines()[1:] == second.splitlines()[1:]
     assert (tmp_path / "c" / "admin.credentials").read_bytes() == before
 
@@ -45,7 +45,7 @@ def test_another_cluster_is_not_written_over_it(cli: Cli, tmp_path: Path) -> Non
     cli("init", "--dir", str(tmp_path / "c"), "--nodes", "n1=host1")
     refused = cli("init", "--dir", str(tmp_path / "c"), "--nodes", "n1=host2")
     assert refused.code == 1
-    assert "holds the cluster coord of n1=host1:7400" in refused.err
+    assert "already contains cluster coord with nodes n1=host1:7400" in refused.err
 
 
 def test_a_node_is_added_and_certificates_are_replaced(cli: Cli, tmp_path: Path) -> None:
@@ -56,9 +56,9 @@ def test_a_node_is_added_and_certificates_are_replaced(cli: Cli, tmp_path: Path)
     renewed = cli("init", *place, "--renew").out
     assert f"  scp -rp {tmp_path}/c/n4/tls host4:coord-n4/\n" in renewed
     changed = cli("init", *place, "--new-authority", "--keep-old", "3d").out
-    assert "trusted for 3d more" in changed
+    assert "trusted for 3d" in changed
     assert (tmp_path / "c/n4/tls/ca.crt").read_text("ascii").count("BEGIN") == 2
-    assert "not trusted any more" in cli("init", *place, "--new-authority", "--keep-old", "0").out
+    assert "no longer trusted" in cli("init", *place, "--new-authority", "--keep-old", "0").out
 
 
 def test_a_user_gets_a_certificate(cli: Cli, tmp_path: Path) -> None:
@@ -72,13 +72,13 @@ def test_a_user_gets_a_certificate(cli: Cli, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("arguments", "says"),
     [
-        (["--renew", "--add", "n4=host4"], "--add and --renew are given; choose one"),
-        (["--renew", "--nodes", "3"], "--renew changes a cluster that is set up"),
-        (["--keep-old", "3d"], "--keep-old belongs to --new-authority"),
-        (["--cluster-id", "my cluster"], "cannot name a cluster"),
+        (["--renew", "--add", "n4=host4"], "--add and --renew cannot be combined; choose one"),
+        (["--renew", "--nodes", "3"], "--renew modifies an existing cluster"),
+        (["--keep-old", "3d"], "--keep-old requires --new-authority"),
+        (["--cluster-id", "my cluster"], "invalid cluster id"),
         (["--nodes", "host1"], "ID=HOST"),
-        (["--renew"], "no cluster is set up in"),
-        (["--days", "0"], "must be a whole number from 1"),
+        (["--renew"], "no cluster found in"),
+        (["--days", "0"], "must be an integer from 1"),
     ],
 )
 def test_mistakes_are_named(arguments: list[str], says: str, cli: Cli, tmp_path: Path) -> None:
@@ -93,5 +93,5 @@ def test_a_bad_period_changes_nothing(cli: Cli, tmp_path: Path) -> None:
     place = ("--dir", str(tmp_path / "c"))
     cli("init", *place)
     before = (tmp_path / "c/authority/ca.crt").read_bytes()
-    assert "must be a period" in cli("init", *place, "--new-authority", "--keep-old", "soon").err
+    assert "must be a duration" in cli("init", *place, "--new-authority", "--keep-old", "soon").err
     assert (tmp_path / "c/authority/ca.crt").read_bytes() == before

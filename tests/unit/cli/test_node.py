@@ -80,7 +80,7 @@ def test_a_node_joins_before_its_first_start(
 ) -> None:
     def join(token: str, newcomer: Newcomer) -> None:
         if token != "good":
-            raise JoinError("the token is damaged")
+            raise JoinError("the token is malformed")
         (newcomer.directory / "coord.toml").write_text('node_id = "n4"\n', encoding="utf-8")
 
     monkeypatch.setattr("coord.node.join.join", join)
@@ -88,9 +88,9 @@ def test_a_node_joins_before_its_first_start(
     refused = cli("serve", "--join", "bad", *place)
     assert (refused.code, refused.err) == (
         1,
-        "error: the node did not join: the token is damaged\n",
+        "error: the node could not join: the token is malformed\n",
     )
-    assert "needs --data-dir" in cli("serve", "--join", "good").err
+    assert "requires --data-dir" in cli("serve", "--join", "good").err
     assert (
         "--listen must be HOST:PORT" in cli("serve", "--join", "good", *place, "--listen", "x").err
     )

@@ -78,7 +78,7 @@ def test_the_order_of_a_queue_is_set_and_shown(cli: Cli) -> None:
     assert (told["fairness_charge"], told["reordering"]) == ("time", True)
     shown = cli("queue", "set", "q", "--ageing", "0").out
     assert cli.client.calls[2][2]["ageing_ms"] == 0
-    assert "cost, for the speeds 2, 4 (ready tasks are being sorted)" in shown
+    assert "cost, with speeds 2, 4 (ready tasks are being sorted)" in shown
     cli.client.replies["queues.get"] = replace(found, order=OrderPolicy.FIFO, reordering=False)
     assert "speeds" not in cli("queue", "get", "q").out
 
@@ -124,7 +124,7 @@ def test_the_quota_is_shown(cli: Cli) -> None:
     }
     shown = cli("quota", "show").out
     assert "1.5 GiB" in shown
-    assert "on: new tasks and keys are refused" in shown
+    assert "on: new tasks and keys are rejected" in shown
 
 
 @pytest.mark.parametrize(
@@ -164,7 +164,7 @@ def test_status_shows_the_alarm(cli: Cli) -> None:
     cli.client.replies["cluster.status"] = calm
     assert "ALARM" not in cli("status").out
     cli.client.replies["cluster.status"] = replace(calm, state_bytes=100, quota_alarm=True)
-    assert "ALARM: the state takes 100 B of 100 B" in cli("status").out
+    assert "ALARM: the state uses 100 B of 100 B" in cli("status").out
     found = cli("status", "-o", "json").json
     assert (found["state_bytes"], found["quota_bytes"], found["quota_alarm"]) == (100, 100, True)
 
@@ -184,7 +184,7 @@ def test_sizes_for_people(count: int, text: str) -> None:
 def test_a_queue_says_which_task_has_paused_it(cli: Cli) -> None:
     paused = replace(QUEUE, paused=True, paused_by_task_id="t7", retries_per_minute=60)
     cli.client.replies |= {"queues.list": [paused], "queues.get": paused}
-    assert "paused (t7 used up its attempts)" in cli("queue", "list").out
+    assert "paused (t7 ran out of attempts)" in cli("queue", "list").out
     found = cli("queue", "get", "q", "-o", "json").json
     assert (found["paused_by_task_id"], found["retries_per_minute"]) == ("t7", 60)
 

@@ -74,14 +74,14 @@ def test_a_limit_is_set(cli: Cli, options: list[str], part: str, value: object) 
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ([], "say what to limit"),
-        (["--rate", "10"], "--rate must be such as 10/s"),
-        (["--rate", "0/s"], "--rate must be such as 10/s"),
-        (["--rate", "10/fortnight"], "what is behind the / of --rate must be a period"),
-        (["--rate", "10/0s"], "must be a period"),
-        (["--slots", "1", "--burst", "2"], "--burst goes with --rate"),
-        (["--slots", "1", "--per", "1d"], "--per with --budget"),
-        (["--budget", "5", "--per", "soon"], "--per must be a period"),
+        ([], "specify what to limit"),
+        (["--rate", "10"], "--rate must look like 10/s"),
+        (["--rate", "0/s"], "--rate must look like 10/s"),
+        (["--rate", "10/fortnight"], "the period of --rate must be a duration"),
+        (["--rate", "10/0s"], "must be a duration"),
+        (["--slots", "1", "--burst", "2"], "--burst requires --rate"),
+        (["--slots", "1", "--per", "1d"], "--per requires --budget"),
+        (["--budget", "5", "--per", "soon"], "--per must be a duration"),
         (["--breaker", "1001"], "--breaker"),
     ],
 )
@@ -103,11 +103,11 @@ def test_limits_are_shown(cli: Cli) -> None:
     shown = cli("limit", "list").out
     for text in (
         "4 of 9 per 1s",
-        "10/s, 1 at once",
+        "10/s, burst 1",
         "half open",
         "paused for 1 min 0 s",
         "full",
-        "opens in 250 ms",
+        "available in 250 ms",
     ):
         assert text in shown
     found = cli("limit", "list", "-o", "json").json["limits"]
@@ -130,13 +130,30 @@ def test_limits_are_shown(cli: Cli) -> None:
     assert cli("limit", "list").out == "no limits\n"
 
 
+def test_a_healthy_limit_is_ok_and_only_a_tripped_breaker_is_open(cli: Cli) -> None:
+    healthy = replace(LIMIT, breaker=Breaker(500, 10, 30, 100), breaker_state="closed")
+    cli.client.replies |= {
+        "limits.list": [healthy],
+        "limits.get": healthy,
+        "limits.keys": [LimitKey("ada", 1, 0, "closed", 0, 0)],
+    }
+    for command in (["list"], ["get", "openai"], ["keys", "openai"]):
+        words = cli("limit", *command).out.split()
+        assert "ok" in words
+        assert "open" not in words
+    cli.client.replies["limits.get"] = replace(healthy, breaker_state="open", opens_in_ms=30)
+    words = cli("limit", "get", "openai").out.split()
+    assert "open" in words
+    assert "ok" not in words
+
+
 def test_limits_by_key_are_set_and_shown(cli: Cli) -> None:
     by_user = replace(LIMIT, rate=None, in_use=5, by="user", keys_in_use=3)
     by_user = replace(by_user, budget=Budget(9), breaker=Breaker(500, 10, 30, 100))
     cli.client.replies["limits.get"] = by_user
     shown = cli("limit", "set", "openai", "--slots", "1", "--by", "user").out
     assert cli.client.calls[0][2]["by"] == "user"
-    for text in ("user, 3 in use", "by key", "state    open"):  # though more than its slots run
+    for text in ("user, 3 in use", "by key", "state    ok"):  # though more than its slots run
         assert text in shown
     cli.client.replies["limits.get"] = replace(by_user, changing=True)
     assert "changing" in cli("limit", "get", "openai").out
@@ -243,7 +260,7 @@ def test_workers_are_listed_by_an_older_node(cli: Cli) -> None:
 def test_a_worker_is_drained_and_takes_part_again(cli: Cli) -> None:
     cli.client.replies |= {"workers.drain": None, "workers.resume": None}
     assert cli("worker", "drain", "7", "-o", "json").json == {"id": "7", "draining": True}
-    assert cli("worker", "resume", "7").out == "worker 7 takes part again\n"
+    assert cli("worker", "resume", "7").out == "worker 7 accepts tasks again\n"
     assert [name for name, *_ in cli.client.calls] == ["workers.drain", "workers.resume"]
     assert cli("worker", "drain", "w1").code == 2
     cli.client.replies["workers.drain"] = SessionExpiredError("no session 8", "SESSION_NOT_FOUND")
@@ -291,7 +308,7 @@ def test_a_task_shows_what_it_needs(cli: Cli) -> None:
     spec = replace(task.spec, requires=("ssd",), limits={"x": 2}, concurrency_key="k")
     cli.client.replies["tasks.get"] = replace(task, spec=replace(spec, concurrency_limit=3))
     assert cli("task", "get", "t1", "-o", "json").json["limits"] == {"x": 2}
-    assert "3 at a time of k (queue)" in cli("task", "get", "t1").out
+    assert "3 at a time for key k (queue)" in cli("task", "get", "t1").out
 
 
 def test_how_far_workers_keep_up(cli: Cli) -> None:
@@ -314,11 +331,11 @@ def test_weights_of_tenants(cli: Cli) -> None:
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        (["--require", "gpu==1"], "the condition 'gpu==1' is wrong at '=1': expected a value"),
+        (["--require", "gpu==1"], "the condition 'gpu==1' is invalid at '=1': expected a value"),
         (["--resource", "gpu"], "--resource must be KEY=VALUE, not 'gpu'"),
-        (["--resource", "gpu=0"], "--resource gpu must be a whole number above 0, not '0'"),
-        (["--limit", "a=x"], "--limit a must be a whole number above 0, not 'x'"),
-        (["--limit", "a", "--limit", "a=2"], "--limit names 'a' twice"),
+        (["--resource", "gpu=0"], "--resource gpu must be a positive integer, not '0'"),
+        (["--limit", "a=x"], "--limit a must be a positive integer, not 'x'"),
+        (["--limit", "a", "--limit", "a=2"], "--limit specifies 'a' twice"),
     ],
 )
 def test_wrong_needs_are_a_usage_error(cli: Cli, options: list[str], message: str) -> None:
@@ -356,9 +373,9 @@ def test_lines_have_needs_of_their_own(cli: Cli, tmp_path: Path) -> None:
     ("line", "message"),
     [
         ('{"requires": "ssd"}', "requires must be a list"),
-        ('{"requires": ["a=="]}', "the condition 'a==' is wrong"),
+        ('{"requires": ["a=="]}', "the condition 'a==' is invalid"),
         ('{"resources": ["gpu"]}', "resources must be an object"),
-        ('{"limits": {"a": 0}}', "limits: 'a' must be a whole number above 0"),
+        ('{"limits": {"a": 0}}', "limits: 'a' must be a positive integer"),
     ],
 )
 def test_wrong_needs_in_a_line(cli: Cli, tmp_path: Path, line: str, message: str) -> None:

@@ -101,25 +101,25 @@ def test_json_tells_how_many_there_were_already(cli: Cli, file: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "why"),
     [
-        ("{", "it is not JSON"),
-        ("[" * 100_000, "it is not JSON"),
-        ("[]", "it is not a JSON object"),
-        ('{"prio": 1}', "unknown name, 'prio'"),
-        ('{"queue": ""}', 'it has no "queue"'),
-        ('{"queue": 3}', "queue must be text, not 3"),
-        ('{"priority": "high"}', "priority must be a whole number, not 'high'"),
-        ('{"priority": true}', "priority must be a whole number, not True"),
+        ("{", "invalid JSON"),
+        ("[" * 100_000, "invalid JSON"),
+        ("[]", "expected a JSON object"),
+        ('{"prio": 1}', "unknown field 'prio'"),
+        ('{"queue": ""}', '"queue" is missing'),
+        ('{"queue": 3}', "queue must be a string, not 3"),
+        ('{"priority": "high"}', "priority must be an integer, not 'high'"),
+        ('{"priority": true}', "priority must be an integer, not True"),
         ('{"on_exhausted": "ask"}', "on_exhausted must be dead or pause, not 'ask'"),
-        ('{"on_exhausted": 1}', "on_exhausted must be text, not 1"),
+        ('{"on_exhausted": 1}', "on_exhausted must be a string, not 1"),
         ('{"concurrency_strategy": "x"}', "concurrency_strategy must be queue or cancel-newest or"),
-        ('{"delay_ms": -1}', "delay_ms must be a whole number from 0"),
+        ('{"delay_ms": -1}', "delay_ms must be an integer from 0"),
         ('{"labels": ["a=b"]}', "labels must be an object"),
-        ('{"labels": {"a": 1}}', "the label 'a' must be text"),
-        ('{"payload": NaN}', "its payload cannot be encoded"),
-        (r'{"payload": "\ud800"}', "its payload cannot be encoded"),
+        ('{"labels": {"a": 1}}', "the label 'a' must be a string"),
+        ('{"payload": NaN}', "the payload cannot be encoded"),
+        (r'{"payload": "\ud800"}', "the payload cannot be encoded"),
         (r'{"type": "\ud800"}', "type is not valid Unicode"),
-        ('{"payload_base64": "?"}', "payload_base64 is not base64"),
-        ('{"payload": "", "payload_base64": ""}', "both payload and payload_base64"),
+        ('{"payload_base64": "?"}', "payload_base64 is not valid base64"),
+        ('{"payload": "", "payload_base64": ""}', "payload and payload_base64 cannot be combined"),
     ],
 )
 def test_a_wrong_line_is_named_and_those_before_it_are_submitted(
@@ -130,7 +130,7 @@ def test_a_wrong_line_is_named_and_those_before_it_are_submitted(
     assert (result.code, result.out) == (2, "")
     assert result.err.startswith("error: line 4: ")
     assert why in result.err
-    assert result.err.endswith("; 2 tasks submitted before; go on with --from-line 4\n")
+    assert result.err.endswith("; 2 tasks submitted so far; continue with --from-line 4\n")
     assert len(sent(cli)) == 2
 
 
@@ -151,32 +151,33 @@ def test_the_one_task_that_is_refused_is_named(cli: Cli, file: Path) -> None:
     result = cli("task", "submit", "--jsonl", str(file), "-q", "q")
     assert result.code == 1
     assert result.err == (
-        "error: line 123: the key is taken (IDEMPOTENCY_CONFLICT); "
-        "122 tasks submitted before; go on with --from-line 123\n"
+        "error: line 123: the key is taken (IDEMPOTENCY_CONFLICT); 122 tasks submitted so "
+        "far; continue with --from-line 123\n"
     )
 
 
 @pytest.mark.parametrize(
     ("error", "prefix", "code", "how"),
     [
-        (errors.NoLeaderError("no leader", "NO_LEADER"), "", 3, "go on with --from-line 1"),
+        (errors.NoLeaderError("no leader", "NO_LEADER"), "", 3, "continue with --from-line 1"),
         (
             errors.ResourceExhaustedError("full", "QUOTA_EXCEEDED"),
             "",
             1,
-            "go on with --from-line 1",
+            "continue with --from-line 1",
         ),
         (
             errors.DeadlineError("late", "DEADLINE_EXCEEDED"),
             "",
             3,
-            "lines 1 to 2 may be submitted too: look, then go on with --from-line 1 or 3",
+            "lines 1 to 2 may also have been submitted: check, then continue with "
+            "--from-line 1 or 3",
         ),
         (
             errors.DeadlineError("late", "DEADLINE_EXCEEDED"),
             "k",
             3,
-            "go on with --from-line 1, which submits nothing twice",
+            "continue with --from-line 1, which creates no duplicates",
         ),
     ],
 )
@@ -188,7 +189,7 @@ def test_a_failed_call_says_how_to_go_on(
     result = cli("task", "submit", "--jsonl", str(file), "-q", "q", "--key-prefix", prefix)
     assert result.code == code
     assert result.err.startswith("error: lines 1 to 2: ")
-    assert result.err.endswith(f"; 0 tasks submitted before; {how}\n")
+    assert result.err.endswith(f"; 0 tasks submitted so far; {how}\n")
 
 
 def test_going_on_keeps_the_numbers_of_lines_and_with_them_their_keys(cli: Cli, file: Path) -> None:

@@ -53,7 +53,7 @@ def test_remarks_are_not_part_of_the_output(cli: Cli) -> None:
     result = cli("task", "follow", "t1")
     assert (result.code, result.out) == (1, "half an ans\nwhole\n")
     assert result.err.splitlines() == [
-        "-- another attempt begins; what came before is void --",
+        "-- a new attempt has started; disregard the output above --",
         "-- 1 chunk is missing --",
         "-- 20 chunks are missing --",
         "-- some chunks may be missing --",

@@ -123,9 +123,9 @@ def test_a_start_can_wait_for_the_result(cli: Cli) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        (["--input", '{"a": }'], "--input begins like JSON, but is not"),
+        (["--input", '{"a": }'], "--input looks like JSON but is invalid"),
         (["--attribute", "a"], "--attribute must be KEY=VALUE"),
-        (["--attribute", "a=[1]"], "--attribute a must be a text, a whole number, true or false"),
+        (["--attribute", "a=[1]"], "--attribute a must be a string, an integer, true or false"),
         (["--input", "@/no/such/file"], "cannot read '/no/such/file'"),
     ],
 )
@@ -139,7 +139,7 @@ def test_every_mistake_of_a_file_is_told_with_its_place(cli: Cli, tmp_path: Path
     wrong = tmp_path / "wrong.yaml"
     wrong.write_text(FILE.replace("llm", "llm, tpye: x").replace("[plan]", "[plam]"))
     result = cli("workflow", "validate", str(wrong))
-    assert (result.code, result.err) == (1, "error: found 2 mistakes\n")
+    assert (result.code, result.err) == (1, "error: found 2 errors\n")
     first, second = result.out.splitlines()
     assert first.startswith(f"{wrong}:3:")
     assert "tpye" in first
@@ -209,7 +209,7 @@ def test_a_workflow_for_people(cli: Cli) -> None:
 def test_the_list_says_how_to_go_on(cli: Cli) -> None:
     cli.client.replies["workflows.list"] = [workflow(nodes=())]
     result = cli("workflow", "list", "--state", "running", "--limit", "1")
-    assert "--before 5 lists older ones" in result.err
+    assert "--before 5 to see older ones" in result.err
     assert cli.client.calls[0][1] == ("", WorkflowState.RUNNING)
     cli.client.replies["workflows.list"] = []
     assert cli("workflow", "list").out == "no workflows\n"
@@ -229,12 +229,12 @@ def test_a_search_by_attributes(cli: Cli) -> None:
     assert search("cost>100", "cost<=500") == {"cost": Between(101, 501)}
     assert search("day>2026-12", "day<=2027-01") == {"day": Between("2026-12\0", "2027-01\0")}
     assert "like user=7 or cost>=100" in search("cost")
-    assert "names 'cost' twice" in search("cost=1", "cost<5")
-    assert "has this end already" in search("cost>1", "cost>5")
+    assert "specifies 'cost' twice" in search("cost=1", "cost<5")
+    assert "is given twice" in search("cost>1", "cost>5")
     assert search(f"cost={2**63 - 1}") == {"cost": 2**63 - 1}
     for too_large in (f"cost={2**63}", f"cost>{2**63 - 1}"):
         assert "at most 18 digits" in search(too_large)
-    assert "whole numbers or texts" in search("cost>true")
+    assert "bounds must be integers or strings" in search("cost>true")
 
 
 def test_the_history_under_the_keys_of_the_contract(cli: Cli) -> None:
@@ -317,7 +317,7 @@ def test_items_are_a_list(cli: Cli) -> None:
     result = cli("workflow", "complete", "r1", "plan", "--items", "5")
     assert (result.code, result.err) == (
         2,
-        "error: --items must be a JSON list, as [1, 2], not '5'\n",
+        "error: --items must be a JSON list such as [1, 2], not '5'\n",
     )
 
 
@@ -336,7 +336,7 @@ def test_an_answer_says_what_has_come_of_it(cli: Cli, monkeypatch: pytest.Monkey
     assert cli.client.calls[0][2] == {"approve": True, "answer": b"", "by": "ann"}
     node = WorkflowNode("ok", NodeState.OPEN, kind="approve", quorum=1, question="May it be?")
     cli.client.replies["workflows.get"] = workflow(nodes=(node,))
-    assert "waits for a decision: May it be?" in cli("workflow", "get", "r1").out
+    assert "waiting for a decision: May it be?" in cli("workflow", "get", "r1").out
     said = decide("--reject --by eve", NodeState.DONE, False, ann=True, eve=False)
     assert said == "ok of r1 is rejected by eve\n"
     assert cli.client.calls[-2][2]["by"] == "eve"
@@ -361,9 +361,9 @@ def test_signals_redrives_and_upgrades(cli: Cli, file: str) -> None:
         "workflows.upgrade": "abcdef0123456789",
     }
     assert cli("workflow", "signal", "r1", "go", "--id", "1").out == "r1 has the signal\n"
-    assert cli("workflow", "retry", "r1", "plan").out == "plan of r1 is tried again\n"
-    assert cli("workflow", "redrive", "r1").out == "2 tasks of r1 put back\n"
-    assert cli("workflow", "upgrade", "r1", file).out == "r1 has the definition abcdef012345\n"
+    assert cli("workflow", "retry", "r1", "plan").out == "plan of r1 is being retried\n"
+    assert cli("workflow", "redrive", "r1").out == "2 tasks of r1 requeued\n"
+    assert cli("workflow", "upgrade", "r1", file).out == "r1 now uses definition abcdef012345\n"
     assert cli.client.calls[0][1:] == (("r1", "go", b"null"), {"signal_id": "1"})
 
 
@@ -413,8 +413,8 @@ STORED = DefinitionInfo("research", 2, "ab" * 32, 1, 5, read_text(FILE).definiti
 
 def test_definitions_are_stored_listed_and_deleted(cli: Cli, file: str) -> None:
     cli.client.replies["workflows.put"] = StoredDefinition("ab" * 32, 2)
-    assert cli("workflow", "definition", "put", file).out == "research is stored as version 2\n"
-    assert "there is no file 'nope'" in cli("workflow", "definition", "put", "nope").err
+    assert cli("workflow", "definition", "put", file).out == "research stored as version 2\n"
+    assert "file 'nope' not found" in cli("workflow", "definition", "put", "nope").err
     cli.client.replies["workflows.list_definitions"] = [STORED]
     assert "research  2        abababababab  1" in cli("workflow", "definition", "list").out
     shown = cli("workflow", "definition", "list", "-o", "json").json["definitions"]
@@ -424,7 +424,7 @@ def test_definitions_are_stored_listed_and_deleted(cli: Cli, file: str) -> None:
         "workflows.delete_definition": None,
     }
     deleted = cli("workflow", "definition", "delete", "research").out
-    assert deleted == "version 2 of research is deleted, but kept for 1 workflow\n"
+    assert deleted == "version 2 of research was deleted, but kept for 1 workflow\n"
     assert cli.client.calls[-1][1] == ("ab" * 32,)
 
 

@@ -77,24 +77,28 @@ async def _refused(address: str, **given: object) -> str:
 async def test_what_does_not_fit_is_said_in_a_line() -> None:
     token = access_token(authority()).text
     async with fake_cluster(1) as (plain,):
-        assert "has no TLS" in await _refused(plain.address, token=token)
+        assert "does not use TLS" in await _refused(plain.address, token=token)
         roots = Credentials(token, authority().pem)
-        assert "has no TLS" in await _refused(plain.address, credentials=roots)
+        assert "does not use TLS" in await _refused(plain.address, credentials=roots)
         assert plain.metadata == []  # it has not seen the token
     async with fake_cluster(1, NodePort(authority()), {token}) as (secured,):
         assert "has no credentials" in await _refused(secured.address)
         other = access_token(authority("other")).text
-        assert "another cluster" in await _refused(secured.address, token=other)
+        assert "a different cluster" in await _refused(secured.address, token=other)
         roots = Credentials(token, authority("other").pem)
-        assert "not from an authority" in await _refused(secured.address, credentials=roots)
+        assert "not issued by a CA" in await _refused(secured.address, credentials=roots)
         roots = Credentials(token, authority().pem, server_name="elsewhere")
-        assert "another name" in await _refused(secured.address, credentials=roots)
+        assert "does not match the server_name" in await _refused(
+            secured.address, credentials=roots
+        )
         wrong = access_token(authority()).text
         assert "UNAUTHENTICATED" in await _refused(secured.address, token=wrong)
     port = NodePort(authority(), clients_need_certificates=True)
     async with fake_cluster(1, port) as (mutual,):
         for given in (Credentials(token), Credentials(token, authority().pem)):
-            assert "demands a certificate" in await _refused(mutual.address, credentials=given)
+            assert "requires a client certificate" in await _refused(
+                mutual.address, credentials=given
+            )
 
 
 async def test_a_node_without_the_right_port_does_not_stop_the_others() -> None:
@@ -112,7 +116,7 @@ async def test_nobody_in_between_can_add_an_authority() -> None:
     port = NodePort(authority("evil"), authority())
     fingerprint = fingerprint_of(authority().certificate)
     async with fake_cluster(1, port) as (evil,):
-        with pytest.raises(UnauthenticatedError, match="not from an authority"):
+        with pytest.raises(UnauthenticatedError, match="not issued by a CA"):
             await roots_of(evil.address, fingerprint)
 
 

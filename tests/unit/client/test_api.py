@@ -193,17 +193,17 @@ def test_what_the_wire_says_becomes_a_typed_error(
         ("etcdserver: mvcc: something new", "something new"),
         (
             "SERVER: Received message larger than max (9000000 vs. 8388608)",
-            "the request has 9000000 bytes; 8388608 at most: send less at a time",
+            "the request has 9000000 bytes, but the limit is 8388608: send less at a time",
         ),
         (
             "CLIENT: Received message larger than max (9000000 vs. 8388608)",
-            "the answer has 9000000 bytes; 8388608 at most: ask for less at a time",
+            "the answer has 9000000 bytes, but the limit is 8388608: ask for less at a time",
         ),
         (
             "CLIENT: Sent message larger than max (9 vs. 8)",
-            "the request has 9 bytes; 8 at most: send less at a time",
+            "the request has 9 bytes, but the limit is 8: send less at a time",
         ),
-        ("Socket closed", "the connection to the node ended during the call"),
+        ("Socket closed", "the connection to the node was lost during the call"),
         ("queue must not be empty", "queue must not be empty"),
     ],
 )
@@ -217,11 +217,14 @@ def test_what_others_say_is_told_in_own_words(theirs: str, ours: str) -> None:
         (
             "failed to connect to all addresses; last error: UNKNOWN: ipv4:127.0.0.1:1: "
             "Failed to connect to remote host: connect: Connection refused (111)",
-            "nobody listens there",
+            "connection refused",
         ),
         ("DNS resolution failed for no.such.host:1: Domain name not found", "the host name cannot"),
-        ("failed to connect to all addresses; last error: Timeout occurred: FD", "took too long"),
-        ("failed to connect to all addresses", "no connection could be made"),
+        (
+            "failed to connect to all addresses; last error: Timeout occurred: FD",
+            "connection timed out",
+        ),
+        ("failed to connect to all addresses", "could not connect"),
         ("errors resolving x.invalid:1: [field:hostname lookup error]", "the host name cannot"),
     ],
 )

@@ -37,10 +37,10 @@ def test_a_condition_is_read(text: str, label: str, op: int, values: list[str]) 
 @pytest.mark.parametrize(
     ("text", "place", "expected"),
     [
-        ("", "at its end", "a label"),
+        ("", "at the end", "a label"),
         ("=a", "at '=a'", "a label"),
         ("!ssd", "at '!ssd'", "a label"),
-        ("gpu=", "at its end", "a value"),
+        ("gpu=", "at the end", "a value"),
         ("gpu==a100", "at '=a100'", "a value"),
         ("gpu>80", "at '>80'", "=, !=, >=, 'in' or the end"),
         ("gpu a100", "at 'a100'", "=, !=, >=, 'in' or the end"),
@@ -48,22 +48,22 @@ def test_a_condition_is_read(text: str, label: str, op: int, values: list[str]) 
         ("zone in a,b", "at 'a,b'", "'('"),
         ("zone in ()", "at ')'", "a value"),
         ("zone in (a b)", "at 'b)'", "',' or ')'"),
-        ("zone in (a,", "at its end", "a value"),
-        ("zone in (a", "at its end", "',' or ')'"),
+        ("zone in (a,", "at the end", "a value"),
+        ("zone in (a", "at the end", "',' or ')'"),
         ("zone in (a) b", "at 'b'", "the end"),
         ('gpu="a100', "at '\"a100'", "a value"),
-        ('gpu="\\d"', "at '\"\\\\d\"'", "a value in quotes as in JSON"),
+        ('gpu="\\d"', "at '\"\\\\d\"'", "a value as a quoted JSON string"),
     ],
 )
 def test_an_error_names_the_place(text: str, place: str, expected: str) -> None:
-    with pytest.raises(ValueError, match="is wrong") as error:
+    with pytest.raises(ValueError, match="is invalid") as error:
         requirement_of(text)
-    assert str(error.value) == f"the condition {text!r} is wrong {place}: expected {expected}"
+    assert str(error.value) == f"the condition {text!r} is invalid {place}: expected {expected}"
 
 
 @pytest.mark.parametrize("value", ["abc", "2.x", "-1", '""', "2."])
 def test_only_numbers_and_versions_can_be_at_least(value: str) -> None:
-    with pytest.raises(ValueError, match="could never hold: what is behind >= must be a number"):
+    with pytest.raises(ValueError, match="can never match: >= must be followed by a number"):
         requirement_of(f"version>={value}")
 
 

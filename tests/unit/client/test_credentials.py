@@ -48,13 +48,13 @@ def test_what_is_saved_is_loaded_again(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        (f'tokn = "{SECRET}"', "there is no setting 'tokn'"),
+        (f'tokn = "{SECRET}"', "unknown setting 'tokn'"),
         (f'token = "{SECRET}', "is not valid TOML .end of document"),
-        ("token = 7", "token must be a text in quotes"),
-        ('roots = "ca.crt"', "roots must be a PEM text"),
-        ('key = "-----BEGIN PRIVATE KEY-----"', "belong together"),
+        ("token = 7", "token must be a quoted string"),
+        ('roots = "ca.crt"', "roots must be PEM text"),
+        ('key = "-----BEGIN PRIVATE KEY-----"', "must be given together"),
         ('token = "hello"', "begins with 'coord.'"),
-        (f'token = "coord.fp.{SECRET} x"', "the token is damaged"),
+        (f'token = "coord.fp.{SECRET} x"', "the token is malformed"),
         (f'token = "coord-join.fp.{SECRET}"', "coord serve --join"),
     ],
 )

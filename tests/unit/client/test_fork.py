@@ -100,4 +100,4 @@ async def test_whoever_has_used_a_client_is_told_at_once_that_its_children_canno
     async with fake_cluster() as (node,):
         *told, codes = (await run(CHILDREN, node.address)).splitlines()
     assert codes == "[0, 0, 0, 0, 0, 0]"
-    assert all("fork before the first client is used" in line for line in told), told
+    assert all("fork before using the first client" in line for line in told), told

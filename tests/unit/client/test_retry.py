@@ -179,7 +179,7 @@ async def test_refusals_until_the_time_out_are_definite() -> None:
 def test_no_leader_is_told_although_the_last_attempt_met_a_node_that_is_down() -> None:
     attempts = retry_module._Attempts(retry_module.Deadline(1), repeatable=True, reads=False)
     attempts.failed(NoLeaderError("there is no leader", "NO_LEADER", None, True))
-    attempts.failed(UnavailableError("nobody listens there", "UNREACHABLE", None, True))
+    attempts.failed(UnavailableError("connection refused", "UNREACHABLE", None, True))
     with pytest.raises(NoLeaderError, match="there is no leader"):
         attempts.check_time()
 
@@ -213,7 +213,7 @@ async def test_the_last_refusal_is_reported_if_the_deadline_cuts_the_next_attemp
         with pytest.raises(kind, match="within 300 ms"):
             await client.kv.get("k", timeout_ms=300)
         node.next_calls(PUT, refuse(UNAVAILABLE, reason), hang)
-        with pytest.raises(DeadlineError, match=f"last: {reason}") as caught:
+        with pytest.raises(DeadlineError, match=f"last error: {reason}") as caught:
             await client.kv.put("k", "w", timeout_ms=300)
         assert not caught.value.definite
         assert node.store.kv[b"k"] == b"w"

@@ -120,7 +120,7 @@ async def test_a_session_of_unknown_outcome_is_no_write_of_unknown_outcome() -> 
     async with fake_cluster() as (node,), client_of(node, timeout_ms=3_000) as client:
         lost = refuse(grpc.StatusCode.UNAVAILABLE, "OUTCOME_UNKNOWN")
         node.next_calls(OPEN_SESSION, *[lost] * 1_000)
-        with pytest.raises(UnavailableError, match="no session could be opened") as caught:
+        with pytest.raises(UnavailableError, match="could not open a session") as caught:
             await client.kv.put("k", "v", timeout_ms=1_000)
     assert caught.value.definite
 

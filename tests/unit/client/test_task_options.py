@@ -139,7 +139,7 @@ def test_a_concurrency_key_alone_means_one_at_a_time() -> None:
 
 
 def test_one_condition_is_not_taken_for_many() -> None:
-    with pytest.raises(TypeError, match="sequence of conditions"):
+    with pytest.raises(TypeError, match="list of conditions"):
         spec_message(TaskSpec("q", requires="gpu=a100"))
 
 

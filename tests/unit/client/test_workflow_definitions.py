@@ -48,10 +48,10 @@ def test_a_definition_has_many_forms(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        (plain, r"plain is no workflow: pass a function with @agent.workflow\(\)"),
-        (work, r"work is no workflow: pass a function with @agent.workflow\(\)"),
-        (None, "needs a definition, or the name or the digest of one that is stored, not null"),
-        (b"w", "needs a definition, .* not b'w'"),
+        (plain, r"plain is not a workflow: pass a function decorated with @agent.workflow\(\)"),
+        (work, r"work is not a workflow: pass a function decorated with @agent.workflow\(\)"),
+        (None, "expected a workflow definition, or the name or digest of a stored one, not null"),
+        (b"w", "expected a workflow definition, .* not b'w'"),
     ],
 )
 def test_anything_else_is_told_what_to_pass(given: object, said: str) -> None:

@@ -115,7 +115,7 @@ def test_start_without_a_majority_does_not_wait_for_a_leader(
         cluster.kill(node_id)
     modes["n1"] = "leaderless"
     assert cluster.start("n1") == ["n1"]
-    with pytest.raises(LocalClusterError, match="no node has led for 100 ms"):
+    with pytest.raises(LocalClusterError, match="no leader for 100 ms"):
         cluster.wait_for_leader(100)
 
 
@@ -123,7 +123,7 @@ def test_up_fails_when_no_leader_comes_and_leaves_nothing(
     cluster: LocalCluster, modes: dict[str, str]
 ) -> None:
     modes["n1"] = "leaderless"
-    with pytest.raises(LocalClusterError, match="no leader serves"):
+    with pytest.raises(LocalClusterError, match="no leader is ready"):
         cluster.up(timeout_ms=1_000)
     assert cluster.pids == {}
 
@@ -132,7 +132,9 @@ def test_up_shows_the_last_words_of_a_node_that_ends(
     cluster: LocalCluster, modes: dict[str, str]
 ) -> None:
     modes["n3"] = "crash"
-    with pytest.raises(LocalClusterError, match=r"n3 ended .*\n.*cannot open the data directory"):
+    with pytest.raises(
+        LocalClusterError, match=r"n3 exited during startup.*\n.*cannot open the data directory"
+    ):
         cluster.up()
     assert cluster.pids == {}
 
@@ -166,7 +168,7 @@ def cluster_port(cluster: LocalCluster) -> int:
 def test_other_numbers_for_an_existing_cluster_are_refused(cluster: LocalCluster) -> None:
     cluster.up()
     for nodes, port in ((5, None), (None, 1234)):
-        with pytest.raises(LocalClusterError, match="holds a cluster of 3 nodes"):
+        with pytest.raises(LocalClusterError, match="contains a cluster of 3 nodes"):
             LocalCluster(cluster.directory, nodes, port).up()
     assert LocalCluster(cluster.directory, 3).up() == []
 

@@ -44,7 +44,7 @@ def test_a_clusters_life(run: Run) -> None:
     port = free_base_port(2)
     code, out, _ = run("up", "--nodes", "2", "--base-port", str(port))
     assert code == 0
-    assert out.splitlines()[0].startswith("started n1, n2; a leader serves after ")
+    assert out.splitlines()[0].startswith("started n1, n2; leader ready after ")
     endpoints = f"127.0.0.1:{port},127.0.0.1:{port + 1}"
     assert out.splitlines()[1] == f"export COORD_ENDPOINTS={endpoints}"
     assert run("endpoints") == (0, endpoints + "\n", "")

@@ -90,7 +90,7 @@ def test_an_empty_directory_can_be_used(tmp_path: Path) -> None:
 
 
 def test_a_node_cannot_have_the_name_of_a_file(tmp_path: Path) -> None:
-    with pytest.raises(ProvisionError, match="take another name"):
+    with pytest.raises(ProvisionError, match="is reserved; choose another"):
         create(tmp_path / "cluster", ClusterPlan("c", nodes_in("authority=host1")))
     assert list(tmp_path.iterdir()) == []
 
@@ -141,7 +141,7 @@ def test_the_old_authority_can_be_dropped_at_once(files: ClusterFiles) -> None:
 
 def test_what_is_missing_is_named(files: ClusterFiles) -> None:
     (files.directory / "authority" / "ca.key").unlink()
-    with pytest.raises(ProvisionError, match=r"authority/ca\.key cannot be read"):
+    with pytest.raises(ProvisionError, match=r"cannot read .*authority/ca\.key"):
         files.renew()
     files.credentials.unlink()
     roots = (files.directory / "authority" / "ca.crt").read_bytes()
@@ -152,7 +152,7 @@ def test_what_is_missing_is_named(files: ClusterFiles) -> None:
 
 def test_a_strange_record_is_refused(files: ClusterFiles) -> None:
     (files.directory / "cluster.json").write_text('{"format": 7}', encoding="utf-8")
-    with pytest.raises(ProvisionError, match="not made by this version"):
+    with pytest.raises(ProvisionError, match="not created by this version"):
         open_files(files.directory)
 
 

@@ -54,7 +54,7 @@ def test_a_configuration_of_ones_own_is_changed_too(
 def test_mistakes_change_nothing(files: ClusterFiles, tmp_path: Path) -> None:
     path = files.configuration_of("n1")
     before = path.read_bytes()
-    with pytest.raises(ProvisionError, match="exists; name another file"):
+    with pytest.raises(ProvisionError, match="exists; choose another file"):
         recover_admin(path, files.credentials)
     (files.certificates_of("n1") / "ca.key").unlink()
     with pytest.raises(ProvisionError, match=r"ca\.key cannot be read"):

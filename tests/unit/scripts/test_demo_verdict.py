@@ -46,8 +46,8 @@ def test_failures_that_a_retry_hides_are_counted() -> None:
     ("tasks", "queue", "words", "duplicates"),
     [
         ([Task("t1"), Task("t2")], Queue(2, 3), "3 commits were counted for 2", 1),
-        ([Task("t1"), Task("t2"), Task("t3")], Queue(3, 3), "2 tasks were to be submitted", 0),
-        ([Task("t1")], Queue(2, 1), "store knows 1", 0),
+        ([Task("t1"), Task("t2"), Task("t3")], Queue(3, 3), "expected 2 submitted tasks", 0),
+        ([Task("t1")], Queue(2, 1), "store has 1", 0),
         ([Task("t1"), Task("t2", State.DEAD)], Queue(2, 1), "1 tasks were not committed", 0),
         ([Task("t1"), Task("t2")], Queue(2, 1), "1 commits were counted for 2", 0),
     ],

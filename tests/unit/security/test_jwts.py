@@ -56,7 +56,7 @@ def test_a_token_names_its_user(checker: JwtChecker) -> None:
 @pytest.mark.parametrize(
     ("make", "why"),
     [
-        (lambda: signed(OTHER), "no known key has signed it"),
+        (lambda: signed(OTHER), "it is not signed by a known key"),
         (lambda: signed(exp=int(time.time()) - 120), "expired"),
         (lambda: signed(nbf=int(time.time()) + 600), "not yet valid"),
         (lambda: signed(aud="another"), "Audience"),
@@ -64,8 +64,11 @@ def test_a_token_names_its_user(checker: JwtChecker) -> None:
         (lambda: signed(exp=None), "exp"),
         (lambda: signed(iss="https://evil.example"), "issuer"),
         (lambda: signed(sub=None), "sub"),
-        (lambda: signed("a secret of everybody: the public key", "HS256"), "another algorithm"),
-        (lambda: signed(None, "none"), "another algorithm"),
+        (
+            lambda: signed("a secret of everybody: the public key", "HS256"),
+            "an unsupported algorithm",
+        ),
+        (lambda: signed(None, "none"), "an unsupported algorithm"),
         (lambda: "eyJ.eyJ.x", "neither a token of this cluster nor a JWT"),
         (lambda: "x" * 10_000, "characters"),
     ],
@@ -79,7 +82,7 @@ def test_other_tokens_are_refused(checker: JwtChecker, make: Callable[[], str], 
 
 def test_a_missing_file_of_keys_is_named(tmp_path: Path) -> None:
     checker = JwtChecker(JwtRules(ISSUER, "coord", keys=tmp_path / "none"), Clock())
-    with pytest.raises(JwtError, match=r"cannot be read from .*none"):
+    with pytest.raises(JwtError, match=r"cannot read the JWT keys from .*none"):
         checker.load()
 
 

@@ -75,7 +75,7 @@ async def test_files_that_cannot_be_used_change_nothing(
         return [line["why"] for line in lines if line["event"] == "node.certificates_not_replaced"]
 
     await eventually(reports)
-    assert "does not belong to node.crt" in reports()[0]
+    assert "does not match node.crt" in reports()[0]
     assert security.pem() is before
     (tmp_path / "node.key").write_bytes(other.key)
     await eventually(lambda: security.pem().key == other.key)

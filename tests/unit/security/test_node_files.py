@@ -45,16 +45,25 @@ def encrypted(pem: bytes) -> bytes:
 
 Spoil = Callable[[Path, Certificates], object]
 MISTAKES: dict[str, tuple[Spoil, str]] = {
-    "missing": (lambda d, c: (d / "node.crt").unlink(), r"node\.crt: is missing; 'coord init'"),
-    "no PEM": (lambda d, c: (d / "node.crt").write_bytes(b"x"), r"node\.crt: is not a certificate"),
-    "no key": (lambda d, c: (d / "node.key").write_bytes(b"x"), r"node\.key: is not a private key"),
+    "missing": (
+        lambda d, c: (d / "node.crt").unlink(),
+        r"node\.crt: is missing; create the certificates with 'coord init'",
+    ),
+    "no PEM": (
+        lambda d, c: (d / "node.crt").write_bytes(b"x"),
+        r"node\.crt: is not a PEM certificate",
+    ),
+    "no key": (
+        lambda d, c: (d / "node.key").write_bytes(b"x"),
+        r"node\.key: is not a PEM private key",
+    ),
     "locked": (
         lambda d, c: (d / "node.key").write_bytes(encrypted((d / "node.key").read_bytes())),
         r"node\.key: is encrypted",
     ),
     "other key": (
         lambda d, c: (d / "node.key").write_bytes(c.issue(Holder.NODE, "n1").key),
-        r"node\.key: does not belong to node\.crt",
+        r"node\.key: does not match node\.crt",
     ),
     "readable": (lambda d, c: (d / "node.key").chmod(0o644), r"or run: chmod 600 /.*/node\.key$"),
     "readable authority": (
@@ -63,15 +72,15 @@ MISTAKES: dict[str, tuple[Spoil, str]] = {
     ),
     "expired": (
         lambda d, c: put(d, c.issue_for(Holder.NODE, "n1", -2 * HOUR, -HOUR)),
-        r"node\.crt: expired at .*the clock of this machine says .*replace it",
+        r"node\.crt: expired at .*this machine's clock says .*replace it",
     ),
     "clock an hour behind": (
         lambda d, c: put(d, c.issue_for(Holder.NODE, "n1", HOUR, 2 * HOUR)),
-        r"node\.crt: is valid only from .* on, and the clock .*set the clock, or wait",
+        r"node\.crt: is not valid until .*, and this machine's clock .*correct the clock, or wait",
     ),
     "other node": (
         lambda d, c: put(d, c.issue(Holder.NODE, "n2")),
-        r"belongs to coord://secured/node/n2, and this node is coord://secured/node/n1",
+        r"belongs to coord://secured/node/n2, but this node is coord://secured/node/n1",
     ),
     "other cluster": (
         lambda d, c: put(d, Certificates(c.authority, "b").issue(Holder.NODE, "n1")),
@@ -83,18 +92,21 @@ MISTAKES: dict[str, tuple[Spoil, str]] = {
     ),
     "other authority": (
         lambda d, c: put(d, Certificates.create().issue(Holder.NODE, "n1")),
-        r"no authority in ca\.crt has signed it",
+        r"is not signed by any CA in ca\.crt",
     ),
-    "no authority": (lambda d, c: (d / "ca.crt").write_bytes(b""), "there is no certificate in it"),
+    "is not signed by any CA": (
+        lambda d, c: (d / "ca.crt").write_bytes(b""),
+        "it contains no certificate",
+    ),
     "authority out of trust": (
         lambda d, c: (d / "ca.crt").write_bytes(
             b"# trusted until 2020-01-31T00:00:00Z\n" + c.authority.pem
         ),
-        r"no authority in it is trusted any more \(the last until 2020-01-31 00:00:00 UTC",
+        r"none of its CAs is still trusted \(the last was trusted until 2020-01-31 00:00:00 UTC",
     ),
     "bad line": (
         lambda d, c: (d / "ca.crt").write_bytes(b"# trusted until May\n" + c.authority.pem),
-        "is no time; write '# trusted until 2027-01-31T00:00:00Z'",
+        "is not a valid time; use the form '# trusted until 2027-01-31T00:00:00Z'",
     ),
 }
 
@@ -114,7 +126,9 @@ def test_mistakes(tmp_path: Path, certificates: Certificates, mistake: str) -> N
 
 
 def test_no_directory(tmp_path: Path) -> None:
-    with pytest.raises(CertificateError, match="no such directory; 'coord init' makes"):
+    with pytest.raises(
+        CertificateError, match="no such directory; create the certificates with 'coord init'"
+    ):
         load_node_files(tmp_path / "none", N1, now())
 
 

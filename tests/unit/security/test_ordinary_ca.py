@@ -68,7 +68,7 @@ UNUSABLE: dict[str, tuple[Callable[[], Issued], str]] = {
     "server only": (lambda: leaf(extended=[SERVER]), "usage clientAuth; .* 'client auth'"),
     "client only": (lambda: leaf(extended=[CLIENT]), "usage serverAuth"),
     "cannot sign": (lambda: leaf(usages=["key_encipherment"]), "digitalSignature"),
-    "no URI": (lambda: new_leaf(ISSUER, ""), f"needs the URI {N1}"),
+    "no URI": (lambda: new_leaf(ISSUER, ""), f"add the URI {N1}"),
     "other host": (lambda: leaf(names=["a.test"]), "neither node.coord.internal nor 127.0.0.1"),
     "expired intermediate": (lambda: leaf(new_ca("old", ROOT, days=-1)), "has expired"),
     "issuer is no CA": (lambda: leaf(new_ca("x", ROOT, is_ca=False)), "invalid CA"),

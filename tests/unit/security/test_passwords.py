@@ -30,7 +30,7 @@ def test_composed_and_decomposed_letters_are_equal() -> None:
 
 @pytest.mark.parametrize("password", ["", "1234567", "x" * (MAX_PASSWORD_CHARS + 1)])
 def test_short_and_long_passwords_are_refused(password: str) -> None:
-    with pytest.raises(ValueError, match="allowed is 8 to 1024") as refused:
+    with pytest.raises(ValueError, match="it must have 8 to 1024") as refused:
         hash_password(password)
     assert not password or password not in str(refused.value)
 

@@ -85,5 +85,5 @@ def test_an_authority_that_does_not_fit_is_refused(files: ClusterFiles, tmp_path
     other = create(tmp_path / "other", ClusterPlan("c", nodes_in("1")))
     own = files.certificates_of("n1")
     replace_file(own / "ca.key", (other.certificates_of("n1") / "ca.key").read_bytes())
-    with pytest.raises(ValueError, match="belong together"):
+    with pytest.raises(ValueError, match="certificate and key do not match"):
         NodeAuthority(own, "c").renew_own(NOW + dt.timedelta(days=29))

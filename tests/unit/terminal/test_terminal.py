@@ -52,7 +52,7 @@ def test_a_narrower_one_leaves_out_what_matters_least_and_says_so() -> None:
     lines = shown(48, ROW)
     assert max(map(len, lines[:-1])) <= 48
     assert lines[0].split() == ["TASK", "QUEUE", "WORKER", "LAST", "ERROR"]
-    assert lines[-1] == "(not shown in 48 columns: priority; -o json has all)"
+    assert lines[-1] == "(omitted to fit 48 columns: priority; use -o json to see everything)"
 
 
 def test_a_very_narrow_one_still_shows_what_must_be() -> None:
@@ -148,7 +148,7 @@ def test_numbers_out_of_bounds_are_refused_with_the_bounds(
     text: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.argv", ["x", f"--count={text}", "--share", "0"])
-    with pytest.raises(entry.WrongUsageError, match="a whole number from -2 to 10, not"):
+    with pytest.raises(entry.WrongUsageError, match="an integer from -2 to 10, not"):
         entry.run_app(numbers(), "x")
 
 

@@ -161,13 +161,13 @@ async def test_an_unusable_value_fails_the_node(
 @pytest.mark.parametrize(
     ("whole", "node", "error"),
     [
-        ({}, {"concurrency_key": {"item": "a"}}, "in a node with a map only"),
-        ({}, {"concurrency_key": {"fact": "a.n"}}, "'a' may not have ended yet"),
+        ({}, {"concurrency_key": {"item": "a"}}, "only available in a node with a map"),
+        ({}, {"concurrency_key": {"fact": "a.n"}}, "'a' may not have finished yet"),
         ({}, {"concurrency_key": {"inptu": "a"}}, "did you mean 'input'"),
-        ({}, {"delay_ms": {"input": "a", "item": True}}, "a value from the data is"),
+        ({}, {"delay_ms": {"input": "a", "item": True}}, "a computed value must be"),
         ({}, {"fairness_key": {"item": "a"}, "map": {"over": "a", "batch": 2}}, "remove batch"),
-        ({"concurrency_key": {"fact": "a.n"}}, {}, "of a workflow is a text or"),
-        ({"concurrency_strategy": "ordered"}, {}, "means nothing without concurrency_key"),
+        ({"concurrency_key": {"fact": "a.n"}}, {}, "of a workflow must be a string or"),
+        ({"concurrency_strategy": "ordered"}, {}, "requires concurrency_key"),
     ],
 )
 def test_mistakes_in_files(whole: dict[str, Any], node: dict[str, Any], error: str) -> None:

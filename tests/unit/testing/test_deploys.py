@@ -98,7 +98,7 @@ async def test_a_payload_that_does_not_fit_is_parked_until_a_rollback(cluster, t
     check_state(cluster)
     explained = await cluster.client.tasks.explain(task.task_id)
     assert explained.reasons == ("PARKED",)
-    assert "does not fit handler 'send'" in explained.summary
+    assert "is not valid for handler 'send'" in explained.summary
     assert "tone" in (await cluster.client.workflows.explain(flow.workflow_id)).nodes[0].reason
     worker = (await cluster.client.workers.list())[0]
     assert (
@@ -192,7 +192,7 @@ async def test_a_malformed_payload_without_a_form_still_fails(cluster):
     await cluster.advance(1)
     found = await cluster.client.tasks.get(task.task_id)
     assert found.state is TaskState.DEAD
-    assert "does not fit" in found.last_error
+    assert "is not valid for" in found.last_error
 
 
 async def test_below_level_8_a_node_is_released_with_a_growing_delay(monkeypatch):
@@ -203,7 +203,7 @@ async def test_below_level_8_a_node_is_released_with_a_growing_delay(monkeypatch
         await flow.signal("go")
         await cluster.advance(60)
         assert (
-            "does not fit"
+            "is not valid for"
             in (await cluster.client.workflows.explain(flow.workflow_id)).nodes[0].reason
         )
         await bad.stop()
@@ -248,7 +248,7 @@ async def test_a_renamed_task_continues_tasks_nodes_and_journals_of_its_old_name
 
 
 def test_aliases_are_checked():
-    with pytest.raises(TypeError, match="aliases is a list of names"):
+    with pytest.raises(TypeError, match="aliases must be a list of names"):
         biller([], "charge", "bill")
     with pytest.raises(ValueError, match="'charge' and 'checkout' both handle tasks of type"):
         biller([], "charge", ["checkout"])

@@ -108,7 +108,7 @@ async def test_a_killed_handler_gets_no_further_turn(cluster: LocalCluster) -> N
     cluster.work(agent)
     await (await stubborn.submit()).result()
     assert said == ["GeneratorExit", "finally"]
-    assert cluster.crashes == ["where the handler has asked for it"]
+    assert cluster.crashes == ["where the handler requested it"]
 
 
 async def test_only_handlers_crash_their_workers(cluster: LocalCluster) -> None:
@@ -143,7 +143,7 @@ async def test_a_client_of_the_test_survives_the_handlers_that_use_it() -> None:
         await (await write.submit()).result()
         entry = await client.kv.get("key")
         assert entry is not None
-        again = "before the cluster knew the result of write" in cluster.crashes
+        again = "before the cluster recorded the result of write" in cluster.crashes
         assert entry.value == (b"2" if again else b"1")
 
     assert await crash_everywhere(test) == 2
@@ -166,7 +166,7 @@ async def test_a_plain_function_crashes_where_it_talks_to_the_cluster() -> None:
         cluster.work(agent)
         assert await (await plain.submit()).result() == 3
         assert calls in ([1, 2], [1, 1, 2], [1, 2, 2])
-        assert len(calls) == 2 or "before the cluster knew the outcome of step" in str(
+        assert len(calls) == 2 or "before the cluster recorded the outcome of step" in str(
             cluster.crashes
         )
 
@@ -223,8 +223,8 @@ async def test_a_result_that_is_not_idempotent_is_caught() -> None:
     with pytest.raises(AssertionError) as caught:
         await crash_everywhere(test, seed=5)
     assert caught.value.__notes__ == [
-        "A worker had crashed before the cluster knew the result of add:"
-        " LocalCluster(seed=5, crash_at=0)"
+        "A worker crashed before the cluster recorded the result of add: "
+        "LocalCluster(seed=5, crash_at=0)"
     ]
 
 
@@ -232,7 +232,7 @@ async def test_a_test_without_workers_has_no_points() -> None:
     async def test(cluster: LocalCluster) -> None:
         await cluster.client.kv.put("key", b"value")
 
-    with pytest.raises(ValueError, match="no worker has done anything"):
+    with pytest.raises(ValueError, match="no worker did anything"):
         await crash_everywhere(test)
 
 
@@ -334,7 +334,7 @@ async def test_failures_of_handlers_come_out(cluster: LocalCluster) -> None:
 
 
 async def test_time_does_not_go_back(cluster: LocalCluster) -> None:
-    with pytest.raises(ValueError, match="forward only"):
+    with pytest.raises(ValueError, match="only move forward"):
         await cluster.advance(-1)
 
 
@@ -344,7 +344,7 @@ async def test_milliseconds_are_not_taken_for_seconds(cluster: LocalCluster) -> 
 
 
 async def test_there_is_one_cluster_at_a_time(cluster: LocalCluster) -> None:
-    with pytest.raises(RuntimeError, match="one after the other"):
+    with pytest.raises(RuntimeError, match="close it before starting a new one"):
         async with LocalCluster():
             pass
     await cluster.client.kv.put("key", b"value")
@@ -376,9 +376,7 @@ def test_a_test_that_waits_for_ever_fails() -> None:
             await cluster.client.tasks.result(task.task_id, timeout_ms=days(5_000))
 
     line = wait.__code__.co_firstlineno + 3
-    with pytest.raises(
-        StuckTestError, match=rf"nobody sends.* \(\S+{Path(__file__).name}:{line}\)$"
-    ):
+    with pytest.raises(StuckTestError, match=rf"never sent.* \(\S+{Path(__file__).name}:{line}\)$"):
         asyncio.run(wait())
 
 

@@ -215,7 +215,7 @@ async def test_mistakes_are_refused(cluster):
         await deployments.set("1", 101)
     with pytest.raises(InvalidArgumentError, match="must list the task types"):
         await cluster.client.workers.offer(version="1")
-    with pytest.raises(TypeError, match="a version is a string"):
+    with pytest.raises(TypeError, match="version must be a string"):
         Agent(version=2)
 
 
@@ -251,7 +251,7 @@ async def test_a_version_covers_only_queues_that_its_declarer_may_use():
 
 async def test_versions_are_refused_below_level_8(monkeypatch):
     monkeypatch.setattr("coord.rpc.server.Driver", partial(Driver, founding_level=7))
-    with pytest.raises(WorkerRefusedError, match="refuses its version"):  # noqa: PT012
+    with pytest.raises(WorkerRefusedError, match="rejected its version"):  # noqa: PT012
         async with LocalCluster() as cluster:
             for call in ONE.stamp.submit([]), ONE.flow.start(), cluster.client.deployments.set("1"):
                 with pytest.raises(CoordError) as caught:

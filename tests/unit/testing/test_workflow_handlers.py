@@ -290,9 +290,11 @@ def test_what_cannot_be_a_handler_is_refused(shop: Shop) -> None:
 
     with pytest.raises(TypeError, match="on_exit: task 'two' must take one argument"):
         shop.agent.workflow(on_exit=two)
-    with pytest.raises(TypeError, match=r"on_failure must be a function with @agent.task\(\)"):
+    with pytest.raises(
+        TypeError, match=r"on_failure must be a function decorated with @agent.task\(\)"
+    ):
         shop.agent.workflow(on_failure=shop.order)
-    with pytest.raises(DefinitionError, match="on_exit is a mapping"):
+    with pytest.raises(DefinitionError, match="on_exit must be a mapping"):
         read_text("name: w\non_exit: tidy\nnodes: {a: {queue: q}}")
 
 

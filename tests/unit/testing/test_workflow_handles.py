@@ -117,7 +117,7 @@ async def test_signals_and_releases_are_committed_with_a_result(
     assert await (await flow.start(False)).result() == {"seat": 4}
     assert await cluster.client.locks.get("seats") is None
     refused = await flow.start(True)
-    with pytest.raises(WorkflowFailedError, match="the result was refused"):
+    with pytest.raises(WorkflowFailedError, match="the result was rejected"):
         await refused.result()
     assert not [event for event in await refused.history() if "signal" in str(event.kind)]
     assert [grant.lost.is_set() for grant in grants] == [True, True]

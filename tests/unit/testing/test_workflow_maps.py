@@ -187,7 +187,7 @@ FAILURES: dict[str, tuple[Callable[..., Any], str]] = {
         lambda: pair.map(echo.node([1]).items, each([1, 2])),
         r"lengths \(echo: 1, value: 2\)",
     ),
-    "text as items": (lambda: echo.map(commit.node(0, "a.txt").items), "items is one str"),
+    "text as items": (lambda: echo.map(commit.node(0, "a.txt").items), "items is a single str"),
     "flattened text": (lambda: echo.map(echo.map(["a.txt"]).items.flatten()), "returned a str"),
     "result": (lambda: echo.map(echo.node({"a": 1})), "echo is missing or is not a JSON list"),
     "field": (lambda: echo.map(echo.node({"a": 1})["b"]), "echo.b is missing"),
@@ -213,11 +213,11 @@ async def test_a_result_that_is_no_list_has_no_items(cluster: LocalCluster, sour
 
 
 MISTAKES: dict[str, tuple[Callable[..., Any], str]] = {
-    "text": (lambda: echo.map("abc"), "not on a str"),
-    "set": (lambda: echo.map({1, 2}), "not on a set"),
+    "text": (lambda: echo.map("abc"), "not a str"),
+    "set": (lambda: echo.map({1, 2}), "not a set"),
     "nodes": (lambda: echo.map([echo.node(1)]), "for a list of nodes"),
     "wrong item": (lambda: picky.map(["x"]), "picky: the argument 'value' cannot be sent"),
-    "Item": (lambda: echo.map([Item(1)]), "has to be committed"),
+    "Item": (lambda: echo.map([Item(1)]), "must be committed"),
     "bytes": (lambda: size.map(blobs.node()), "this list is JSON"),
     "no map": (lambda: echo.map(echo.node([]).items.flatten()), "only a map can be flattened"),
     "nine lists": (lambda: pair.map([0], [each([n]) for n in range(1, 9)]), "1 to 8 lists, not 9"),
@@ -233,11 +233,11 @@ def test_a_wrong_map_is_rejected(function: Callable[..., Any], said: str) -> Non
 @pytest.mark.parametrize(
     ("node", "said"),
     [
-        ("map: {over: [1]}", "a map works on the name of a node"),
+        ("map: {over: [1]}", "a map needs a node name"),
         ("map: {over: []}", "1 to 8 lists, not 0"),
-        ("map: {over: {value: abc}}", "value is a list"),
+        ("map: {over: {value: abc}}", "value must be a list"),
         ("map: {over: {inptu: a}}", "did you mean 'input'"),
-        ("map: {over: {node: nobody}}", "there is no node 'nobody'"),
+        ("map: {over: {node: nobody}}", "unknown node 'nobody'"),
         ("map: {over: {input: a}}, input: [{item: 1}]", "indexes 0 to 0"),
     ],
 )

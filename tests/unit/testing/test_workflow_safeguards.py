@@ -101,7 +101,10 @@ WARNED: dict[str, tuple[Callable[..., Any], str]] = {
     "approval": (lambda: approve("a", on_timeout="reject"), "no timeout"),
     "wait": (lambda: wait_for("a", on_timeout="go_on"), "no timeout"),
     "key": (lambda: pay.options(idempotency_key="k").node(), "idempotency_key of 'pay' has no"),
-    "compensate": (lambda: pay.node().compensate(pay).compensate(rate), "let one task undo"),
+    "compensate": (
+        lambda: pay.node().compensate(pay).compensate(rate),
+        "use a single task that undoes",
+    ),
     "loop": (loop_twice, r"loop\(\) on 'rate' has no effect"),
     "map": (lambda: pay.map([1]).map([2]), "add another node"),
     "join": (lambda: pay.node(rate.node(1)).join("any").join("all"), r"join\(\) on 'pay'"),

@@ -107,9 +107,9 @@ def test_all_that_is_wrong_is_told_by_build() -> None:
     with pytest.raises(DefinitionError) as raised:
         flow.build()
     assert [str(one) for one in raised.value.problems] == [
-        "deadline_ms: -1 is out of range: write 0 to 31622400000",
-        "nodes.b.queu: there is no field 'queu'; did you mean 'queue'?",
-        "nodes.a.queue: queue is a text, not 5",
+        "deadline_ms: -1 is out of range: use 0 to 31622400000",
+        "nodes.b.queu: unknown field 'queu'; did you mean 'queue'?",
+        "nodes.a.queue: queue must be a string, not 5",
     ]
 
 
@@ -123,14 +123,14 @@ def test_workflows_stand_in_each_other_as_deep_as_the_guard_allows() -> None:
         if depth < 3:
             below = flow.build()
     assert [one.name for one in below.all] == ["w0", "w1", "w2"]
-    with pytest.raises(DefinitionError, match="stand 3 deep in this one"):
+    with pytest.raises(DefinitionError, match="are nested 3 deep in this one"):
         flow.build()
 
 
 def test_two_nodes_of_one_name_are_refused() -> None:
     flow = WorkflowBuilder("x")
     flow.task("a", queue="q")
-    with pytest.raises(ValueError, match="two nodes are called 'a': give one another name"):
+    with pytest.raises(ValueError, match="two nodes are named 'a': rename one"):
         flow.task("a", queue="q")
 
 

@@ -61,7 +61,7 @@ def test_underscores_make_a_number_only_between_thousands() -> None:
         (f"[&s {{{'x' * 1_000}: 1}}, &t [{'*s, ' * 100}]{', *t' * 100}]", "aliases expanded"),
         ("[" * 100_000, "more than 64 levels deep"),
         ("0x" + "f" * 4_000, "too many digits"),
-        ('"\\UFFFFFFFF"', "not YAML"),
+        ('"\\UFFFFFFFF"', "invalid YAML"),
     ],
     ids=["values", "keys", "brackets", "number", "escape"],
 )
@@ -130,4 +130,4 @@ def test_an_include_that_is_not_a_file_is_a_mistake(tmp_path: Path) -> None:
     pipe, loop, nul = messages(including(tmp_path, "root", "pipe", "loop", "a\0"))
     assert "not a regular file" in pipe
     assert "cannot be read" in loop
-    assert "the name of a file" in nul
+    assert "a digest or a file name" in nul

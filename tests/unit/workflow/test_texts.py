@@ -23,36 +23,42 @@ def said_of(text: str | bytes) -> str:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "line 1, column 1: there is nothing in it: a definition has a name and nodes"),
-        ("# only this\n", "line 1, column 1: there is nothing in it"),
-        ("a: [1,\n", "line 2, column 1: this is not YAML"),
-        ("a: b: c", "column 5: this is not YAML: there is one colon too many: look at the inden"),
-        ("a:\n\tb: c", "line 2, column 1: this is not YAML: indent with spaces, not with tabs"),
-        ("a:\n  b: 1\n c: 2", "line 3, column 2: this is not YAML: this line is not indented as"),
-        ("a:\n  b 1\n  c: 2", "line 3, column 4: this is not YAML: there is one colon too many"),
-        ("a:\n  b: 1\n  c 1\nd: 2", "line 4, column 1: this is not YAML: a colon is missing on th"),
-        ("a: @b", "line 1, column 4: this is not YAML: put a text that begins with this charac"),
-        ('a:\n  b: "c\nd: 1', "line 2, column 6: this is not YAML: the text that begins here has"),
-        ("a: 1\n\x00", "line 2, column 1: the character '\\x00' cannot stand here"),
+        ("", "line 1, column 1: the document is empty: a definition needs a name and nodes"),
+        ("# only this\n", "line 1, column 1: the document is empty"),
+        ("a: [1,\n", "line 2, column 1: invalid YAML"),
+        ("a: b: c", "column 5: invalid YAML: unexpected colon: check the inden"),
+        ("a:\n\tb: c", "line 2, column 1: invalid YAML: indent with spaces, not with tabs"),
+        ("a:\n  b: 1\n c: 2", "line 3, column 2: invalid YAML: this line is not indented like"),
+        ("a:\n  b 1\n  c: 2", "line 3, column 4: invalid YAML: unexpected colon"),
+        ("a:\n  b: 1\n  c 1\nd: 2", "line 4, column 1: invalid YAML: a colon is missing on th"),
+        ("a: @b", "line 1, column 4: invalid YAML: quote a string that begins with this charac"),
+        ('a:\n  b: "c\nd: 1', "line 2, column 6: invalid YAML: the string that begins here has"),
+        ("a: 1\n\x00", "line 2, column 1: the character '\\x00' is not allowed here"),
         (b"a: \xff", "line 1, column 4: byte 0xFF is not UTF-8"),
         (
             "a:\xa0b\nc:\xa0d: e: f",
-            "line 2, column 3: this is not YAML: replace the no-break space",
+            "line 2, column 3: invalid YAML: replace the no-break space",
         ),
-        ("a: *b", "line 1, column 4: *b: no value before this one has &b"),
-        ("a: &a [*a]", "line 1, column 8: *a: no value before this one has &a"),
-        ("a: !!python/object:os.system x", "line 1, column 4: a definition is plain data: remove"),
+        ("a: *b", "line 1, column 4: *b: the anchor &b is not defined before this point"),
+        ("a: &a [*a]", "line 1, column 8: *a: the anchor &a is not defined before this point"),
+        (
+            "a: !!python/object:os.system x",
+            "line 1, column 4: a definition must be plain data: remove",
+        ),
         ("a: !!binary aGk=", "remove the tag !!binary"),
-        ("a: !!int x", "line 1, column 4: 'x' is no int"),
-        ("a: 1\n---\nb: 1", "line 2, column 1: a file has one definition"),
-        ("? [a]\n: b", "line 1, column 3: a key is a text, not an alias, a mapping or a list"),
-        ("[" * 1_000, "line 1, column 65: this is more than 64 levels deep"),
-        ('{"a":\n 1 2}', "line 2, column 4: this is not JSON"),
-        ('{"a":\n nul}', "line 2, column 2: this is not JSON"),
-        ('{"a": NaN}', "this is not JSON: NaN is not a number in JSON"),
-        ('{"a": "\\ud800"}', "line 1, column 7: this text is not valid Unicode"),
-        ('{"a": ' * 100_000, "this is more than 64 levels deep"),
-        ("a" * (MAX_FILE_BYTES + 1), "this has more than 1048576 bytes"),
+        ("a: !!int x", "line 1, column 4: 'x' is not a valid int"),
+        ("a: 1\n---\nb: 1", "line 2, column 1: a file can hold only one definition"),
+        (
+            "? [a]\n: b",
+            "line 1, column 3: a key must be a string, not an alias, a mapping or a list",
+        ),
+        ("[" * 1_000, "line 1, column 65: this is nested more than 64 levels deep"),
+        ('{"a":\n 1 2}', "line 2, column 4: invalid JSON"),
+        ('{"a":\n nul}', "line 2, column 2: invalid JSON"),
+        ('{"a": NaN}', "invalid JSON: NaN is not a number in JSON"),
+        ('{"a": "\\ud800"}', "line 1, column 7: this string is not valid Unicode"),
+        ('{"a": ' * 100_000, "this is nested more than 64 levels deep"),
+        ("a" * (MAX_FILE_BYTES + 1), "this is larger than 1048576 bytes"),
     ],
 )
 def test_a_text_that_cannot_be_read(text: str | bytes, said: str) -> None:
@@ -60,16 +66,16 @@ def test_a_text_that_cannot_be_read(text: str | bytes, said: str) -> None:
 
 
 def test_the_name_of_a_file_says_what_it_is() -> None:
-    with pytest.raises(DefinitionError, match=r"b\.json:2:1: this is not JSON"):
+    with pytest.raises(DefinitionError, match=r"b\.json:2:1: invalid JSON"):
         read_text("{\n// a comment\n}", file="b.json")
-    with pytest.raises(DefinitionError, match=r"a\.json:1:1: this is not JSON"):
+    with pytest.raises(DefinitionError, match=r"a\.json:1:1: invalid JSON"):
         read_text("name: x", file="a.json")
 
 
 def test_aliases_cannot_grow_without_end() -> None:
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 10)}]" for n in range(1, 30)]
-    assert "there are more than 100000 values in this" in said_of("\n".join(lines))
+    assert "this contains more than 100000 values" in said_of("\n".join(lines))
 
 
 def test_aliases_and_merges_share_what_nodes_have_in_common() -> None:
@@ -94,7 +100,7 @@ def test_a_mistake_in_an_alias_is_told_where_it_stands() -> None:
 
 def test_places_in_json_are_right() -> None:
     text = json.dumps({"name": "x", "nodes": {"a": {"queue": "q", "size": "big"}}}, indent="\t")
-    assert said_of(text).startswith("line 6, column 12: size is a whole number")
+    assert said_of(text).startswith("line 6, column 12: size must be an integer")
 
 
 def test_yes_is_a_text_and_dates_are_too() -> None:
@@ -130,9 +136,8 @@ def test_mistakes_in_other_files_have_their_names(tmp_path: Path) -> None:
         read_file(outer)
     assert [str(one).removeprefix(f"{tmp_path}/") for one in raised.value.problems] == [
         f"outer.yaml:4:26: {tmp_path}/gone.yaml cannot be read: No such file or directory",
-        "outer.yaml:5:28: outer.yaml is the file of a workflow that this one is in: start it from"
-        " a task",
-        "inner.yaml:2:20: queue is a text, not 5",
+        "outer.yaml:5:28: outer.yaml would include itself: start it from a task instead",
+        "inner.yaml:2:20: queue must be a string, not 5",
     ]
 
 

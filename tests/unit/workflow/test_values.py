@@ -32,9 +32,9 @@ def problems(schema: Any, value: Any, within_s: float = 5.0) -> list[str]:
         ({"type": "object", "required": ["a"]}, {}, "$: 'a' is a required property"),
         ({"properties": {"a": {"type": "integer"}}}, {"a": "x"}, "$.a: 'x' is not of type"),
         ({"pattern": "^a+$"}, "b", "does not match"),
-        ({"uniqueItems": True}, [1, {"a": 1}, {"a": 1}], "has an item twice"),
-        ({"uniqueItems": True}, [1, 1.0], "has an item twice"),
-        ({"uniqueItems": True}, [{"a": [1]}, {"a": [1.0]}], "has an item twice"),
+        ({"uniqueItems": True}, [1, {"a": 1}, {"a": 1}], "has duplicate items"),
+        ({"uniqueItems": True}, [1, 1.0], "has duplicate items"),
+        ({"uniqueItems": True}, [{"a": [1]}, {"a": [1.0]}], "has duplicate items"),
         ({"multipleOf": 0.01}, 19.995, "is not a multiple of 0.01"),
         pytest.param({"multipleOf": 0.3}, 10**400, "is not a multiple of 0.3", id="huge"),
         ({"minimum": 0, "maximum": 1}, float("nan"), "NaN is not a number in JSON"),
@@ -93,7 +93,7 @@ def test_every_comparison_has_an_end(schema: Any, value: Any) -> None:
 
 
 def test_a_schema_that_refers_to_itself_without_end() -> None:
-    assert problems({"$ref": "#"}, 1) == ["it, or its schema, is too deep"]
+    assert problems({"$ref": "#"}, 1) == ["it or its schema is nested too deeply"]
 
 
 def test_names_are_not_compared_with_patterns() -> None:
@@ -149,7 +149,7 @@ def test_a_schema_is_searched_for_anchors_once_however_many_references_it_has() 
 def test_a_schema_that_is_hard_to_walk_through_raises_nothing(schema: Any) -> None:
     assert text_problems(json.dumps(schema).encode()) == []
     (problem,) = text_problems(json.dumps({**schema, "not": {"$ref": "#"}}).encode())
-    assert "cannot be followed" in problem
+    assert "cannot be resolved" in problem
 
 
 def test_decimal_multiples_are_exact() -> None:
@@ -167,7 +167,7 @@ def test_values_in_a_schema_are_not_taken_for_schemas(keyword: str) -> None:
     assert text_problems(json.dumps(schema).encode()) == []
     assert problems(schema, value) == []
     (problem,) = text_problems(json.dumps({"properties": {keyword: {"pattern": "("}}}).encode())
-    assert "no regular expression" in problem
+    assert "not a valid regular expression" in problem
 
 
 @pytest.mark.parametrize(
@@ -213,8 +213,8 @@ def test_a_client_checks_an_ordinary_schema_without_the_sandbox() -> None:
     [
         (b'{"$schema": []}', "$schema must be"),
         (b'{"maximum": NaN}', "NaN is not a number"),
-        (b'{"pattern": "(?V0)(?V1)"}', "no regular expression"),
-        (b'{"$ref": "https://example.com/a.json"}', "stands by itself"),
+        (b'{"pattern": "(?V0)(?V1)"}', "not a valid regular expression"),
+        (b'{"$ref": "https://example.com/a.json"}', "must be self-contained"),
         (b'{"not":' * 900 + b"{}" + b"}" * 900, "too deep"),
         (b'{"title": "%b"}' % (b"x" * 70_000), "at most 65536"),
     ],

@@ -106,7 +106,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "client-tells-an-unknown-outcome-as-definite",
         "coord/client/transport/retry.py",
-        'message = f"no answer {within}; last: {self._last}"',
+        'message = f"no response {within}; last error: {self._last}"',
         'raise UnavailableError("no answer", "UNREACHABLE", None, True)',
         _RETRY,
     ),

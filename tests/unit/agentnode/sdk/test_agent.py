@@ -152,7 +152,7 @@ def test_payloads_from_elsewhere() -> None:
         (b"3", "must be an array or an object"),
         (b"{", "Invalid JSON"),
     ):
-        with pytest.raises(PermanentError, match="does not fit handler 'render'") as caught:
+        with pytest.raises(PermanentError, match="is not valid for handler 'render'") as caught:
             call(payload, None)
         assert problem in str(caught.value)
     assert handler_of(agents[1]).call(b"", None) == 5
@@ -190,7 +190,7 @@ def test_results_travel_as_the_annotation_says(function: Any, data: bytes) -> No
 
 @pytest.mark.parametrize(
     ("function", "problem"),
-    [(mistyped, "bytes are expected, not str"), (unannounced, "says so: `-> bytes`")],
+    [(mistyped, "bytes are expected, not str"), (unannounced, "must be annotated with `-> bytes`")],
 )
 def test_results_that_their_readers_could_not_read_are_refused(function: Any, problem: str) -> None:
     agent = Agent()
@@ -277,7 +277,7 @@ def test_values_that_are_keys(value: object, found: str) -> None:
 @pytest.mark.parametrize(
     ("path", "value", "problem"),
     [
-        ("value", [1], 'key("value") is a list, but a key is a text or a whole number'),
+        ("value", [1], 'key("value") is a list, but a key must be a string or an integer'),
         ("value", True, "is a bool"),
         ("value", 1.5, "is a float"),
         ("value.name", "a", "key(\"value.name\"): a str has no 'name'"),
@@ -313,29 +313,29 @@ class Service:
 @pytest.mark.parametrize(
     ("options", "function", "problem"),
     [
-        ({"prioritty": 3}, alone, "no option 'prioritty'; did you mean 'priority'?"),
-        ({"timeout_ms": 3}, alone, "no option 'timeout_ms': write attempt_timeout_ms="),
-        ({"type": "t"}, alone, "no option 'type': the type of a task is its name"),
+        ({"prioritty": 3}, alone, "unknown option 'prioritty'; did you mean 'priority'?"),
+        ({"timeout_ms": 3}, alone, "unknown option 'timeout_ms': use attempt_timeout_ms="),
+        ({"type": "t"}, alone, "unknown option 'type': a task's type is its name"),
         ({"priority": "high"}, alone, "priority='high': Input should be a valid integer"),
         ({"requires": "gpu"}, alone, "requires='gpu'"),
-        ({"retry": 5}, alone, "retry is a Retry, not 5"),
+        ({"retry": 5}, alone, "retry must be a Retry, not 5"),
         ({"retry": Retry("5")}, alone, "max_attempts='5'"),  # type: ignore[arg-type]
         ({"retry": Retry(5), "max_attempts": 3}, alone, "max_attempts is given twice"),
-        ({"concurrency": key("text")}, alone, "concurrency is a Concurrency, not"),
-        ({"concurrency": 0}, alone, "would let no task run"),
-        ({"rate": 5}, alone, "rate is a Rate, not 5"),
-        ({"affinity": "text"}, alone, 'write key("text") for an argument'),
-        ({"fairness": "text"}, alone, 'write key("text") for an argument'),
-        ({"fairness": 3}, alone, 'a key is key("argument") or a function, not 3'),
-        ({"fairness": key("user")}, alone, "no argument is called 'user'; there are: text"),
-        ({"fairness": lambda user: user}, alone, "no argument is called 'user'"),
+        ({"concurrency": key("text")}, alone, "concurrency must be a Concurrency, not"),
+        ({"concurrency": 0}, alone, "would prevent any task from running"),
+        ({"rate": 5}, alone, "rate must be a Rate, not 5"),
+        ({"affinity": "text"}, alone, 'write key("text") to use an argument'),
+        ({"fairness": "text"}, alone, 'write key("text") to use an argument'),
+        ({"fairness": 3}, alone, 'a key must be key("argument") or a function, not 3'),
+        ({"fairness": key("user")}, alone, "no argument is named 'user'; available: text"),
+        ({"fairness": lambda user: user}, alone, "no argument is named 'user'"),
         ({"idempotency_key": "a"}, alone, "f.options(idempotency_key=...)"),
-        ({}, Odd, "a task is a function, not"),
-        ({}, Service.method, "a function of its own, not a method"),
-        ({}, unnamed, "take a list or a dict, not *texts"),
-        ({}, context_last, "the context comes first"),
-        ({}, wrong_context, "the context of a coroutine is a Context"),
-        ({}, generator, "cannot be an asynchronous generator"),
+        ({}, Odd, "a task must be a function, not"),
+        ({}, Service.method, "a plain function, not a method"),
+        ({}, unnamed, "take a list or a dict instead of *texts"),
+        ({}, context_last, "the context must be the first"),
+        ({}, wrong_context, "an async task takes a Context"),
+        ({}, generator, "cannot be an async generator"),
     ],
 )
 def test_what_cannot_be_a_task_is_refused_at_once(
@@ -373,7 +373,7 @@ def unknown(value: Nowhere) -> None: ...  # type: ignore[name-defined]  # noqa: 
         (raw, ("text",), "bytes are expected, not str"),
         (untyped, (Odd(),), "has no JSON form (Unable to serialize unknown type"),
         (untyped, (float("nan"),), "has no JSON form (NaN is not JSON)"),
-        (lambda data, n: n, (b"\xff", 1), "bytes can be the only argument"),
+        (lambda data, n: n, (b"\xff", 1), "bytes must be the only argument"),
         (odd, (Odd(),), "cannot be sent"),
         (unknown, (1,), "name 'Nowhere' is not defined"),
     ],
@@ -390,7 +390,7 @@ async def test_a_map_says_which_item_is_wrong() -> None:
     task = Agent().task()(alone)
     with pytest.raises(TypeError, match=r"alone: .*valid string.* \(item 1\)"):
         await task.map(["a", 3])  # type: ignore[list-item]
-    with pytest.raises(TypeError, match="several items, not one str"):
+    with pytest.raises(TypeError, match="an iterable of items, not a single str"):
         await task.map("abc")
 
 

@@ -26,7 +26,7 @@ def test_a_short_duration_does_not_become_the_default():
 
 @pytest.mark.parametrize("share", [1.0, 50.0, -0.1, 0.0001, float("nan")])
 def test_a_float_that_is_no_fraction_is_refused(share):
-    with pytest.raises(ValueError, match="write a fraction"):
+    with pytest.raises(ValueError, match="use a fraction"):
         to_permille(share)
 
 

@@ -154,5 +154,5 @@ def test_a_task_without_a_form_is_one_argument_if_nothing_else_matches(function,
     ],
 )
 def test_arguments_that_the_function_does_not_take_are_not_dropped(function, given):
-    with pytest.raises(PermanentError, match="does not fit"):
+    with pytest.raises(PermanentError, match="is not valid for"):
         call(function, given)

@@ -195,22 +195,25 @@ def test_workflows_are_nodes_of_others() -> None:
 MISTAKES: dict[str, tuple[Callable[..., Any], str]] = {
     "a value": (lambda topic: make_plan.node(f"about {topic}"), "the input of the workflow has no"),
     "if": (lambda topic: make_plan.node("x" if topic else "y"), "`if`, `and`, `or` and `not`"),
-    "in a list": (lambda topic: make_plan.node([[topic]]), "make it an argument of its own"),
+    "in a list": (lambda topic: make_plan.node([[topic]]), "pass it as a separate argument"),
     "missing argument": (lambda topic: make_plan.node(), "make_plan: missing a required argument"),
     "unknown argument": (lambda topic: make_plan.node(topic, words=3), "unexpected keyword"),
     "wrong constant": (lambda topic: make_plan.node(5), "valid string"),
     "wrong constant beside": (lambda topic: publish.node(topic, 5), "'title' cannot be sent"),
-    "not items": (lambda topic: read_page.map(make_plan.node(topic).done), "a map works on a list"),
+    "not items": (lambda topic: read_page.map(make_plan.node(topic).done), "a map needs a list"),
     "key": (
         lambda topic: mail.options(fairness=lambda user: user.lower()).node(topic, "x"),
         "mail.options(concurrency_key=...)",
     ),
-    "result": (lambda topic: topic, "return the node whose result is that of the workflow"),
-    "condition": (lambda topic: make_plan.node(topic).when(True), "a condition is made of facts"),
+    "result": (lambda topic: topic, "return the node that produces the workflow's result"),
+    "condition": (
+        lambda topic: make_plan.node(topic).when(True),
+        "a condition must be built from facts",
+    ),
     "edge": (lambda topic: make_plan.node(topic).after("x"), "after another node or its end"),
     "name": (
         lambda topic: write.node(make_plan.node(topic).named("a")).named("a"),
-        "two nodes are called 'a'",
+        "two nodes are named 'a'",
     ),
 }  # fmt: skip
 
@@ -228,24 +231,26 @@ def test_a_node_is_named_before_others_use_it() -> None:
         write.node(plan)
         plan.named("plan")
 
-    with pytest.raises(ValueError, match="is named by others already: give it its name first"):
+    with pytest.raises(
+        ValueError, match="is already referenced by other nodes: name it before using it"
+    ):
         nodes_of(flow)
 
 
 def test_nodes_need_a_workflow() -> None:
-    with pytest.raises(RuntimeError, match="nodes belong to a workflow"):
+    with pytest.raises(RuntimeError, match="nodes can only be created in a workflow"):
         make_plan.node("x")
 
 
 def test_a_workflow_is_no_coroutine() -> None:
     async def flow() -> None: ...
 
-    with pytest.raises(TypeError, match="described by a plain function"):
+    with pytest.raises(TypeError, match="must be defined by a plain function"):
         agent.workflow()(flow)
 
 
 def test_wrong_options() -> None:
-    with pytest.raises(TypeError, match="no option 'deadlin'; did you mean 'deadline'"):
+    with pytest.raises(TypeError, match="unknown option 'deadlin'; did you mean 'deadline'"):
         agent.workflow(deadlin=5)  # type: ignore[call-arg]
     with pytest.raises(TypeError, match="with parentheses"):
         agent.workflow(nodes_of)  # type: ignore[arg-type]
@@ -257,9 +262,9 @@ def test_budgets() -> None:
     for wrong in ("x", "0.0000001", "NaN"):
         with pytest.raises(ValueError, match=wrong):
             Budget(usd=wrong)
-    with pytest.raises(TypeError, match="a budget is"):
+    with pytest.raises(TypeError, match="a budget must be"):
         Budget()
-    with pytest.raises(ValueError, match="would let no task begin"):
+    with pytest.raises(ValueError, match="would prevent any task from starting"):
         Budget(-5)
-    with pytest.raises(TypeError, match="an amount of money is a text"):
+    with pytest.raises(TypeError, match="an amount of money must be a string"):
         Budget(usd=2)  # type: ignore[arg-type]
