@@ -92,7 +92,12 @@ async def _define_rate(client: Client, name: str, rate: Rate) -> None:
     else:
         if found.rate != rate:  # otherwise the right to read the limit is enough
             await client.limits.set(
-                name, rate=rate, slots=found.slots, budget=found.budget, breaker=found.breaker
+                name,
+                rate=rate,
+                slots=found.slots,
+                budget=found.budget,
+                breaker=found.breaker,
+                by=found.by,
             )
 
 

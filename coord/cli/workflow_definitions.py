@@ -11,6 +11,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import Column, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.workflow_files import definition_argument
+from coord.cli.workflow_functions import any_definition, is_function
 from coord.client import DefinitionInfo
 from coord.terminal.options import whole
 from coord.terminal.text import counted
@@ -28,13 +29,24 @@ app = group("definition", "Stored workflow definitions, which can be started by 
 @remote(app, "put")
 async def put(
     cli: Remote,
-    definition_file: Annotated[str, typer.Argument(metavar="FILE", help="YAML or JSON file.")],
+    definition_file: Annotated[
+        str,
+        typer.Argument(
+            metavar="FILE", help="YAML or JSON file, or FILE.py:FUNCTION for a Python workflow."
+        ),
+    ],
 ) -> None:
-    """Store a definition from a file. Running workflows keep their current definition."""
-    found = definition_argument(definition_file)
+    """Store a definition from a file. Running workflows keep their current definition.
+
+    For a Python workflow, this also creates the rate limits and budgets that it declares."""
+    in_python = is_function(definition_file) or definition_file.endswith(".py")
+    function = any_definition(definition_file) if in_python else None
+    found = function.definition if function else definition_argument(definition_file)
     if not isinstance(found, Bundle):
         raise CommandError(f"file {definition_file!r} not found", USAGE)
     async with cli.client() as client:
+        if function:
+            await function.define_limits(client)
         stored = await client.workflows.put(found)
     if cli.out.is_json:
         shown = {"name": found.name, "version": stored.version, "digest": stored.digest}

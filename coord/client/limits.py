@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import builtins
-from dataclasses import asdict
+from dataclasses import asdict, is_dataclass
 from typing import Final
 
 from coord.client.context import ClientContext
@@ -64,6 +64,13 @@ class Limits:
         called a key: `slots=1, by="user"` runs one task per user at a time. Tasks without the label
         share one key.
         """
+        for given, kind in (rate, Rate), (budget, Budget), (breaker, Breaker):
+            if given is not None and not is_dataclass(given):
+                actual = f"{type(given).__module__.partition('.')[0]}.{type(given).__name__}"
+                raise TypeError(
+                    f"{kind.__name__.lower()} must be a coord.client.{kind.__name__}, "
+                    f"not {actual.removeprefix('builtins.')}"
+                )
 
         def build(header: common_pb2.RequestHeader) -> pb.SetLimitRequest:
             return pb.SetLimitRequest(

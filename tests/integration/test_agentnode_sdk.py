@@ -232,10 +232,10 @@ async def test_output_is_read_while_the_function_runs(
 async def test_a_rate_is_a_limit_that_the_first_task_sets(node: LocalNode, app: Any) -> None:
     name, slow = "default/spell", Rate(1, period_ms=3_600_000, burst=1)
     async with Client(node.address) as client, app.agent.connect(client):
-        await client.limits.set(name, slots=7)
+        await client.limits.set(name, slots=7, by="user")
         first = await app.spell.submit("a")
         limit = await client.limits.get(name)
-        assert (limit.rate, limit.slots) == (Rate(1_000, burst=100), 7)
+        assert (limit.rate, limit.slots, limit.by) == (Rate(1_000, burst=100), 7, "user")
         assert (await client.tasks.get(first.task_id)).spec.limits == {name: 1}
 
         await app.spell.options(rate=slow).submit("a")

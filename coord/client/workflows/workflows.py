@@ -11,7 +11,11 @@ from typing import Any, Final
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
-from coord.client.transport.errors import FailedPreconditionError, NotFoundError
+from coord.client.transport.errors import (
+    FailedPreconditionError,
+    NotFoundError,
+    PermissionDeniedError,
+)
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
 from coord.client.values import data_of
@@ -112,9 +116,17 @@ class Workflows(StoredDefinitions):
         except (NotFoundError, FailedPreconditionError) as error:
             # For an id that exists, the cluster cannot compare the name of an unknown digest.
             is_new = isinstance(error, NotFoundError) or error.metadata.get("field") == "definition"
-            if not is_new or not isinstance(found, Bundle):
+            if not is_new or error.reason == "LIMIT_NOT_FOUND" or not isinstance(found, Bundle):
                 raise
-            await self.put(found, timeout_ms=timeout_ms)
+            try:
+                await self.put(found, timeout_ms=timeout_ms)
+            except PermissionDeniedError as denied:
+                raise PermissionDeniedError(
+                    f"this definition of workflow {found.name!r} must be stored first, with `coord "
+                    f"workflow definition put`. Storing it now was denied: {denied.message}",
+                    denied.reason,
+                    denied.metadata,
+                ) from None
             reply = await self._core.write(methods.START_WORKFLOW, build, timeout_ms)
         return StartedWorkflow(reply.id, reply.existed)
 
