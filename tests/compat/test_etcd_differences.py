@@ -143,7 +143,7 @@ async def test_requests_at_the_edges(etcd: str) -> None:
 
 LARGE = "etcdserver: request is too large"
 DELIBERATE: dict[str, tuple[Call, str, str]] = {
-    "garbage": (("Put", b"\xff\xff"), "INVALID_ARGUMENT", "not a PutRequest"),
+    "garbage": (("Put", b"\xff\xff"), "INVALID_ARGUMENT", "not a valid PutRequest"),
     "message larger than a node takes": (
         put(value=bytes(8 * 1024 * 1024)),
         "RESOURCE_EXHAUSTED",

@@ -79,8 +79,8 @@ _ENDINGS: Final = {
 def shown_message(rejected: Rejected) -> str:
     """Return the message of a refusal that carries its own, in today's wording. The state machine
     returns such a message at every level, so all builds must produce the same one."""
-    if rejected.reason is Reason.SEQUENCE_FORGOTTEN:
-        first = dict(rejected.metadata)["acked_below"]
+    first = dict(rejected.metadata).get("acked_below")
+    if rejected.reason is Reason.SEQUENCE_FORGOTTEN and first is not None:
         return f"the reply to this request was discarded; replies are kept from sequence {first} on"
     before, found, allowed = rejected.message.rpartition("; allowed is ")
     if found and allowed[-1:].isdigit():  # a range, not a name that the caller chose

@@ -94,7 +94,7 @@ def test_what_is_allowed_passes(world: World, case: Case) -> None:
 def test_bytes_that_are_no_message_are_left_to_the_parser() -> None:
     for raw in (b"\xff" * 40_000, b"\x12" + b"\xff" * 40_000, b"\x07" * 40_000):
         check_bytes(K.SUBMIT_TASKS, raw)
-        with pytest.raises(DecodeError, match="not a SubmitRequest"):
+        with pytest.raises(DecodeError, match="not a valid SubmitRequest"):
             decode_request(K.SUBMIT_TASKS, raw)
 
 

@@ -172,7 +172,7 @@ async def test_what_is_no_message_or_too_large_ends_the_stream(node: LocalNode) 
     await client.rpc.write(b"\xff")
     reason, message = await client.refusal()
     assert reason == "INVALID_ARGUMENT"
-    assert message.startswith("not a FieldMask")
+    assert message.startswith("not a valid FieldMask")
     client = await opened(node)
     await client.say("x" * 200)
     assert (await client.refusal())[0] == "MESSAGE_TOO_LARGE"
