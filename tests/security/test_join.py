@@ -90,7 +90,7 @@ async def test_only_the_cluster_of_the_token_is_trusted(place: FoundedCluster) -
     """Somebody between the two sides shows a certificate of another authority."""
     token = token_in(await place.token())
     other = new_token(TokenKind.JOIN, "A" * len(token.fingerprint), token.endpoints)
-    with pytest.raises(JoinError, match="another cluster"):
+    with pytest.raises(JoinError, match="a different cluster"):
         await place.join(other.text)
 
 

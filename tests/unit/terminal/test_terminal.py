@@ -45,7 +45,7 @@ def test_a_narrow_terminal_wraps_first() -> None:
     assert max(map(len, lines)) <= 64
     assert lines[0].split() == ["TASK", "QUEUE", "PRIORITY", "WORKER", "LAST", "ERROR"]
     assert len(lines) > 2
-    assert "not shown" not in lines[-1]
+    assert "omitted" not in lines[-1]
 
 
 def test_a_narrower_one_leaves_out_what_matters_least_and_says_so() -> None:
