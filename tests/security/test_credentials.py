@@ -114,7 +114,7 @@ async def test_the_token_of_an_etcd_client_stands_elsewhere(node: Secured) -> No
     [
         (new_token(TokenKind.ACCESS).text, "ask an administrator"),
         (new_token(TokenKind.JOIN).text, "this is a join token"),
-        ("coord.x.short", "damaged"),
+        ("coord.x.short", "malformed"),
         ("something else", "neither a token of this cluster nor a JWT"),
     ],
     ids=["unknown", "for joining", "damaged", "something else"],

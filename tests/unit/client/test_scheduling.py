@@ -81,7 +81,7 @@ async def test_limits_are_read_in_pages() -> None:
         assert [request.after_name for request in node.calls[LIST_LIMITS.path]] == ["", "a"]
         node.next_calls(LIST_LIMITS, answer(pages[1]), answer(pb.ListLimitsResponse()))
         assert (await client.limits.get("b")).spent == 3
-        with pytest.raises(NotFoundError, match="there is no limit 'x'"):
+        with pytest.raises(NotFoundError, match="limit 'x' not found"):
             await client.limits.get("x")
 
 

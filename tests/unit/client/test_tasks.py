@@ -217,7 +217,7 @@ async def test_a_claim_that_gave_its_sequence_up_asks_anew() -> None:
 
 async def test_queues_are_a_sequence() -> None:
     async with Client() as client:
-        with pytest.raises(TypeError, match="sequence"):
+        with pytest.raises(TypeError, match="must be a list of names"):
             await client.tasks.claim("q")
 
 
