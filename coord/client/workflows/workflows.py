@@ -534,9 +534,7 @@ class Workflows(StoredDefinitions):
         """Manually complete an unfinished node with `result`. `items` feeds the maps over the node;
         bytes are sent unchanged, and other values as JSON."""
         if isinstance(items, str | bytes):
-            raise TypeError(
-                f"items must be a list, not a single {type(items).__name__}: write [item]"
-            )
+            raise TypeError(f"items must be a list, not {type(items).__name__}: write [item]")
         return await self._control_node(
             workflow_id,
             node,
