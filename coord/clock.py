@@ -20,6 +20,11 @@ sure_contact_ms = 0
 nobody need hear from the other side."""
 
 
+def is_virtual() -> bool:
+    """Return whether `coord.testing` controls the clock."""
+    return sure_contact_ms != 0
+
+
 def poll_ms() -> int:
     """Return how long one call may wait at a node. Then the client calls again, so that it notices
     a silent node."""

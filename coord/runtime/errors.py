@@ -117,12 +117,12 @@ def not_leader(leader_id: str | None, address: str) -> CallError:
     )
 
 
-def busy(retry_after_ms: int) -> CallError:
+def busy(retry_after_ms: int, cause: str = "too many requests are waiting") -> CallError:
     """The error if too many requests are waiting already. Nothing was done."""
     return CallError(
         Code.RESOURCE_EXHAUSTED,
         ServiceReason.BUSY,
-        f"too many requests are waiting; try again after {retry_after_ms} ms",
+        f"{cause}; try again after {retry_after_ms} ms",
         metadata={"retry_after_ms": str(retry_after_ms)},
     )
 

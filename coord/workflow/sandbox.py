@@ -21,11 +21,19 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any, Final
 
 MAX_MEMORY_BYTES: Final = 512 * 1024 * 1024  # of address space; macOS and Windows do not enforce it
 _RETIRE_ABOVE_BYTES: Final = 160 * 1024 * 1024  # so that one call's caches do not starve the next
 _IDLE_S: Final = 300
+# A stopped or blocked child uses no CPU time, so it is killed after this much wall time.
+_HUNG_S: Final = 30
+_HUNG_PER_CPU_S: Final = 5
+# The CPU timer, and the ways in which C code fails without memory.
+_LIMIT_SIGNALS: Final = frozenset(
+    getattr(signal, name, 0) for name in ("SIGPROF", "SIGSEGV", "SIGBUS", "SIGABRT")
+)
 _STARTED: Final = b"started\n"
 _HAS_TIMERS: Final = hasattr(signal, "setitimer")
 
@@ -35,7 +43,7 @@ class OverLimitError(Exception):
 
 
 class SandboxError(Exception):
-    """The child process could not be started, or was terminated from outside."""
+    """The child process could not be started, hung, or was terminated from outside."""
 
 
 def call(function: Callable[..., Any], *args: Any, cpu_s: float) -> Any:
@@ -43,7 +51,7 @@ def call(function: Callable[..., Any], *args: Any, cpu_s: float) -> Any:
     and raises OverLimitError or SandboxError."""
     request = json.dumps([function.__module__, function.__name__, args, cpu_s])
     parent = _parents.setdefault(os.getpid(), _Parent())
-    return parent.call(request.encode() + b"\n")
+    return parent.call(request.encode() + b"\n", _HUNG_S + _HUNG_PER_CPU_S * cpu_s)
 
 
 class _Parent:
@@ -53,10 +61,10 @@ class _Parent:
         self._lock = threading.Lock()
         self._child: subprocess.Popen[bytes] | None = None
 
-    def call(self, request: bytes) -> Any:
+    def call(self, request: bytes, wall_s: float) -> Any:
         with self._lock:
             try:
-                reply = self._exchange(request)
+                reply = self._exchange(request, wall_s)
             except BaseException:  # after Ctrl-C, too, the next call must not get this reply
                 self.stop()
                 raise
@@ -65,19 +73,14 @@ class _Parent:
                 self.stop()
             return result
 
-    def _exchange(self, request: bytes) -> bytes:
-        if self._child is None or not _submit(self._child, request):  # it exits when idle
-            self.stop()
-            self._child = _start()
-            if not _submit(self._child, request):
-                raise SandboxError(f"it exited with status {self._child.wait()} while starting")
-        assert self._child.stdout is not None
-        reply = self._child.stdout.readline()
-        if reply.endswith(b"\n"):
+    def _exchange(self, request: bytes, wall_s: float) -> bytes:
+        if self._child is not None and (reply := _ask(self._child, request, wall_s)):
             return reply
-        if (status := self._child.wait()) in {-9, -15}:  # SIGKILL, SIGTERM
-            raise SandboxError(f"it was terminated by signal {-status}")
-        raise OverLimitError
+        self.stop()  # it exits when idle
+        child = self._child = _start()
+        if reply := _ask(child, request, wall_s):
+            return reply
+        raise SandboxError(f"{sys.executable} exited with status {child.wait()} while starting")
 
     def stop(self) -> None:
         child, self._child = self._child, None
@@ -99,16 +102,39 @@ def stop() -> None:
 def _start() -> subprocess.Popen[bytes]:
     if not sys.executable or getattr(sys, "frozen", False):
         raise SandboxError("this program has no Python interpreter to start")
+    # The working directory is left out of the child's path, but `coord` may have come from there.
+    paths = [*filter(None, map(str, sys.path)), str(Path(__file__).parents[2])]
     try:
         return subprocess.Popen(
             [sys.executable, "-P", "-m", __name__],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
-            env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, map(str, sys.path)))},
+            env={**os.environ, "PYTHONPATH": os.pathsep.join(paths)},
         )
     except OSError as error:
         raise SandboxError(f"it cannot be started: {error}") from error
+
+
+def _ask(child: subprocess.Popen[bytes], request: bytes, wall_s: float) -> bytes:
+    """Return the reply to a request, or nothing if the child exited before it started on it."""
+    assert child.stdout is not None
+    watchdog = threading.Timer(wall_s, child.kill)
+    watchdog.daemon = True
+    watchdog.start()
+    try:
+        if not _submit(child, request):
+            child.wait()
+            return b""
+        reply = child.stdout.readline()
+        if reply.endswith(b"\n"):
+            return reply
+        status = child.wait()
+    finally:
+        watchdog.cancel()
+    if status < 0 and -status not in _LIMIT_SIGNALS:
+        raise SandboxError(f"it was terminated by signal {-status}")
+    raise OverLimitError
 
 
 def _submit(child: subprocess.Popen[bytes], request: bytes) -> bool:

@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 
 import structlog
 
+from coord import clock
 from coord.core.workflows.approvals import answer_schema
 from coord.core.workflows.commands import Decide, PutDefinition, StartWorkflow
 from coord.core.workflows.definitions import Approval, Definition
@@ -76,10 +77,13 @@ class WorkflowSchemas:
             raise errors.busy(_RETRY_AFTER_MS)
         self._waiting += 1
         try:
+            if clock.is_virtual():  # it would not wait for a child that is slow to start
+                return check()
             return await asyncio.get_running_loop().run_in_executor(self._thread, check)
         except SandboxError as error:
             log.warning("the process that checks JSON Schemas is unavailable", reason=str(error))
-            raise errors.busy(_RETRY_AFTER_MS) from error
+            cause = "the node's process for checking JSON Schemas is unavailable (see its log)"
+            raise errors.busy(_RETRY_AFTER_MS, cause) from error
         finally:
             self._waiting -= 1
 

@@ -252,3 +252,22 @@ def test_without_a_sandbox_a_client_leaves_the_check_to_the_node() -> None:
         assert schema_problems(schemas) == []
         with pytest.raises(sandbox.SandboxError):
             schema_problems(schemas, on_node=True)
+
+
+def test_a_signal_from_outside_is_not_blamed_on_the_schema() -> None:
+    with pytest.raises(sandbox.SandboxError, match="terminated by signal"):
+        sandbox.call(signal.raise_signal, signal.SIGUSR1, cpu_s=1)
+
+
+def test_a_hung_sandbox_is_killed() -> None:
+    first = sandbox.call(os.getpid, cpu_s=1)
+    with mock.patch.object(sandbox, "_HUNG_S", 0), pytest.raises(sandbox.SandboxError):
+        sandbox.call(signal.raise_signal, signal.SIGSTOP, cpu_s=0.02)
+    assert sandbox.call(os.getpid, cpu_s=1) != first
+
+
+def test_an_executable_that_is_not_python(monkeypatch: pytest.MonkeyPatch) -> None:
+    sandbox.stop()
+    monkeypatch.setattr(sys, "executable", "false")  # under uWSGI, it is the server
+    with pytest.raises(sandbox.SandboxError, match="false exited with status 1"):
+        sandbox.call(os.getpid, cpu_s=1)
