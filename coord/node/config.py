@@ -451,6 +451,12 @@ class ServerConfig(BaseSettings):
             self.jwt_user_claim,
         )
 
+    def forwarding_host(self) -> str:
+        """Return the host to which other nodes forward calls, or "" if there are no others. They
+        use the address in `members`, whatever this node advertises."""
+        own = [one.client_address for one in self.members if one.node_id == self.node_id]
+        return own[0].rpartition(":")[0] if own and len(self.members) > 1 else ""
+
     def cluster_members(self) -> tuple[Member, ...]:
         """Return all nodes. Without a list of members, this node is the only one."""
         if self.members:

@@ -156,7 +156,7 @@ class Node:
             config.tls_dir,
             config.cluster_id,
             config.node_id,
-            host=config.advertise.rpartition(":")[0] if len(config.members) > 1 else "",
+            host=config.forwarding_host(),
             clients_need_certificates=config.client_certificates,
             log=self._log,
         )

@@ -43,6 +43,12 @@ def test_addresses_come_from_the_list_of_members(monkeypatch: pytest.MonkeyPatch
     assert [member.node_id for member in config.cluster_members()] == ["n1", "n2"]
 
 
+def test_certificates_need_the_host_in_members_not_the_advertised_one() -> None:
+    flags = {"data_dir": "/d", "node_id": "n2", "advertise": "balancer.test:443"}
+    assert load_config({**flags, "members": MEMBERS}).forwarding_host() == "127.0.0.1"
+    assert load_config(flags).forwarding_host() == ""
+
+
 def test_members_as_tables(tmp_path: Path) -> None:
     file = tmp_path / "node.toml"
     file.write_text(
