@@ -66,9 +66,9 @@ def proxy_for(address: str, environment: Mapping[str, str] = os.environ) -> Prox
     variable = _first_set(_PROXY_VARIABLES, environment)
     bypassed = environment.get(_first_set(_BYPASS_VARIABLES, environment), "")
     proxy = _parse(environment.get(variable, ""), variable)
-    if proxy is not None and not _is_listed(host, bypassed):
+    if proxy is not None and not _is_listed(address, bypassed):
         return proxy
-    if _is_listed(host, environment.get(_ADDRESS_PROXY_RANGES, "")):
+    if _is_listed(address, environment.get(_ADDRESS_PROXY_RANGES, "")):
         return _parse(f"http://{environment.get(_ADDRESS_PROXY, '')}", _ADDRESS_PROXY)
     return None
 
@@ -87,14 +87,17 @@ def _parse(url: str, variable: str) -> Proxy | None:
     return Proxy(place["host"], port, variable, unquote(parts["login"] or ""))
 
 
-def _is_listed(host: str, entries: str) -> bool:
-    """Return whether a list of name suffixes, IP ranges or "*" covers a host."""
-    address = _ip_address(host)
-    for entry in filter(None, entries.lower().split(",")):
-        if entry.strip() == "*" or host.lower().endswith(entry.strip()):
+def _is_listed(address: str, entries: str) -> bool:
+    """Return whether a list of name suffixes, IP ranges or "*" covers HOST:PORT."""
+    host, port = host_of(address).lower(), address.rpartition(":")[2]
+    ip = _ip_address(host)
+    for entry in entries.lower().replace(",", " ").split():
+        has_port = entry.count(":") == 1 or "]:" in entry
+        name = (entry.removesuffix(f":{port}") if has_port else entry).strip("[]")
+        if name and host.endswith(name.removeprefix("*")):
             return True
         try:
-            if address is not None and address in ipaddress.ip_network(entry.strip(), strict=False):
+            if ip is not None and ip in ipaddress.ip_network(name, strict=False):
                 return True
         except ValueError:
             continue
