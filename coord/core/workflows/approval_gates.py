@@ -17,7 +17,7 @@ from coord.core.tasks.commands import TaskSpec
 from coord.core.workflows.approvals import requesters_of
 from coord.core.workflows.commands import ControlNode, ForkWorkflow, NodeControl, UpgradeWorkflow
 from coord.core.workflows.conditions import facts_in
-from coord.core.workflows.definitions import Approval, Child, Condition, Node, digests_of
+from coord.core.workflows.definitions import Approval, Child, Condition, Edge, Node, digests_of
 from coord.core.workflows.forking import downstream
 from coord.core.workflows.graph import SUCCESS, is_partial, names_needed
 from coord.core.workflows.lookup import find_definition, find_workflow
@@ -97,6 +97,17 @@ class _Gates:
         self.left -= sum([1 + len(node.after) for node in nodes])
         return nodes
 
+    def _all_work(self, digest: str, nodes: Sequence[Node]) -> list[Node]:
+        """Return the nodes of a definition, and its compensations and handlers as further nodes."""
+        stored = self.tables.definitions.get((self._namespace, digest))
+        handlers = [] if stored is None else stored.definition.cleanup.handlers()
+        compensations = [
+            Node(f"{node.name} compensation", node.compensate, (Edge(node.name),))
+            for node in nodes
+            if node.compensate is not None
+        ]
+        return [*nodes, *compensations, *[Node("a handler", spec) for spec in handlers]]
+
     def ended_with(self, place: int) -> _Found | None:
         """Return a gate that ends with a node: the node itself, or one that its task has added."""
         waiting = [place]
@@ -149,7 +160,9 @@ class _Gates:
                     if inner not in seen and inner[0] != inner[1]:
                         seen.add(inner)
                         waiting.append(inner)
-            name = _bypassed(old, new, list(gates))
+            name = _bypassed(
+                self._all_work(pair[0], old), self._all_work(pair[1], new), list(gates)
+            )
             if name is not None:
                 return gates[name]
         return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -17,6 +18,7 @@ from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands import ClaimTasks, SubmitTasks, TaskSpec
 from coord.core.workflows import approval_gates
+from coord.core.workflows.definitions import Cleanup
 from tests.support.core_identity import IDENTITY, hash_of
 from tests.support.core_machine import new_machine
 from tests.support.core_workflows import WORKFLOWS, task_of_node
@@ -170,6 +172,8 @@ def test_an_approval_in_a_child_guards_the_node_of_the_child() -> None:
         (f"{GATE};slow;{PAY};more/<slow;end/<pay+more", True),
         (f"{GATE};slow;{PAY.replace('pay', 'send')};end/<send+slow", True),
         ("slow;pay/queue=bank;end/<pay+slow", False),
+        (FLOW.replace("slow;", "slow/undo=bank;", 1), False),
+        (FLOW.replace("queue=bank", "queue=bank/undo=bank"), True),
         (FLOW.replace("editor", "operator"), False),
         (FLOW.replace("editor", "editor:1:1:1"), False),
         (FLOW.replace("/when=ok.approved=true", ""), False),
@@ -184,6 +188,16 @@ def test_another_definition_must_keep_the_approval_in_force(nodes: str, is_allow
         cluster.setup(f"define name=w v=2 nodes={nodes}")
         said = cluster.run("op", line)
         assert said == "" if is_allowed else "bypass" in said
+
+
+@pytest.mark.parametrize(("queue", "is_allowed"), [("bank", False), ("mail", True)])
+def test_an_exit_handler_cannot_do_the_guarded_work(queue: str, is_allowed: bool) -> None:
+    cluster = started()
+    put = WORKFLOWS["define"]({"name": "w", "v": "2", "nodes": FLOW})
+    definition = put.definition._replace(cleanup=Cleanup(on_exit=TaskSpec(queue, b"")))
+    assert text_of(cluster.apply("admin", replace(put, definition=definition))) == ""
+    said = cluster.run("op", "fork-workflow id=r node=slow name=w")
+    assert said == "" if is_allowed else "bypass" in said
 
 
 def test_a_fork_does_not_reuse_an_approval_for_another_input() -> None:
