@@ -105,6 +105,11 @@ def fatal(message: str, mark: Mark) -> DefinitionError:
     return DefinitionError([Problem(message, (), *mark)])
 
 
+def too_many_values(mark: Mark) -> DefinitionError:
+    """Return the error of a text that exceeds MAX_VALUES."""
+    return fatal(f"this contains more than {MAX_VALUES} values", mark)
+
+
 @dataclass(slots=True)
 class _Frame:
     """A mapping or list that is still open."""
@@ -149,7 +154,7 @@ class _Builder:
         self._values += values
         self._characters += characters
         if self._values > MAX_VALUES:
-            raise fatal(f"this contains more than {MAX_VALUES} values", mark)
+            raise too_many_values(mark)
         if self._characters > MAX_CHARACTERS:
             text = f"with its aliases expanded, this has more than {MAX_CHARACTERS} characters"
             raise fatal(f"{text}: store large inputs elsewhere", mark)

@@ -21,6 +21,7 @@ from typing import Any, Final
 from coord import textfiles
 from coord.workflow.bundle import Bundle, depth_with
 from coord.workflow.compiling import read_definition
+from coord.workflow.counting import check_counts
 from coord.workflow.digest import DIGEST_LENGTH
 from coord.workflow.document import Document, Mark, built, fatal
 from coord.workflow.forms import MAX_DEPTH
@@ -165,6 +166,7 @@ def _with_mark(problem: Problem, document: Document) -> Problem:
 def _document(data: bytes, file: str) -> Document:
     try:
         text = _decoded(data)
+        check_counts(text)
         is_json = file.endswith(".json") or _JSON.match(text)
         return built(json_events(text) if is_json else yaml_events(text))
     except DefinitionError as error:

@@ -1,0 +1,59 @@
+"""The scan that rejects files with too many values or nodes without parsing them."""
+
+from __future__ import annotations
+
+import json
+from unittest import mock
+
+import pytest
+
+from coord.workflow import counting, files
+from coord.workflow.document import built
+from coord.workflow.problems import DefinitionError
+from coord.workflow.yaml_text import yaml_events
+
+NODES = [f"n{number}" for number in range(1_001)]
+NODE = {"queue": "a-long-enough-name-of-a-queue"}
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("x: [" + "1," * 20_000 + "]", "values"),
+        ("---\n# a comment\nx:\n" + "- a: 'b'\n" * 10_000, "values"),
+        (json.dumps({"x": [[]] * 20_000}), "values"),
+        ("name: w\nnodes:\n" + "".join(f"  {name}: {NODE}\n" for name in NODES), "limit of 1000"),
+        (json.dumps({"nodes": dict.fromkeys(NODES, NODE)}, indent=1), "limit of 1000"),
+    ],
+    ids=["flow", "block", "json", "nodes", "json-nodes"],
+)
+def test_too_much_is_rejected_without_parsing(text: str, said: str) -> None:
+    with (
+        mock.patch.object(counting, "MAX_VALUES", 5_000),
+        mock.patch.object(files, "built") as parse,
+        pytest.raises(DefinitionError, match=said),
+    ):
+        files.read_text(text)
+    parse.assert_not_called()
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        "|\n      - a\n\n      b: [1, 2, 3]\n      - c",
+        ">-\n      - a\n      - b\n      - c",
+        "plain [1, 2, 3]\n      - continued\n      - again",
+        '"a, \\" [1, 2]\n  b: c\n  d: e"',
+        "'it''s\n      - a\n      - b'",
+        "[&x 'a, b, c', *x, it's, \"]\", a#b, http://x] # [1, 2, 3]",
+        "[a, # b, c, d\n      {e: f, g}]",
+        "\n    - - |\n        - a\n        - b\n    - k: |\n        - a\n      l: m",
+        "\n      text on its own line\n      - a\n      - b",
+        "!!str |\n      - a\n      - b\n      - c",
+    ],
+)
+def test_text_is_not_counted_as_values_or_nodes(value: str) -> None:
+    text = f"name: w\nnodes:\n  a:\n    args: {value}\n  b: {{args: {{nodes: {{c: 1}}}}}}\n"
+    found = [is_node for _, is_node in counting.scan(text)]
+    assert 3 <= found.count(False) < built(yaml_events(text)).values
+    assert 1 <= found.count(True) <= 2
