@@ -74,3 +74,16 @@ async def test_withheld_tasks_return_one_by_one() -> None:
         await asyncio.sleep(0.9)
         states = [(await client.tasks.get(task.task_id)).state for task in tasks]
         assert 15 < states.count(TaskState.READY) < 25
+
+
+@on_virtual_time
+async def test_explain_names_an_old_worker_that_owns_the_affinity_key() -> None:
+    async with local_node() as node, Client(node.address) as client:
+        await client.tasks.submit("q", b"", affinity_key="k")
+        (task,) = await client.tasks.claim(["q"])
+        await client.journal.begin(task, "pay")
+        await client.tasks.release(task)
+        assert await claim_as(node, "worker", offers=False) == []
+        assert (
+            "affinity key: drain the worker" in (await client.tasks.explain(task.task_id)).summary
+        )

@@ -61,8 +61,7 @@ class OldWorkers:
                     task_id=task_id,
                     fencing_token=token,
                     delay_ms=self._next_delay_ms(),
-                    reason="the worker is too old to read the task's journal and would repeat its"
-                    f" work, so the task waits for a worker of {_FIRST_READER[needed]} or later",
+                    reason=_reason(task, _FIRST_READER[needed]),
                 )
         return found
 
@@ -71,6 +70,20 @@ class OldWorkers:
         delay_s = min(max(self._last_return_s + _SPACING_S - now_s, _MIN_DELAY_S), _MAX_DELAY_S)
         self._last_return_s = now_s + delay_s
         return round(delay_s * 1000)
+
+
+def _reason(task: Task, release: str) -> str:
+    """Return why a task was withheld, for `explain`."""
+    if task.needs is not None and task.needs.affinity_key and not task.needs.affinity_over:
+        # Each release pins it to the same worker again, so no newer worker ever gets it.
+        return (
+            "the worker is too old to read the task's journal, but owns its affinity key:"
+            f" drain the worker, or upgrade it to {release} or later"
+        )
+    return (
+        "the worker is too old to read the task's journal and would repeat its work, so the task"
+        f" waits for a worker of {release} or later"
+    )
 
 
 def _inferred_format(state: State, session_id: int) -> int:
