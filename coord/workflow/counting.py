@@ -10,7 +10,7 @@ import re
 from collections.abc import Generator, Iterator
 from typing import Final
 
-from coord.workflow.document import MAX_VALUES, Mark, fatal, too_many_values
+from coord.workflow.document import MAX_DEPTH, MAX_VALUES, Mark, fatal, too_many_values
 from coord.workflow.forms import MAX_NODES
 
 _MIN_CHARS: Final = 32_768  # the parser is quick enough below this, and reports more
@@ -85,7 +85,7 @@ def scan(text: str) -> Iterator[_Found]:
 def _scan_flow(text: str, at: int, depth: int, section: str) -> Generator[_Found, None, int]:
     """Scan to the end of a bracket, and return that offset. The whole document has `depth` 1."""
     first = depth
-    while token := _IN_FLOW.match(text, at):
+    while depth <= MAX_DEPTH and (token := _IN_FLOW.match(text, at)):
         at, kind = token.end(), token.lastgroup
         if kind == "close":
             depth -= 1
