@@ -282,3 +282,4 @@ __all__ = [
 if not TYPE_CHECKING:  # type checkers would accept every name
     __getattr__ = former_names(__name__)
     sys.modules["coord.client.types"].__getattr__ = former_names("coord.client.types")
+del TYPE_CHECKING, former_names

@@ -79,6 +79,64 @@ class Workflows:
         NotFoundError if it does not exist."""
         self._loop.run(self._inner.delete_definition(digest, timeout_ms=timeout_ms))
 
+    def pause(
+        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
+    ) -> WorkflowState:
+        """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
+        return self._loop.run(self._inner.pause(workflow_id, reason, timeout_ms=timeout_ms))
+
+    def resume(
+        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
+    ) -> WorkflowState:
+        """Resume a paused workflow."""
+        return self._loop.run(self._inner.resume(workflow_id, reason, timeout_ms=timeout_ms))
+
+    def cancel(
+        self,
+        workflow_id: str,
+        reason: str = "",
+        *,
+        grace_ms: int = 0,
+        timeout_ms: int | None = None,
+    ) -> WorkflowState:
+        """Cancel a workflow and return its state. Running tasks get `grace_ms` to finish (0 means
+        10 seconds), and then completed nodes are compensated. Use `wait` to wait until all of that
+        is done."""
+        return self._loop.run(
+            self._inner.cancel(workflow_id, reason, grace_ms=grace_ms, timeout_ms=timeout_ms)
+        )
+
+    def skip(
+        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
+    ) -> NodeState:
+        """Skip an unfinished node. Nodes that depend on its success are skipped too."""
+        return self._loop.run(self._inner.skip(workflow_id, node, reason, timeout_ms=timeout_ms))
+
+    def complete(
+        self,
+        workflow_id: str,
+        node: str,
+        result: object = b"",
+        *,
+        facts: Mapping[str, FactValue] | None = None,
+        items: Iterable[object] = (),
+        reason: str = "",
+        timeout_ms: int | None = None,
+    ) -> NodeState:
+        """Manually complete an unfinished node with `result`. `items` feeds the maps over the node;
+        bytes are sent unchanged, and other values as JSON."""
+        return self._loop.run(
+            self._inner.complete(
+                workflow_id,
+                node,
+                result,
+                facts=facts,
+                items=items,
+                reason=reason,
+                timeout_ms=timeout_ms,
+            )
+        )
+
     def start(
         self,
         definition: AnyDefinition,
@@ -359,33 +417,6 @@ class Workflows:
             )
         )
 
-    def pause(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
-    ) -> WorkflowState:
-        """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
-        return self._loop.run(self._inner.pause(workflow_id, reason, timeout_ms=timeout_ms))
-
-    def resume(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
-    ) -> WorkflowState:
-        """Resume a paused workflow."""
-        return self._loop.run(self._inner.resume(workflow_id, reason, timeout_ms=timeout_ms))
-
-    def cancel(
-        self,
-        workflow_id: str,
-        reason: str = "",
-        *,
-        grace_ms: int = 0,
-        timeout_ms: int | None = None,
-    ) -> WorkflowState:
-        """Cancel a workflow and return its state. Running tasks get `grace_ms` to finish (0 means
-        10 seconds), and then completed nodes are compensated. Use `wait` to wait until all of that
-        is done."""
-        return self._loop.run(
-            self._inner.cancel(workflow_id, reason, grace_ms=grace_ms, timeout_ms=timeout_ms)
-        )
-
     def retry(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> NodeState:
@@ -435,37 +466,6 @@ class Workflows:
                 new_id=new_id,
                 input=input,
                 definition=definition,
-                timeout_ms=timeout_ms,
-            )
-        )
-
-    def skip(
-        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
-    ) -> NodeState:
-        """Skip an unfinished node. Nodes that depend on its success are skipped too."""
-        return self._loop.run(self._inner.skip(workflow_id, node, reason, timeout_ms=timeout_ms))
-
-    def complete(
-        self,
-        workflow_id: str,
-        node: str,
-        result: object = b"",
-        *,
-        facts: Mapping[str, FactValue] | None = None,
-        items: Iterable[object] = (),
-        reason: str = "",
-        timeout_ms: int | None = None,
-    ) -> NodeState:
-        """Manually complete an unfinished node with `result`. `items` feeds the maps over the node;
-        bytes are sent unchanged, and other values as JSON."""
-        return self._loop.run(
-            self._inner.complete(
-                workflow_id,
-                node,
-                result,
-                facts=facts,
-                items=items,
-                reason=reason,
                 timeout_ms=timeout_ms,
             )
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import builtins
 import uuid
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator, Mapping
 from functools import partial
 from typing import Any, Final
 
@@ -32,6 +32,7 @@ from coord.client.workflow_types import (
     WorkflowState,
 )
 from coord.client.workflows import methods, recovery
+from coord.client.workflows.controls import Controls
 from coord.client.workflows.convert import (
     event_from,
     explanation_from,
@@ -47,7 +48,6 @@ from coord.client.workflows.definitions import (
     version_of,
 )
 from coord.client.workflows.ending import check_has_result
-from coord.client.workflows.stored import StoredDefinitions
 from coord.client.workflows.upgrading import Upgrade
 from coord.client.workflows.waiting import Waiter
 from coord.pb import common_pb2
@@ -57,7 +57,7 @@ from coord.workflow.bundle import Bundle
 _PAGE: Final = 1_000
 
 
-class Workflows(StoredDefinitions):
+class Workflows(Controls):
     """Start, monitor and control workflows. Every method accepts `timeout_ms`, which defaults to
     the client's. Failures raise CoordError, which indicates whether the operation may have taken
     effect.
@@ -436,32 +436,6 @@ class Workflows(StoredDefinitions):
 
         return NodeState((await self._core.write(methods.DECIDE, build, timeout_ms)).state)
 
-    async def pause(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
-    ) -> WorkflowState:
-        """Pause a workflow. Running tasks continue, but nothing new starts until `resume`."""
-        return await self._control(workflow_id, pb.WORKFLOW_CONTROL_PAUSE, reason, 0, timeout_ms)
-
-    async def resume(
-        self, workflow_id: str, reason: str = "", *, timeout_ms: int | None = None
-    ) -> WorkflowState:
-        """Resume a paused workflow."""
-        return await self._control(workflow_id, pb.WORKFLOW_CONTROL_RESUME, reason, 0, timeout_ms)
-
-    async def cancel(
-        self,
-        workflow_id: str,
-        reason: str = "",
-        *,
-        grace_ms: int = 0,
-        timeout_ms: int | None = None,
-    ) -> WorkflowState:
-        """Cancel a workflow and return its state. Running tasks get `grace_ms` to finish (0 means
-        10 seconds), and then completed nodes are compensated. Use `wait` to wait until all of that
-        is done."""
-        control = pb.WORKFLOW_CONTROL_CANCEL
-        return await self._control(workflow_id, control, reason, grace_ms, timeout_ms)
-
     async def retry(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
     ) -> NodeState:
@@ -514,38 +488,6 @@ class Workflows(StoredDefinitions):
         request = pb.ForkWorkflowRequest(id=workflow_id, node=node, new_id=new_id, input=data)
         return await recovery.fork(self._core, self, request, definition, timeout_ms)
 
-    async def skip(
-        self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None
-    ) -> NodeState:
-        """Skip an unfinished node. Nodes that depend on its success are skipped too."""
-        return await self._control_node(workflow_id, node, pb.NODE_CONTROL_SKIP, reason, timeout_ms)
-
-    async def complete(
-        self,
-        workflow_id: str,
-        node: str,
-        result: object = b"",
-        *,
-        facts: Mapping[str, FactValue] | None = None,
-        items: Iterable[object] = (),
-        reason: str = "",
-        timeout_ms: int | None = None,
-    ) -> NodeState:
-        """Manually complete an unfinished node with `result`. `items` feeds the maps over the node;
-        bytes are sent unchanged, and other values as JSON."""
-        if isinstance(items, str | bytes):
-            raise TypeError(f"items must be a list, not {type(items).__name__}: write [item]")
-        return await self._control_node(
-            workflow_id,
-            node,
-            pb.NODE_CONTROL_COMPLETE,
-            reason,
-            timeout_ms,
-            result=data_of(result),
-            facts=fact_messages(facts, floats=True),
-            items=[pb.MapItem(payload=data_of(item)) for item in items],
-        )
-
     async def upgrade(
         self, workflow_id: str, definition: AnyDefinition, *, timeout_ms: int | None = None
     ) -> str:
@@ -576,36 +518,3 @@ class Workflows(StoredDefinitions):
         """
         upgrade = Upgrade(self._core, self, definition, timeout_ms)
         return await upgrade.apply_to_all(state, attributes, dry_run=dry_run)
-
-    async def _control(
-        self,
-        workflow_id: str,
-        control: pb.WorkflowControl,
-        reason: str,
-        grace_ms: int,
-        timeout_ms: int | None,
-    ) -> WorkflowState:
-        def build(header: common_pb2.RequestHeader) -> pb.ControlWorkflowRequest:
-            return pb.ControlWorkflowRequest(
-                header=header, id=workflow_id, control=control, reason=reason, grace_ms=grace_ms
-            )
-
-        return WorkflowState(
-            (await self._core.write(methods.CONTROL_WORKFLOW, build, timeout_ms)).state
-        )
-
-    async def _control_node(
-        self,
-        workflow_id: str,
-        node: str,
-        control: pb.NodeControl,
-        reason: str,
-        timeout_ms: int | None,
-        **given: Any,
-    ) -> NodeState:
-        def build(header: common_pb2.RequestHeader) -> pb.ControlNodeRequest:
-            return pb.ControlNodeRequest(
-                header=header, id=workflow_id, node=node, control=control, reason=reason, **given
-            )
-
-        return NodeState((await self._core.write(methods.CONTROL_NODE, build, timeout_ms)).state)

@@ -27,6 +27,10 @@ class Charges(NamedTuple):
     replayed: tuple[tuple[str, int], ...] = ()
 
 
+def _first_attempt() -> dict[int, Amounts]:
+    return {0: {}}
+
+
 @dataclass(slots=True)
 class LeaseSpending:
     """The charges under one lease."""
@@ -49,7 +53,7 @@ class Spending:
     uncounted: Amounts = field(default_factory=dict)  # what no budget or tenant was charged
     leases: dict[int, LeaseSpending] = field(default_factory=dict)  # by fencing token
     # The highest replayed totals of each attempt, by the last token before the attempt.
-    attempts: dict[int, Amounts] = field(default_factory=lambda: {0: {}})
+    attempts: dict[int, Amounts] = field(default_factory=_first_attempt)
     horizon: int = 0
     # The costs that the task was submitted with, while its needs hold lower ones.
     estimates: tuple[tuple[str, int], ...] = ()
