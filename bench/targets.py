@@ -53,7 +53,8 @@ Measured = Callable[[Figures], float | None]
 class Claim:
     """A bound that `measured` must reach, or must not exceed with `at_most`.
 
-    `broken` returns the errors of failed measurements.
+    `peer` names the system that it compares with. `broken` returns the errors of failed
+    measurements.
     """
 
     target: int
@@ -62,6 +63,7 @@ class Claim:
     unit: str
     measured: Measured
     at_most: bool = False
+    peer: str = ""
     broken: Callable[[Figures], Sequence[str]] = lambda _: ()
 
     @property
@@ -95,7 +97,7 @@ def _ratio(target: int, headline: Headline, peer: str, bound: float) -> Claim:
         return figures.ratio(headline, peer)
 
     text = f"{headline.title}: {'lower than' if headline.less else 'against'} {peer}'s"
-    return Claim(target, text, bound, "x", measured)
+    return Claim(target, text, bound, "x", measured, peer=peer)
 
 
 def _value(
@@ -213,6 +215,7 @@ CLAIMS: tuple[Claim, ...] = (
         0.5,
         "x",
         _leased_of_etcd,
+        peer="etcd",
     ),
     _ratio(6, GET, "etcd", 1),
     Claim(

@@ -6,6 +6,7 @@ import re
 import sys
 import tomllib
 
+import pytest
 from packaging.requirements import Requirement
 from packaging.version import Version
 
@@ -44,6 +45,7 @@ def floor_of(name: str) -> Version:
     return Version(floor)
 
 
+@pytest.mark.slow
 def test_the_dependencies_are_what_is_imported() -> None:
     imported = {
         distribution_of(name)

@@ -38,7 +38,7 @@ def left_behind(tmp_path: Path) -> list[str]:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_short_run_measures_and_cleans_up(tmp_path: Path) -> None:
     # A PATH without Debian's servers: such a peer is reported, not an error.
     (tmp_path / "bin").mkdir()

@@ -31,20 +31,17 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        pytest.param(["evaluation"], "twice", marks=pytest.mark.long),
-        pytest.param(["saga"], "Sorry, Bob", marks=pytest.mark.long),
-        pytest.param(["try_confirm_cancel"], "confirmed room", marks=pytest.mark.long),
+        (["evaluation"], "twice"),
+        (["saga"], "Sorry, Bob"),
+        (["try_confirm_cancel"], "confirmed room"),
         (["placement"], "train    ran on gpu-machine"),
-        pytest.param(
-            ["planner"],
-            "the definition's max_repeats guard allows at most 3",
-            marks=pytest.mark.long,
-        ),
+        (["planner"], "the definition's max_repeats guard allows at most 3"),
     ],
     ids=lambda value: value[0] if isinstance(value, list) else "",
 )
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_example_runs(tmp_path: Path, arguments: list[str], words: str) -> None:
+    """tests/integration/test_examples.py runs the same programs in memory."""
     done = run(tmp_path, *arguments)
     assert done.returncode == 0, done.stdout + done.stderr
     assert words in done.stdout

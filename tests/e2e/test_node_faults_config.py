@@ -77,6 +77,7 @@ CASES = {
 IN_A_PROCESS = {"two mistakes", "data directory is a file", "port in use"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_wrong_settings_are_named(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -35,7 +35,7 @@ def _history(path: Path, hash_seed: str, *arguments: str) -> bytes:
 @pytest.mark.parametrize(
     "arguments",
     [
-        ("--seeds", "6:7", "--profile", "workflows"),
+        ("--seeds", "4:5", "--profile", "workflows"),
         *[pytest.param(arguments, marks=pytest.mark.long) for arguments in MORE],
     ],
     ids=" ".join,

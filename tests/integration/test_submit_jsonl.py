@@ -50,7 +50,7 @@ async def test_a_run_after_an_interruption_submits_the_rest_and_nothing_twice(
         first.send_signal(signal.SIGINT)
         _, said = await asyncio.wait_for(first.communicate(), 30)
         assert first.returncode == 130
-        assert b"submitted before; go on with --from-line" in said
+        assert b"submitted so far; continue with --from-line" in said
 
         second = await submit(node.address, str(file))
         out, said = await asyncio.wait_for(second.communicate(), 30)

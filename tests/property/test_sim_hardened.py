@@ -46,6 +46,7 @@ def test_a_thousand_seeds_are_clean(first: int) -> None:
         assert_clean(seed)
 
 
+@pytest.mark.slow
 def test_one_task_meets_workflows_scheduling_steps_and_access_rules() -> None:
     world = World(replace(make_plan(6, profile="workflows"), guarded=True, faults=()))
     assert world.run().failure is None

@@ -66,7 +66,7 @@ def is_single(node):
 @pytest.fixture
 def fork_keeps_later_results(monkeypatch):
     """A fork runs only its node again, and inherits what was computed from the old result."""
-    monkeypatch.setattr(forking, "_downstream", lambda names, *graphs: set(names))
+    monkeypatch.setattr(forking, "downstream", lambda names, *graphs: set(names))
 
 
 @patches

@@ -342,7 +342,7 @@ async def _(face: Face, _: Cluster) -> None:
     assert (await face.call("limits.get", name)).slots == 2
     assert name in [one.name for one in await face.call("limits.list")]
     await face.call("limits.delete", name)
-    with pytest.raises(NotFoundError, match="there is no limit"):
+    with pytest.raises(NotFoundError, match="does not exist: create it"):
         await face.call("limits.delete", name)
 
 

@@ -222,13 +222,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     ),
     K.CLAIM_TASKS: (
         task_pb2.ClaimRequest(
-            header=HEADER,
-            queues=["q", "r"],
-            max_tasks=3,
-            lease_ttl_ms=500,
-            wait_ms=9,
-            worker="w",
-            journal_format=2,
+            header=HEADER, queues=["q", "r"], max_tasks=3, lease_ttl_ms=500, wait_ms=9, worker="w"
         ),
         ClaimTasks(("q", "r"), 3, 500, "w"),
     ),
@@ -731,6 +725,13 @@ LATER_FIELDS_5: list[tuple[K, Message, Command]] = [
 
 
 LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
+    (
+        K.CLAIM_TASKS,  # only the leader reads the format, so the command does not have it
+        task_pb2.ClaimRequest(
+            header=HEADER, queues=["q"], max_tasks=3, lease_ttl_ms=500, worker="w", journal_format=2
+        ),
+        ClaimTasks(("q",), 3, 500, "w"),
+    ),
     CLEANUP_SAMPLE,
     KEYS_SAMPLE,
     *MAP_SAMPLES,

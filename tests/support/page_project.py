@@ -80,6 +80,8 @@ class Project(Shell):
 async def project_of(page: Page, cluster: LocalCluster, folder: Path) -> AsyncIterator[Project]:
     """Save the page's files in `folder`, and work there while the block runs."""
     files = save_files(page, folder)
+    for file in files:  # another test may have imported a module of the same name
+        sys.modules.pop(file.removesuffix(".py"), None)
     project = Project(cluster)
     with chdir(folder), patch.object(sys, "path", [str(folder), *sys.path]):
         try:

@@ -51,7 +51,7 @@ async def test_new_files_are_used(
     before, channels = security.pem(), security.present()
     await eventually(lambda: lines)
     assert lines[0]["event"] == "node.certificate_expires_soon"
-    assert "valid for 28 more days" in lines[0]["why"]
+    assert "expires in 28 days" in lines[0]["why"]
     assert security.pem() is before
     assert security.present() is channels
     certificates.write(tmp_path, "n1", days=300)
