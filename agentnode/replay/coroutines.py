@@ -368,6 +368,8 @@ class DurableCall:
         try:
             asyncio.get_running_loop().call_soon(look)
             await self._hold(looked)
+            if run.has_ended:
+                return  # it would come after the entry that drops the attempt's cancellations
             if expired and self._is_replayed:
                 run.break_with(
                     ReplayError(

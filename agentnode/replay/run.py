@@ -73,7 +73,7 @@ class Run:
         self._suspended_for: str | None = None
         self._broken: ReplayError | None = None
         self._escaped: BaseException | None = None
-        self._ended = False
+        self.has_ended = False
         self._has_warned = False
 
     @cached_property
@@ -124,7 +124,7 @@ class Run:
 
     def close(self) -> None:
         """Note that the handler has ended. Calls that it left behind record only their values."""
-        self._ended = True
+        self.has_ended = True
         self._stop(self._left_behind)
 
     def _left_behind(self) -> BaseException:
@@ -274,7 +274,7 @@ class Run:
     @property
     def is_recording(self) -> bool:
         """False once exceptions stem from the end of the run, and not from the calls themselves."""
-        is_over = self._ended or self._suspended_for is not None or self._broken is not None
+        is_over = self.has_ended or self._suspended_for is not None or self._broken is not None
         return not is_over and not self.held.is_cancelled
 
     @property
@@ -354,7 +354,7 @@ class Run:
     def waiting_begins(self) -> None:
         """Start the grace period again. A branch that has outlived the handler cannot wait, because
         a suspension would discard the handler's outcome."""
-        if self._ended:
+        if self.has_ended:
             raise self._left_behind()
         self._active_s = clock.now_s()
 

@@ -88,6 +88,7 @@ class World:
         self.rng = random.Random(seed)
         self.tick = tick
         self.drawn = 0
+        self.drawn_after = {}  # by value: how many attempts had failed when its run started
         self.effects = []
         self.children = {}
         self.charged_in_steps = 0
@@ -114,6 +115,7 @@ class Run:
     def __init__(self, ctx, world, child=None):
         self._ctx, self._world, self._child_task = ctx, world, child
         world.latest_run = self
+        self._failed_before = world.failed_attempts
         self.seen = []
         self.is_over = False
         self._is_interrupted = False
@@ -127,6 +129,7 @@ class Run:
         world.charged_late += self.is_over or world.latest_run is not self
         world.drawn += 1
         value = f"v{world.drawn}"
+        world.drawn_after[value] = self._failed_before
         await world.tick("end")
         if world.rng.random() < 0.25:
             raise world.rng.choice([StepError, KeyError, TimeoutError])(value)

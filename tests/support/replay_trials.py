@@ -74,6 +74,11 @@ class Trial:
     def _failed(self, run, error):
         """Expect only what came before the first failure that the retry repeats."""
         self._compare()
+        self._old_values.update(  # including those of branches that an attempt left behind
+            repr(value)
+            for value, failed in self.world.drawn_after.items()
+            if failed < self.world.failed_attempts
+        )
         self.world.failed_attempts += 1
         self.world.fails_at = None
         escaped = {id(one) for one in _chain(error)}
