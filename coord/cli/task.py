@@ -163,7 +163,7 @@ async def signal(
     if cli.out.is_json:
         cli.out.json({"task_id": task_id, "signal": name, "woken": woken})
     else:
-        cli.out.line(f"{task_id} {'goes on' if woken else 'has the signal'}")
+        cli.out.line(f"{task_id} {'resumes' if woken else 'has the signal'}")
 
 
 @remote(app, "retry")

@@ -728,9 +728,9 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
     (
         K.CLAIM_TASKS,  # only the leader reads the format, so the command does not have it
         task_pb2.ClaimRequest(
-            header=HEADER, queues=["q"], max_tasks=3, lease_ttl_ms=500, worker="w", journal_format=2
+            header=HEADER, queues=["j"], max_tasks=3, lease_ttl_ms=500, worker="w", journal_format=2
         ),
-        ClaimTasks(("q",), 3, 500, "w"),
+        ClaimTasks(("j",), 3, 500, "w"),
     ),
     CLEANUP_SAMPLE,
     KEYS_SAMPLE,

@@ -397,7 +397,7 @@ def test_the_journal_shows_a_failure_as_its_exception(cli: Cli) -> None:
 
 def test_signals(cli: Cli) -> None:
     cli.client.replies["tasks.signal"] = True
-    assert cli("task", "signal", "t1", "go").out == "t1 goes on\n"
+    assert cli("task", "signal", "t1", "go").out == "t1 resumes\n"
     assert cli.client.calls[-1] == ("tasks.signal", ("t1", "go", b"null"), {"signal_id": ""})
     cli.client.replies["tasks.signal"] = False
     assert cli("task", "signal", "t1", "go", "--value", "yes").out == "t1 has the signal\n"

@@ -171,9 +171,10 @@ def test_every_field_counts(kind: CommandKind, message: Message) -> None:
 
 
 def test_all_commands_of_the_samples_differ() -> None:
-    """All but matches, which nobody repeats."""
+    """Matches are never repeated, and all claims share one digest."""
     samples = [command for _, _, command in all_samples()]
-    commands = [command for command in samples if not isinstance(command, MatchTasks)]
+    commands = [command for command in samples if not isinstance(command, MatchTasks | ClaimTasks)]
+    commands.append(next(command for command in samples if isinstance(command, ClaimTasks)))
     assert len({digest_of(command) for command in commands}) == len(commands)
 
 
