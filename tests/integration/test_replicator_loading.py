@@ -60,6 +60,9 @@ async def away_too_long(cluster: RealCluster) -> str:
         await cluster.propose(b"%d" % i)
     leader = await cluster.leader()
     await eventually(lambda: leader.status().first_log_index > 100)
+    # If the next snapshot came due while the node loads this one, it would rightly load both.
+    while leader.status().applied_index - leader.status().snapshot_index >= 50:
+        await cluster.propose(b"more")
     return away
 
 
