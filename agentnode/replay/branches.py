@@ -20,6 +20,7 @@ from agentnode.replay.hints import (
     call_site,
     code_of,
     outermost_code,
+    stable_part,
 )
 from agentnode.replay.scope import Scope, current_step
 
@@ -134,7 +135,7 @@ class Branches:
             hint = "" if threading.get_ident() == self._thread else _THREAD
             return Origin(site, callers, hint, scope, cleanup)
         branch = self._running() if self._others else self.root
-        self._seen.add((branch.hint, outermost_code(site)))
+        self._note(branch.hint, outermost_code(site))
         return Origin(site, callers, branch.hint, scope, cleanup or branch.cleanup)
 
     def _running(self) -> Branch:
@@ -144,9 +145,17 @@ class Branches:
             task = None
         return self.root if task is None else self._others.get(task, self.root)
 
-    def exists(self, hints: Hints) -> bool:
-        """Return whether recorded hints belong to a branch of this run."""
-        return hints.branch == _THREAD or (hints.branch, outermost_code(hints.site)) in self._seen
+    def is_another(self, recorded: Hints, branch: str) -> bool:
+        """Return whether recorded hints belong to a branch of this run other than `branch`."""
+        if recorded.branch == branch:
+            return False
+        # The objects of a branch may have changed since, so its plain arguments count too.
+        stable, code = stable_part(recorded.branch), outermost_code(recorded.site)
+        hint = recorded.branch if stable == stable_part(branch) else stable
+        return recorded.branch == _THREAD or (hint, code) in self._seen
+
+    def _note(self, hint: str, code: str) -> None:
+        self._seen.update(((hint, code), (stable_part(hint), code)))
 
     def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
         """Follow a task that the handler has started."""
@@ -167,7 +176,7 @@ class Branches:
             scalars = describe(one for one in given.values() if isinstance(one, str | int))
             objects = describe(one for name, one in given.items() if name not in shared)
             hint = branch_hint(hint, f"{frame.f_code.co_name}{scalars}", objects)
-            self._seen.add((hint, code.layout))
+            self._note(hint, code.layout)
         self._add(task, Branch(hint, parent, work))
 
     def _add(self, task: asyncio.Task[Any], branch: Branch) -> Branch:

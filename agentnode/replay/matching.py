@@ -48,15 +48,18 @@ class Request(NamedTuple):
 
 
 class Matcher:
-    """Assigns slots to the calls of one run. `is_branch` says whether hints describe a branch that
-    exists in this run."""
+    """Assigns slots to the calls of one run. `is_of_another_branch` says whether recorded hints
+    describe a branch of this run other than the given one."""
 
     def __init__(
-        self, history: History, claim: ClaimedTask, is_branch: Callable[[Hints], bool]
+        self,
+        history: History,
+        claim: ClaimedTask,
+        is_of_another_branch: Callable[[Hints, str], bool],
     ) -> None:
         self._history = history
         self._claim = claim
-        self._is_branch = is_branch
+        self._is_of_another_branch = is_of_another_branch
         self._counts: Counter[Hashable] = Counter()
         self._firsts: dict[Hashable, Address] = {}
         self._legacy_counts: Counter[str] = Counter()
@@ -105,10 +108,10 @@ class Matcher:
     def choose(self, request: Request) -> Slot:
         """Return the slot that the order of the calls selects, or a new one."""
         call, address, _ = request
-        conflict = False
+        branch, conflict = address.hints.branch, False
         for at in zip(groups_of(address), address.counts, strict=True):
             for slot in self._index.get(at, ()):
-                if slot.taken or self._is_of_another_branch(slot, address.hints):
+                if slot.taken or self._is_of_another_branch(slot.address.hints, branch):
                     continue
                 if differ_in_unchanged_code(slot.address.hints.site, address.hints.site):
                     conflict = conflict or self._must_be_replayed(slot)
@@ -121,9 +124,6 @@ class Matcher:
                 "steps, or give the call a key="
             )
         return self._new(request)
-
-    def _is_of_another_branch(self, slot: Slot, hints: Hints) -> bool:
-        return slot.address.hints.branch != hints.branch and self._is_branch(slot.address.hints)
 
     def _may_be_own(self, slot: Slot, request: Request) -> bool:
         recorded, own = slot.address.hints, request.address.hints

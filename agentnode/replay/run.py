@@ -90,7 +90,7 @@ class Run:
 
     @cached_property
     def _matcher(self) -> Matcher:
-        return Matcher(self.history, self.held.claim, self.branches.exists)
+        return Matcher(self.history, self.held.claim, self.branches.is_another)
 
     # ---- beginning and end
 

@@ -14,6 +14,7 @@ from tests.support.replay_trials import bench
 STEP, OTHER = ("step", "lambda", 0), ("step", "method", 1)
 FAILED_ONCE = (504, 824, 1890, 2423, 2527, 2895, 2899, 5741, 10357, 11779, 61499)
 FAILED_ONCE += (101326, 102574, 102857, 104618, 106804, 204059, 212247, 212832)
+FAILED_ONCE += (313701, 313965)
 SEEDS = st.integers(0, 2**32)
 
 

@@ -115,6 +115,7 @@ class Run:
     def __init__(self, ctx, world, child=None):
         self._ctx, self._world, self._child_task = ctx, world, child
         world.latest_run = self
+        # It also makes this object, which every branch gets, differ from one attempt to the next.
         self._failed_before = world.failed_attempts
         self.seen = []
         self.is_over = False
