@@ -71,7 +71,7 @@ def measure_compaction(world: World) -> Iterable[Times]:
     whole = world.run(KvKind.KV_COMPACT, request).total_ms
     yield Times("compact all history", (whole,))
     times = [world.idle() for _ in range(ENTRIES)]
-    yield Times("an empty entry that goes on with it", tuple(times))
+    yield Times("an empty entry that continues the work", tuple(times))
 
 
 def measure_reads(world: World, rounds: int) -> Iterable[Times]:
