@@ -20,7 +20,7 @@ from setuptools.command.build_ext import build_ext
 
 REQUIRES = ["mypy[mypyc]>=1.14", "sortedcontainers>=2.4", "types-protobuf>=5.29"]
 CORE = Path("coord") / "core"
-CODEC = ("envelope", "lookup", "shape", "task_specs", "tasks")  # every task passes through these
+CODEC = ("envelope", "lookup", "shape", "tasks/specs", "tasks/commands")  # used by every task
 COPY = Path("build") / "sources"
 RECORD = "dataclass(slots=True)"
 

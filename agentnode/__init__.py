@@ -3,10 +3,8 @@ handlers and commit each result once."""
 
 # This comes first: the way in which gRPC waits for the network has to be chosen before the import.
 import agentnode.command  # noqa: F401
-from agentnode.child_handles import BlockingChildHandle, ChildHandle
+from agentnode.base.durations import days, hours, minutes, permille, seconds
 from agentnode.config import WorkerConfig
-from agentnode.context import AsyncTaskContext, TaskContext
-from agentnode.durations import days, hours, minutes, permille, seconds
 from agentnode.errors import (
     NotConnectedError,
     Overloaded,
@@ -22,10 +20,13 @@ from agentnode.errors import (
     UnfinishedSideEffectError,
     WaitTimeoutError,
 )
-from agentnode.executors import RegistryRunner
-from agentnode.registry import Registry
+from agentnode.handler.child_handles import BlockingChildHandle, ChildHandle
+from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.handler.registry import Registry
+from agentnode.handler.results import Item, Result, Results
 from agentnode.replay.events import Event
-from agentnode.results import Item, Result, Results
+from agentnode.runners.command import ExecRunner
+from agentnode.runners.in_process import RegistryRunner
 from agentnode.sdk.agent import Agent, Context
 from agentnode.sdk.budgets import Budget, micro
 from agentnode.sdk.function import TaskFunction
@@ -36,8 +37,7 @@ from agentnode.sdk.options import Concurrency, FunctionOptions, Retry
 from agentnode.sdk.workflow import WorkflowFunction
 from agentnode.sdk.workflow_end import WorkflowEnd
 from agentnode.sdk.workflow_handle import WorkflowHandle
-from agentnode.subprocess_runner import ExecRunner
-from agentnode.worker import Worker
+from agentnode.worker.worker import Worker
 from coord.client import Rate
 from coord.workflow.builder import each
 from coord.workflow.problems import DefinitionWarning

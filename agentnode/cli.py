@@ -17,18 +17,18 @@ from typing import Annotated, NoReturn
 
 import typer
 
-from agentnode import identity, logs
-from agentnode.apart import IsolatingRunner
-from agentnode.app import serve
+from agentnode.base import identity, logs
+from agentnode.base.ports import CoordError, is_worth_repeating
 from agentnode.config import DEFAULT_DRAIN_TIMEOUT_MS, DEFAULT_LEASE_TTL_MS, WorkerConfig
 from agentnode.errors import ClusterUnreachableError, LoadError, WorkerRefusedError
-from agentnode.executors import RegistryRunner, Runner
-from agentnode.loading import load_registry
-from agentnode.loop import new_loop
-from agentnode.ports import CoordError, is_worth_repeating
-from agentnode.sources import changes
-from agentnode.subprocess_runner import ExecRunner
-from agentnode.supervisor import Supervisor
+from agentnode.process.app import serve
+from agentnode.process.reload import changes
+from agentnode.process.supervisor import Supervisor
+from agentnode.runners.command import ExecRunner
+from agentnode.runners.in_process import RegistryRunner, Runner
+from agentnode.runners.loading import load_registry
+from agentnode.runners.loop import new_loop
+from agentnode.runners.process_pool import IsolatingRunner
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS, endpoints_of
 from coord.escapes import escape_text
 from coord.security.credentials import TOKEN_VARIABLE, CredentialsError, Origin, origin_of

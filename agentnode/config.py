@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, TypeVar
 
-from agentnode.durations import to_ms
+from agentnode.base.durations import to_ms
 
 DEFAULT_LEASE_TTL_MS = 15_000
 DEFAULT_DRAIN_TIMEOUT_MS = 30_000

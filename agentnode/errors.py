@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from agentnode.durations import Duration, to_ms
+from agentnode.base.durations import Duration, to_ms
 
 MAX_RETRY_MS: Final = 366 * 86_400_000  # the longest time that the store lets anything wait
 

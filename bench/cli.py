@@ -12,13 +12,13 @@ from pathlib import Path
 
 from rich.console import Console
 
-from bench.bench import Bench, Timing
-from bench.environment import describe
 from bench.errors import BenchError
-from bench.place import Place
-from bench.report import Report, read
-from bench.results import Results
-from bench.runner import Runner
+from bench.harness.bench import Bench, Timing
+from bench.harness.environment import describe
+from bench.harness.runner import Runner
+from bench.harness.workspace import Place
+from bench.report.report import Report, read
+from bench.report.results import Results
 from bench.scenarios import QUICK, SCENARIOS
 from bench.systems import PEERS
 from bench.systems.base import System

@@ -24,7 +24,7 @@ from rich.table import Table
 
 from bench.cli import at_least_one, duration_s, results_console
 from bench.errors import BenchError
-from bench.place import ROOT
+from bench.harness.workspace import ROOT
 
 _RESAMPLES = 10_000
 _SEED = 1

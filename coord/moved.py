@@ -11,6 +11,14 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 
 _MODULES = {
+    "agentnode.context": "agentnode.handler.context",
+    "agentnode.durations": "agentnode.base.durations",
+    "agentnode.executors": "agentnode.runners.in_process",
+    "agentnode.prerequisites": "agentnode.base.prerequisites",
+    "agentnode.registry": "agentnode.handler.registry",
+    "agentnode.results": "agentnode.handler.results",
+    "agentnode.subprocess_runner": "agentnode.runners.command",
+    "agentnode.values": "agentnode.base.values",
     "agentnode.waits": "agentnode.replay.events",
     "coord.client.errors": "coord.client.transport.errors",
     "coord.client.held": "coord.client.tasks.held",
@@ -26,6 +34,7 @@ _GENERATED = "coord.rpc.gen."
 
 # Modules that still exist, and where their former names are now.
 _NAMES: dict[str, dict[str, tuple[str, ...]]] = {
+    "agentnode.worker": {"agentnode.worker.worker": ("Worker",)},
     "chaos.testbed": {"chaos.run.testbed": ("LACKS", "SERVES_WITHIN_MS", "TestCluster")},
     "coord.client.sync": {
         "coord.client.sync.client": ("Cluster", "Kv", "Locks", "Queues", "Sessions", "Tasks")

@@ -19,7 +19,10 @@ for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE"):
     os.environ.pop(variable, None)  # of whoever runs the tests
 take_interrupts()  # also when the suite is a background job; its children inherit it
 
-_PROCESS_STATE = (("coord.security.credentials", "_inherited"), ("agentnode.identity", "_taken"))
+_PROCESS_STATE = (
+    ("coord.security.credentials", "_inherited"),
+    ("agentnode.base.identity", "_taken"),
+)
 # By default structlog renders tracebacks with rich, which takes about 0.2 s each.
 _LOGGING = structlog.get_config()
 _LOGGING["processors"] = [

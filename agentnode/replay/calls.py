@@ -18,8 +18,8 @@ from typing import Any, Final, NamedTuple
 import pydantic
 import pydantic_core
 
+from agentnode.base.outcome import text_of
 from agentnode.errors import PermanentError
-from agentnode.outcome import text_of
 from agentnode.replay.outcomes import decode_outcome, encode_outcome, return_type
 
 MAX_KEY_BYTES: Final = 1_024

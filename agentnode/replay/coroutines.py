@@ -13,13 +13,13 @@ import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, TypeVar
 
+from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite
 from agentnode.errors import (
     PermanentError,
     ReplayError,
     SideEffectNotDoneError,
     TaskCancelledError,
 )
-from agentnode.ports import CoordError, JournalEntry, JournalState, JournalWrite
 from agentnode.replay import timeouts
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind

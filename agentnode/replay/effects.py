@@ -11,10 +11,10 @@ import json
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite, KvApi
 from agentnode.errors import PermanentError, UnfinishedSideEffectError
-from agentnode.held import HeldTask
-from agentnode.ports import CoordError, JournalEntry, JournalState, JournalWrite, KvApi
-from agentnode.replay import ledger
+from agentnode.replay import legacy_effects as ledger
 from agentnode.replay.calls import Call
 from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, Written, is_without_journal

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple, TypedDict
 
-from agentnode.durations import Duration, to_ms
+from agentnode.base.durations import Duration, to_ms
+from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.errors import WaitTimeoutError, check_retry_ms
-from agentnode.ports import JournalEntry, JournalState
 from agentnode.replay.outcomes import signal_value
 
 

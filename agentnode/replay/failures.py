@@ -13,8 +13,8 @@ from typing import Any, Final, NoReturn
 import pydantic
 import pydantic_core
 
+from agentnode.base.outcome import text_of
 from agentnode.errors import StepFailedError
-from agentnode.outcome import text_of
 from agentnode.replay.snapshots import Lost, is_complete, loaded, name_of, restore, snapshot
 
 _MAX_ARGUMENTS: Final = 32

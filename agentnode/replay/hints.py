@@ -33,7 +33,7 @@ _MAX_CACHED: Final = 4_096
 _LIBRARIES: Final = ("agentnode.", "coord.", "asyncio.", "contextlib.")
 # A call site ends where the handler, a branch, a thread or the enclosing step was entered.
 _ENTRY_POINTS: Final = (
-    "agentnode.executors.",
+    "agentnode.runners.in_process.",
     "agentnode.replay.calls.",
     "agentnode.replay.coroutines.",
     "agentnode.replay.threads.",

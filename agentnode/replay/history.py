@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
-from agentnode.ports import JournalEntry, JournalState
+from agentnode.base.ports import JournalEntry, JournalState
 from agentnode.replay.calls import Kind
 from agentnode.replay.hints import digest
 from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in

@@ -9,10 +9,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
-from agentnode.errors import PermanentError, TaskCancelledError
-from agentnode.heartbeat import LOST_REASONS
-from agentnode.held import HeldTask
-from agentnode.ports import (
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import (
     CoordError,
     JournalApi,
     JournalEntry,
@@ -20,7 +18,9 @@ from agentnode.ports import (
     JournalWrite,
     is_worth_repeating,
 )
+from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.replay.slots import Recorded
+from agentnode.worker.heartbeat import LOST_REASONS
 from coord.client.journal_types import split_key
 
 _PAGE_ENTRIES: Final = 1_000

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from agentnode.base.ports import ClaimedTask, JournalState
 from agentnode.errors import ReplayError
-from agentnode.ports import ClaimedTask, JournalState
 from agentnode.replay.calls import Call, Kind, legacy_identities
 from agentnode.replay.hints import Code, Hints, differ_in_unchanged_code, stable_part
 from agentnode.replay.history import History

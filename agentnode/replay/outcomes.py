@@ -9,10 +9,10 @@ from collections.abc import Callable
 from types import FunctionType
 from typing import Any, Final
 
+from agentnode.base.outcome import text_of
+from agentnode.base.ports import JournalEntry
+from agentnode.base.values import UNUSABLE, ValueType, annotated, encode
 from agentnode.errors import PermanentError
-from agentnode.outcome import text_of
-from agentnode.ports import JournalEntry
-from agentnode.values import UNUSABLE, ValueType, annotated, encode
 
 _BYTES: Final = b"\0"  # precedes an outcome that is not JSON
 _MAX_CACHED: Final = 1_024

@@ -12,6 +12,10 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 import structlog
 
+from agentnode.base.held import CancelReason, HeldTask
+from agentnode.base.outcome import Done, Failed, Outcome, Suspended, from_exception, give_up_locks
+from agentnode.base.ports import JournalState, JournalWrite
+from agentnode.base.services import ContextServices, Observation
 from agentnode.errors import (
     ReplayError,
     StepFailedError,
@@ -19,10 +23,7 @@ from agentnode.errors import (
     TaskCancelledError,
     TaskSuspended,
 )
-from agentnode.held import CancelReason, HeldTask
-from agentnode.limit_use import note_step
-from agentnode.outcome import Done, Failed, Outcome, Suspended, from_exception, give_up_locks
-from agentnode.ports import JournalState, JournalWrite
+from agentnode.handler.limits import note_step
 from agentnode.replay import failures, timeouts
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind, has_changed_arguments
@@ -35,7 +36,6 @@ from agentnode.replay.order import Order
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.waits import Waits, grace_for
-from agentnode.services import ContextServices, Observation
 from coord import clock
 
 _NO_HINTS: Final = Hints()

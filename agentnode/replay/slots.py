@@ -13,7 +13,7 @@ import functools
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from agentnode.ports import JournalEntry
+from agentnode.base.ports import JournalEntry
 from agentnode.replay.calls import Kind
 from agentnode.replay.hints import Hints, digest
 from coord.client.journal_types import HINT_MARK

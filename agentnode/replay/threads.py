@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.errors import SideEffectNotDoneError, TaskCancelledError
-from agentnode.ports import JournalState, JournalWrite
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call
 from agentnode.replay.effects import Announced

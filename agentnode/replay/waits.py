@@ -17,14 +17,14 @@ from typing import Final, NamedTuple, Protocol
 
 import structlog
 
-from agentnode.held import HeldTask
-from agentnode.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
+from agentnode.base.services import ContextServices, confirm
 from agentnode.replay.calls import Kind
 from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, insist
 from agentnode.replay.matching import WAITS_LEVEL
 from agentnode.replay.slots import Note, Recorded, Slot
-from agentnode.services import ContextServices, confirm
 from coord import clock
 
 _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout

@@ -9,8 +9,8 @@ from functools import partial
 from os import PathLike
 from typing import Any, Concatenate, Unpack, overload
 
-from agentnode.context import AsyncTaskContext, TaskContext
-from agentnode.registry import Handler, Registry, checked_aliases, is_async
+from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.handler.registry import Handler, Registry, checked_aliases, is_async
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.function import CoroutineTask, P, PlainTask, R

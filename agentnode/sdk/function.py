@@ -7,12 +7,12 @@ import functools
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast, overload
 
-from agentnode.child_kinds import ChildKind, ChildTask
-from agentnode.draft import is_drawing
-from agentnode.durations import Share
-from agentnode.parenthood import in_handler, submit_as_child
-from agentnode.prerequisites import Prerequisites, limits_defined
-from agentnode.results import Result, Results
+from agentnode.base.durations import Share
+from agentnode.base.prerequisites import Prerequisites, limits_defined
+from agentnode.handler.child_kinds import ChildKind, ChildTask
+from agentnode.handler.draft import is_drawing
+from agentnode.handler.parenthood import in_handler, submit_as_child
+from agentnode.handler.results import Result, Results
 from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.handles import Handle, task_result

@@ -6,11 +6,11 @@ from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequen
 from contextlib import aclosing, contextmanager
 from typing import Any, Generic, Literal, TypeVar, cast, overload
 
-from agentnode.child_handles import ChildHandle, in_order_of_ending
-from agentnode.durations import Duration, to_ms
-from agentnode.parenthood import slot_lent
+from agentnode.base.durations import Duration, to_ms
+from agentnode.base.values import ValueType
+from agentnode.handler.child_handles import ChildHandle, in_order_of_ending
+from agentnode.handler.parenthood import slot_lent
 from agentnode.sdk.connections import Connections
-from agentnode.values import ValueType
 from coord.client import OutputChunk, OutputEvent, Task, TaskState
 from coord.client.tasks.convert import result_of
 from coord.terminal.progress import progress_bar

@@ -9,12 +9,9 @@ import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar, Unpack, cast
 
-from agentnode.context import AsyncTaskContext, ContextServices, TaskContext
-from agentnode.durations import Duration
-from agentnode.errors import NotConnectedError
-from agentnode.flow_input import Page
-from agentnode.held import HeldTask
-from agentnode.ports import (
+from agentnode.base.durations import Duration
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import (
     ClaimedTask,
     JournalEntry,
     JournalResult,
@@ -23,6 +20,9 @@ from agentnode.ports import (
     KvApi,
     NewToken,
 )
+from agentnode.errors import NotConnectedError
+from agentnode.handler.context import AsyncTaskContext, ContextServices, TaskContext
+from agentnode.handler.workflow_input import Page
 from agentnode.replay.calls import wait_of
 from agentnode.replay.events import Event, SleepOptions, WaitOptions, duration_of, event_of
 from coord import clock

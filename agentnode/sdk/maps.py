@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from agentnode.results import Item
+from agentnode.handler.results import Item
 from agentnode.sdk.signature import TaskSignature
 from coord.workflow.builder import each
 from coord.workflow.expressions import Items

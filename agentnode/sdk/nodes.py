@@ -17,13 +17,13 @@ from typing import Any, Final, Generic, Literal, Self, TypeVar
 
 import pydantic
 
-from agentnode.draft import current
-from agentnode.durations import Duration, Share, to_ms, to_permille
+from agentnode.base.durations import Duration, Share, to_ms, to_permille
+from agentnode.base.values import ValueType
+from agentnode.handler.draft import current
 from agentnode.sdk.computed import split_computed
 from agentnode.sdk.maps import with_lists
 from agentnode.sdk.options import rates_of, spec_of
 from agentnode.sdk.signature import TaskSignature
-from agentnode.values import ValueType
 from coord.client.durations import option_value
 from coord.client.tasks.convert import spec_message
 from coord.workflow.builder import HasOptions, Mappable, NodeBuilder

@@ -13,7 +13,7 @@ from typing import Any, Final, Literal, TypeVar
 
 import pydantic
 
-from agentnode.durations import Duration, Share, to_ms
+from agentnode.base.durations import Duration, Share, to_ms
 from agentnode.sdk.keys import ArgumentKey, Key, checked_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value

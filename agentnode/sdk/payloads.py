@@ -12,8 +12,8 @@ from functools import cached_property
 from inspect import Parameter, Signature
 from typing import Any
 
-from agentnode.registry import Arguments
-from agentnode.values import ValueType
+from agentnode.base.values import ValueType
+from agentnode.handler.registry import Arguments
 from coord.client import PayloadForm
 from coord.client.serializer.plain import is_record
 

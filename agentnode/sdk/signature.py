@@ -20,8 +20,12 @@ from inspect import Parameter
 from types import SimpleNamespace
 from typing import Any, Final
 
-from agentnode.context import AsyncTaskContext, BaseContext, TaskContext
-from agentnode.flow_input import (
+from agentnode.base.outcome import text_of
+from agentnode.base.values import UNUSABLE, ValueType
+from agentnode.handler.context import AsyncTaskContext, BaseContext, TaskContext
+from agentnode.handler.registry import Arguments, is_async
+from agentnode.handler.results import Results, value_type
+from agentnode.handler.workflow_input import (
     Blobs,
     Given,
     Input,
@@ -33,11 +37,7 @@ from agentnode.flow_input import (
     composed,
     fetched,
 )
-from agentnode.outcome import text_of
-from agentnode.registry import Arguments, is_async
-from agentnode.results import Results, value_type
 from agentnode.sdk.payloads import PayloadReader
-from agentnode.values import UNUSABLE, ValueType
 from coord.client import PayloadForm
 from coord.workflow.arguments import joined
 

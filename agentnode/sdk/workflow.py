@@ -6,13 +6,14 @@ import functools
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Generic, ParamSpec, TypedDict, TypeVar, cast
 
-from agentnode.child_kinds import ChildKind, ChildWorkflow
-from agentnode.draft import Draft, current, drawing
-from agentnode.durations import Duration, Share, to_ms
-from agentnode.parenthood import submit_as_child
-from agentnode.prerequisites import limits_defined
-from agentnode.registry import Registry
-from agentnode.results import Results, packed
+from agentnode.base.durations import Duration, Share, to_ms
+from agentnode.base.prerequisites import limits_defined
+from agentnode.base.values import ValueType
+from agentnode.handler.child_kinds import ChildKind, ChildWorkflow
+from agentnode.handler.draft import Draft, current, drawing
+from agentnode.handler.parenthood import submit_as_child
+from agentnode.handler.registry import Registry
+from agentnode.handler.results import Results, packed
 from agentnode.sdk.budgets import Budget
 from agentnode.sdk.computed import workflow_keys
 from agentnode.sdk.connections import Connections
@@ -24,7 +25,6 @@ from agentnode.sdk.nodes import Node, give_input
 from agentnode.sdk.options import Concurrency, keys_of_workflow
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow_handle import WorkflowHandle, workflow_result
-from agentnode.values import ValueType
 from coord.client import (
     AppVersion,
     Between,

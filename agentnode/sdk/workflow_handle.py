@@ -7,13 +7,13 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
-from agentnode.child_kinds import result_data
-from agentnode.durations import Duration, to_ms
-from agentnode.parenthood import slot_lent
-from agentnode.results import packed, unpacked
+from agentnode.base.durations import Duration, to_ms
+from agentnode.base.values import ValueType, to_message
+from agentnode.handler.child_kinds import result_data
+from agentnode.handler.parenthood import slot_lent
+from agentnode.handler.results import packed, unpacked
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.progress import progress_shown
-from agentnode.values import ValueType, to_message
 from coord.client import (
     NodeState,
     OutputEvent,

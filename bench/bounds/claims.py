@@ -10,7 +10,7 @@ from bench.bounds.measure import RefusedError
 from bench.bounds.world import HOUR_MS, World
 from coord.codec.row import Kind
 from coord.codec.scheduling import SchedulingKind
-from coord.codec.tasks import TaskKind
+from coord.codec.tasks.commands import TaskKind
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected

@@ -7,8 +7,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from bench.bounds.world import HOUR_MS, World
-from coord.codec.tasks import TaskKind
-from coord.codec.workflows import WorkflowKind
+from coord.codec.tasks.commands import TaskKind
+from coord.codec.workflows.commands import WorkflowKind
 from coord.core.base.limits import LIMITS
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel

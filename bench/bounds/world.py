@@ -9,7 +9,7 @@ from typing import Any
 
 from coord.codec.envelope import EnvelopeItem, encode_envelope, to_batch
 from coord.codec.row import Kind
-from coord.codec.tasks import TaskKind
+from coord.codec.tasks.commands import TaskKind
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.kv.commands import KvPut

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator, Sequence
 
 from bench.drivers.base import CHAIN_STEPS, Driver, in_flight, payload
 from bench.errors import BenchError
-from bench.job import Job
-from bench.load import Operation
+from bench.harness.job import Job
+from bench.harness.load import Operation
 from coord.client import (
     ClaimedTask,
     Client,

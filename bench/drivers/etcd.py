@@ -27,8 +27,8 @@ from bench.drivers.etcd_leases import (
     UnlockRequest,
 )
 from bench.errors import BenchError
-from bench.job import Job
-from bench.load import Operation
+from bench.harness.job import Job
+from bench.harness.load import Operation
 from coord.channels import aio_channel
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb import etcd_rpc_pb2_grpc as stubs

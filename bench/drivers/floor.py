@@ -12,8 +12,8 @@ import grpc.aio
 from bench.drivers.base import Driver, payload
 from bench.errors import BenchError
 from bench.floor.wire import CLAIM, COMPLETE, GRPC_OPTIONS, SUBMIT, WRITE
-from bench.job import Job
-from bench.load import Operation
+from bench.harness.job import Job
+from bench.harness.load import Operation
 from coord.channels import aio_channel
 from coord.pb import etcd_rpc_pb2 as kv
 from coord.pb import task_pb2 as pb

@@ -11,8 +11,8 @@ from typing import Any
 
 from bench.drivers.base import CHAIN_STEPS, CHAINS, Driver, in_flight, payload
 from bench.errors import BenchError
-from bench.job import Job
-from bench.load import Operation
+from bench.harness.job import Job
+from bench.harness.load import Operation
 
 SUBMITTERS = 64
 POLL_S = 0.01

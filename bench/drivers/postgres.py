@@ -16,8 +16,8 @@ from typing import Any
 
 from bench.drivers.base import Driver, payload
 from bench.errors import BenchError
-from bench.job import Job
-from bench.load import Operation
+from bench.harness.job import Job
+from bench.harness.load import Operation
 
 SCHEMA = """
 CREATE TABLE IF NOT EXISTS task (

@@ -7,13 +7,13 @@ import sys
 import time
 from collections.abc import Mapping
 
-from bench.bench import Bench, Metrics, client
-from bench.place import cpu_seconds
+from bench.harness.bench import Bench, Metrics, client
+from bench.harness.workspace import cpu_seconds
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem
 
-AGENTS = [sys.executable, "-m", "bench.agents_process"]
+AGENTS = [sys.executable, "-m", "bench.clients.agents_process"]
 SETTLE_S = 3.0  # the time for the work that starting and opening sessions has caused
 
 

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 
-from bench.bench import Bench, Metrics
-from bench.job import Job
-from bench.killer import Killer, distribution, gap_of_each_kill
+from bench.harness.bench import Bench, Metrics
+from bench.harness.job import Job
+from bench.harness.killer import Killer, distribution, gap_of_each_kill
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem

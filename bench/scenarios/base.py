@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from bench.bench import Bench, Metrics
+from bench.harness.bench import Bench, Metrics
 from bench.systems.base import System
 
 Measure = Callable[[Bench, System], Mapping[str, Metrics]]

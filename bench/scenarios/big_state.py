@@ -13,8 +13,8 @@ from typing import Any
 
 import grpc
 
-from bench.bench import Bench, Metrics
 from bench.errors import BenchError
+from bench.harness.bench import Bench, Metrics
 from bench.scenarios.base import Measure, Point, Scenario
 from bench.state import scenarios as state
 from bench.state.load import caller, fill

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from bench.bench import Bench, Metrics
 from bench.bounds.measure import measure_all
 from bench.bounds.world import World
+from bench.harness.bench import Bench, Metrics
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 

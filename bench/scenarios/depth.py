@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from bench.bench import Bench, Metrics
-from bench.place import memory_bytes
+from bench.harness.bench import Bench, Metrics
+from bench.harness.workspace import memory_bytes
 from bench.scenarios.base import Point, Scenario
 from bench.scenarios.end_to_end import through_workers
 from bench.systems.base import System

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from bench.bench import Bench, Metrics
+from bench.harness.bench import Bench, Metrics
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem

@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from statistics import median
 
-from bench.bench import Bench, Metrics
 from bench.bounds.claims import Claims
+from bench.harness.bench import Bench, Metrics
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 from coord.pb.scheduling_pb2 import Needs

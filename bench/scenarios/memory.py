@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from bench.bench import Bench, Metrics
-from bench.place import memory_bytes
+from bench.harness.bench import Bench, Metrics
+from bench.harness.workspace import memory_bytes
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem

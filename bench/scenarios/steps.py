@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from bench.bench import Bench, Metrics
+from bench.harness.bench import Bench, Metrics
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 

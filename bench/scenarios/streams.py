@@ -8,13 +8,13 @@ import sys
 import time
 from collections.abc import Mapping
 
-from bench.bench import Bench, Metrics, client
-from bench.place import cpu_seconds
+from bench.clients.streams_process import Plan
+from bench.harness.bench import Bench, Metrics, client
+from bench.harness.workspace import cpu_seconds
 from bench.scenarios.base import Point, Scenario
-from bench.streams_process import Plan
 from bench.systems.base import System
 
-PROCESS = [sys.executable, "-m", "bench.streams_process"]
+PROCESS = [sys.executable, "-m", "bench.clients.streams_process"]
 PER_SECOND = 10.0  # chunks of each task
 TIMEOUT_S = 120.0
 

@@ -16,10 +16,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from bench.bench import Bench, ClientProcess, Metrics, client
 from bench.errors import BenchError
-from bench.job import GAP_MS, latency_figures, percentile
-from bench.killer import Killer, distribution, gap_of_each_kill
+from bench.harness.bench import Bench, ClientProcess, Metrics, client
+from bench.harness.job import GAP_MS, latency_figures, percentile
+from bench.harness.killer import Killer, distribution, gap_of_each_kill
 from bench.scenarios.base import Point, Scenario
 from bench.sustained import backlog, memory
 from bench.sustained.book import Ledger

@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from statistics import fmean
 from typing import Any, Final
 
-from bench.bench import Bench, Metrics
+from bench.harness.bench import Bench, Metrics
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem

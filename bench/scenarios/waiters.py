@@ -10,18 +10,18 @@ import threading
 from collections.abc import Mapping
 from dataclasses import asdict
 
-from bench.bench import Bench, Metrics, client
+from bench.clients.waiters_process import Plan
 from bench.errors import BenchError
+from bench.harness.bench import Bench, Metrics, client
 from bench.scenarios.base import Point, Scenario
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem
-from bench.waiters_process import Plan
 
 WAITERS = 10_000
 WRITERS = 2
 WAIT_S = 15.0
 SOON_S = 1.0
-PROCESS = [sys.executable, "-m", "bench.waiters_process"]
+PROCESS = [sys.executable, "-m", "bench.clients.waiters_process"]
 ENDS = ("their time is over", "their session is closed", "their client is killed")
 
 

@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from bench.bench import Bench, Metrics
 from bench.drivers.base import CHAIN_STEPS, CHAINS
-from bench.place import memory_bytes
+from bench.harness.bench import Bench, Metrics
+from bench.harness.workspace import memory_bytes
 from bench.scenarios.agents import idle_cpu
 from bench.scenarios.base import Point, Scenario
 from bench.scenarios.end_to_end import through_workers

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from bench.place import free_ports
+from bench.harness.workspace import free_ports
 from bench.state.probes import AT_ONCE, BEGIN, ask_probe, probed_command, wait_for
 from coord.localcluster.probe import ask_nodes
 from coord.pb import cluster_pb2 as pb

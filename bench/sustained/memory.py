@@ -10,7 +10,7 @@ from contextlib import suppress
 
 import psutil
 
-from bench.place import memory_bytes
+from bench.harness.workspace import memory_bytes
 
 MB = 1_000_000
 # a time, and the memory of the largest node at that time

@@ -14,7 +14,7 @@ from typing import Any
 
 import uvloop
 
-from bench.client_process import say
+from bench.clients.client_process import say
 from bench.sustained.book import Book
 from bench.sustained.submitter import Plan, Submitter
 from bench.sustained.worker import Worker

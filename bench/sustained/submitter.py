@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from bench.load import arrivals, paced
+from bench.harness.load import arrivals, paced
 from bench.sustained.book import Book
 from coord.client.transport.errors import CoordError, DefiniteError, NotFoundError
 

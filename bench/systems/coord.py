@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.errors import BenchError
-from bench.place import ROOT, Child
+from bench.harness.workspace import ROOT, Child
 from bench.state.probes import BEGIN, END, ask_probe, probed_command
 from bench.systems.base import System
 from coord.core.base.build import COMPILED

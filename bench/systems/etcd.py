@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.errors import BenchError
-from bench.place import Child, free_ports
+from bench.harness.workspace import Child, free_ports
 from bench.systems.base import System, find_program
 
 NODES = 3

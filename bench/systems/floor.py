@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from bench.floor.wire import HOST
-from bench.place import Child, free_ports, listens
+from bench.harness.workspace import Child, free_ports, listens
 from bench.systems.base import System
 
 

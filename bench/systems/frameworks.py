@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from bench.errors import NotAvailableError
-from bench.place import ROOT, Child, free_ports, listens
+from bench.harness.workspace import ROOT, Child, free_ports, listens
 from bench.systems.base import System, need_module
 from bench.systems.postgres import PostgresSystem
 from bench.systems.redis import RedisSystem

@@ -11,7 +11,7 @@ from typing import Any
 
 from bench.drivers.postgres import SCHEMA
 from bench.errors import BenchError, NotAvailableError
-from bench.place import Child, as_user, can_enter, free_ports, give_to, server_user
+from bench.harness.workspace import Child, as_user, can_enter, free_ports, give_to, server_user
 from bench.systems.base import System, find_program, need_module
 
 STANDBYS = 2

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from bench.place import Child, free_ports, listens
+from bench.harness.workspace import Child, free_ports, listens
 from bench.systems.base import System, find_program, need_module
 
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from bench.timeline.notes import Notes
 from coord.node.config import load_config
 from coord.node.serve import run
-from coord.replication.driver import ReplicaDriver
-from coord.replication.engine_owner import EngineOwner
+from coord.replication.host.driver import ReplicaDriver
+from coord.replication.raft.engine_owner import EngineOwner
 from coord.replication.storage.operations import LogWriter
 from coord.replication.storage.storage import _LogWorker
 from coord.rpc.streams.calls import _ClientStream

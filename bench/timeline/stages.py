@@ -17,15 +17,15 @@ from rich.console import Console
 from rich.table import Table
 
 from bench.drivers import make_driver
-from bench.job import Job
-from bench.load import closed_loop
+from bench.harness.job import Job
+from bench.harness.load import closed_loop
 from bench.state.probes import BEGIN, REPORT, ask_probe, write_report
 from bench.timeline.account import OTHER_THREADS, REST_OF_LOOP, Account, Figures
 from coord.client.tasks import batching, claims, held, tasks
 from coord.localcluster import LocalCluster, free_base_port
 from coord.node.config import load_config
 from coord.node.serve import run
-from coord.replication.driver import ReplicaDriver
+from coord.replication.host.driver import ReplicaDriver
 from coord.replication.peers.connections import _Connection
 from coord.replication.storage.operations import LogWriter
 from coord.rpc.services.context import Backend

@@ -19,11 +19,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from chaos.nodes.control import MachineFaults
-from coord.journal import AppendFile, FileLock, OsFileSystem
+from coord.wal import AppendFile, FileLock, OsFileSystem
 
 
 class FaultyDisk:
-    """An implementation of `coord.journal.FileSystem` with faults. Every call asks `faults`; `note`
+    """An implementation of `coord.wal.FileSystem` with faults. Every call asks `faults`; `note`
     receives the effects on the node."""
 
     def __init__(self, faults: Callable[[], MachineFaults], note: Callable[[str], None]) -> None:

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from bisect import bisect_left
 
-from chaos.sim.base_node import SimNode
 from chaos.sim.invariants import Violation
+from chaos.sim.nodes.base import SimNode
 from chaos.sim.plan import MAX_RATE
 
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from chaos.sim.base_node import SimNode
-from chaos.sim.hardened import HardenedNode
 from chaos.sim.invariants import Violation
+from chaos.sim.nodes.base import SimNode
+from chaos.sim.nodes.hardened import HardenedNode
 from coord.core.state import State
+from coord.replication.engine.pysyncobj import APPLY_SLICE_BYTES, APPLY_SLICE_ENTRIES
 from coord.replication.port import Role
-from coord.replication.pysyncobj_engine import APPLY_SLICE_BYTES, APPLY_SLICE_ENTRIES
 
 SLICES_AT_ONCE = 2  # a tick and the work for a message can both fall into one step
 OVERHEAD_BYTES = 16  # counted for each entry in addition to its bytes

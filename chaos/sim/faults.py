@@ -6,11 +6,11 @@ import errno
 from collections.abc import Callable
 from random import Random
 
-from chaos.sim.base_node import SimNode
 from chaos.sim.invariants import Violation
 from chaos.sim.member_faults import MemberFaults
+from chaos.sim.nodes.base import SimNode
+from chaos.sim.nodes.service import Outcome, item_of
 from chaos.sim.plan import LEADER, Fault
-from chaos.sim.service import Outcome, item_of
 from chaos.sim.stage import Stage
 from coord.codec.kv import KvKind
 from coord.pb import etcd_rpc_pb2

@@ -20,7 +20,7 @@ Members and time: a committed membership differs from the one before by one memb
 never runs faster than the fastest clock, so no lease is shortened. No fencing token is given out
 twice.
 
-Rules: whoever is revoked gets nothing done (`chaos.sim.rules`).
+Rules: whoever is revoked gets nothing done (`chaos.sim.workloads.rules`).
 
 `chaos.sim.promises` judges what clients saw. The end of the run checks that the cluster made
 progress.
@@ -33,10 +33,10 @@ from itertools import pairwise
 from typing import Any
 
 from chaos.sim.admission import Admission
-from chaos.sim.base_node import Entry, SimNode
+from chaos.sim.nodes.base import Entry, SimNode
+from chaos.sim.nodes.service import THE_PRODUCT, SimBuild
 from chaos.sim.plan import MAX_RATE
-from chaos.sim.rules import Revocations
-from chaos.sim.service import THE_PRODUCT, SimBuild
+from chaos.sim.workloads.rules import Revocations
 from coord.codec.commands import decode
 from coord.codec.envelope import Envelope, decode_envelope, to_batch
 from coord.core.base.invariants import InvariantViolation

@@ -3,8 +3,8 @@
 Checked: registers are linearizable. Every acknowledged task exists at the end, once, with its
 payload, and every acknowledged completion with its result. A lease (of a task, or of a session on
 its locks) does not pass to another client before its time is over on the fastest clock. The tokens
-of a task or lock rise in real time. `chaos.sim.journals` judges steps and effects, and
-`chaos.sim.flows` workflows.
+of a task or lock rise in real time. `chaos.sim.workloads.journals` judges steps and effects, and
+`chaos.sim.workloads.workflows` workflows.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from typing import Any
 from chaos.checkers.linearizable import Bounds, check
 from chaos.checkers.models import MODELS
 from chaos.histories.history import NEMESIS, EventType, HistoryEvent, operations
-from chaos.sim.children import Families
-from chaos.sim.flows import Flows
 from chaos.sim.invariants import Violation
-from chaos.sim.journals import Deeds
-from chaos.sim.order import check_order
 from chaos.sim.plan import MAX_RATE
-from chaos.sim.resumes import was_resumed
-from chaos.sim.rules import Credentials
-from chaos.sim.waits import Signals
+from chaos.sim.workloads.children import Families
+from chaos.sim.workloads.journals import Deeds
+from chaos.sim.workloads.order import check_order
+from chaos.sim.workloads.resumes import was_resumed
+from chaos.sim.workloads.rules import Credentials
+from chaos.sim.workloads.waits import Signals
+from chaos.sim.workloads.workflows import Flows
 from coord.core.state import State
 from coord.core.tasks.commands import TaskState
 from coord.core.tasks.records import Task

@@ -6,10 +6,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Protocol
 
-from chaos.sim.base_node import SimNode
 from chaos.sim.clock import SimClock
 from chaos.sim.invariants import Invariants
 from chaos.sim.links import SimNetwork
+from chaos.sim.nodes.base import SimNode
 from chaos.sim.plan import SimPlan
 from chaos.sim.promises import Promises
 

@@ -15,22 +15,22 @@ from random import Random
 from typing import Any
 
 from chaos.sim.ages import Ages
-from chaos.sim.base_node import SimNode
 from chaos.sim.bounds import Bounds
-from chaos.sim.clients import PATIENCE_S, SimClient
 from chaos.sim.clock import SimClock
 from chaos.sim.faults import FaultInjector
-from chaos.sim.hardened import HardenedNode
 from chaos.sim.invariants import Invariants, Violation
 from chaos.sim.links import SimNetwork
+from chaos.sim.nodes.base import SimNode
+from chaos.sim.nodes.hardened import HardenedNode
+from chaos.sim.nodes.service import THE_PRODUCT, Done, Outcome, Service, SimBuild
 from chaos.sim.plan import HARDENED, SimPlan
 from chaos.sim.promises import Promises, history_digest
-from chaos.sim.rules import Warden
-from chaos.sim.service import THE_PRODUCT, Done, Outcome, Service, SimBuild
+from chaos.sim.workloads.clients import PATIENCE_S, SimClient
+from chaos.sim.workloads.rules import Warden
 from coord.core.batch import Applied
-from coord.journal import DiskFullError, StorageDamagedError, SyncFailedError
 from coord.replication.errors import RemovedFromClusterError
 from coord.replication.port import Member
+from coord.wal import DiskFullError, StorageDamagedError, SyncFailedError
 
 PROGRESS_S = 4.0  # the time after the healing within which a write must be acknowledged
 REST_S = 1.5  # the time before the end of the run in which clients begin nothing new
@@ -104,7 +104,7 @@ class World:
     def _make_node(self, node_id: str) -> SimNode:
         if self.plan.engine == HARDENED:
             return HardenedNode(node_id, self.plan, self.clock, self, self.build)
-        from chaos.sim.stock import StockNode
+        from chaos.sim.nodes.stock import StockNode
 
         return StockNode(node_id, self.plan, self.clock, self, self.build)
 
@@ -337,7 +337,7 @@ def simulate(plan: SimPlan) -> SimResult:
     with _collected_afterwards():
         if plan.engine == HARDENED:
             return World(plan).run()
-        from chaos.sim.stock_files import library_on_simulation
+        from chaos.sim.nodes.stock_files import library_on_simulation
 
         with library_on_simulation():
             return World(plan).run()

@@ -10,20 +10,11 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from coord.codec import (
-    auth,
-    cluster,
-    deployments,
-    journal,
-    kv,
-    locks,
-    scheduling,
-    sessions,
-    tasks,
-    waits,
-    workflows,
-)
+from coord.codec import auth, cluster, deployments, kv, locks, scheduling, sessions
 from coord.codec.row import Kind, KindRow
+from coord.codec.tasks import commands as tasks
+from coord.codec.tasks import journal, waits
+from coord.codec.workflows import commands as workflows
 from coord.core.domain import Domain
 from coord.core.domains import DOMAINS
 

@@ -13,8 +13,6 @@ import structlog
 
 from coord.core.auth.queries import is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.journal.errors import StorageError
-from coord.journal.filesystem import FileSystem, OsFileSystem
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
@@ -25,7 +23,9 @@ from coord.replication.errors import (
     FatalReplicaError,
     RemovedFromClusterError,
 )
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
+from coord.replication.host.replicator import PySyncObjReplicator
+from coord.replication.host.responsive_clock import seconds_passed
 from coord.replication.port import (
     ReplicaStatus,
     ReplicationError,
@@ -33,8 +33,6 @@ from coord.replication.port import (
     Role,
     StateMachine,
 )
-from coord.replication.replicator import PySyncObjReplicator
-from coord.replication.responsive_clock import seconds_passed
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
 from coord.rpc.server import RpcServer, ServerSettings
 from coord.runtime.cluster_clock import ClusterClock
@@ -42,6 +40,8 @@ from coord.runtime.gc import ScheduledGc
 from coord.runtime.logs import set_up_logs
 from coord.runtime.proposer import ProposerLimits
 from coord.security.node_files import CertificateError
+from coord.wal.errors import StorageError
+from coord.wal.filesystem import FileSystem, OsFileSystem
 
 EXIT_OK = 0
 EXIT_FATAL = 70  # EX_SOFTWARE of sysexits.h: the node stopped itself rather than go on wrongly

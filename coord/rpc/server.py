@@ -39,14 +39,14 @@ from coord.rpc.services.auth import AuthService
 from coord.rpc.services.cluster import ClusterService
 from coord.rpc.services.context import Backend, numeric_id
 from coord.rpc.services.deployments import DeploymentService
-from coord.rpc.services.journal import JournalService
 from coord.rpc.services.locks import LockService
-from coord.rpc.services.output import OutputService
 from coord.rpc.services.scheduling import SchedulingService
 from coord.rpc.services.sessions import SessionService
-from coord.rpc.services.tasks import TaskService
-from coord.rpc.services.waits import WaitService
-from coord.rpc.services.workflows import WorkflowService
+from coord.rpc.services.tasks.journal import JournalService
+from coord.rpc.services.tasks.output import OutputService
+from coord.rpc.services.tasks.tasks import TaskService
+from coord.rpc.services.tasks.waits import WaitService
+from coord.rpc.services.workflows.workflows import WorkflowService
 from coord.rpc.streams.callers import StreamCallers
 from coord.rpc.streams.calls import CallStreams
 from coord.rpc.streams.output import OutputStreams

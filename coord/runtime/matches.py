@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from coord.codec.tasks import TaskKind, match_request
+from coord.codec.tasks.commands import TaskKind, match_request
 from coord.core.base.names import Name
 from coord.core.base.principal import ANONYMOUS, Principal
 from coord.core.base.request import RequestId

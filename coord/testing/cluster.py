@@ -13,16 +13,16 @@ from datetime import UTC, datetime, timedelta
 from types import TracebackType
 from typing import Any, Final, cast
 
+from agentnode.base.durations import Duration, Share, to_ms, to_permille
 from agentnode.config import DEFAULT_LEASE_TTL_MS, WorkerConfig
-from agentnode.durations import Duration, Share, to_ms, to_permille
-from agentnode.registry import Registry
+from agentnode.handler.registry import Registry
 from agentnode.sdk.agent import Agent
 from agentnode.sdk.connections import provided
 from coord.channels import served_in_process
 from coord.client import Client, Credentials
 from coord.client.transport.stand_in import StandIn, standing_in
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.replication.port import Role
 from coord.rpc.server import RpcServer, ServerSettings
 from coord.runtime.cluster_clock import ClusterClock

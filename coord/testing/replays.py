@@ -7,9 +7,9 @@ import zlib
 from collections import Counter
 from dataclasses import dataclass, field
 
-from agentnode.outcome import Done, Failed, Outcome
-from agentnode.ports import ClaimedTask
-from agentnode.services import Observation
+from agentnode.base.outcome import Done, Failed, Outcome
+from agentnode.base.ports import ClaimedTask
+from agentnode.base.services import Observation
 from coord.client.journal_types import HINT_MARK
 
 _SHOWN_BYTES = 60

@@ -15,13 +15,13 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import Any, Final, cast
 
+from agentnode.base.held import HeldTask
+from agentnode.base.outcome import Outcome
 from agentnode.config import WorkerConfig
-from agentnode.context import ContextServices
-from agentnode.executors import RegistryRunner, in_task
-from agentnode.held import HeldTask
-from agentnode.outcome import Outcome
-from agentnode.registry import Registry
-from agentnode.worker import Worker, WorkerClient
+from agentnode.handler.context import ContextServices
+from agentnode.handler.registry import Registry
+from agentnode.runners.in_process import RegistryRunner, in_task
+from agentnode.worker.worker import Worker, WorkerClient
 from coord.channels import served_in_process
 from coord.client import Client, CoordError, Credentials
 from coord.testing import lives

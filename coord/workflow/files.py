@@ -21,15 +21,15 @@ from typing import Any, Final
 from coord import textfiles
 from coord.workflow.bundle import Bundle, depth_with
 from coord.workflow.compiling import read_definition
-from coord.workflow.counting import check_counts
 from coord.workflow.digest import DIGEST_LENGTH
-from coord.workflow.document import Document, Mark, built, fatal
 from coord.workflow.forms import MAX_DEPTH
-from coord.workflow.json_text import json_events
 from coord.workflow.pitfalls import pitfalls_of
 from coord.workflow.problems import DefinitionError, Problem, shown
 from coord.workflow.problems import Path as Place
-from coord.workflow.yaml_text import yaml_events
+from coord.workflow.syntax.counting import check_counts
+from coord.workflow.syntax.document import Document, Mark, built, fatal
+from coord.workflow.syntax.json_text import json_events
+from coord.workflow.syntax.yaml_text import yaml_events
 
 MAX_FILE_BYTES: Final = 1_048_576  # as UTF-8
 MAX_FILES: Final = 1_000  # that one file includes, directly or not

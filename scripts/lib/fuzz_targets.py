@@ -17,18 +17,10 @@ from coord.codec.kinds import ROWS
 from coord.codec.principal import principal_in
 from coord.codec.snapshot import decode_snapshot
 from coord.codec.validate import validate
-from coord.codec.workflow_nodes import definition_in
+from coord.codec.workflows.nodes import definition_in
 from coord.core.base.table import SnapshotFormatError
 from coord.core.machine import Machine
 from coord.core.workflows.checking import check_definition
-from coord.journal.format import (
-    SEGMENT_HEADER_BYTES,
-    UnknownFormatError,
-    decode_record,
-    decode_segment_header,
-)
-from coord.journal.snapshot_format import SnapshotDecoder
-from coord.journal.snapshot_format import SnapshotFormatError as ContainerError
 from coord.replication.peers.frames import FrameError, FrameReader, frame_header, pack, unpack
 from coord.replication.peers.handshake import (
     Hello,
@@ -44,6 +36,14 @@ from coord.security.identity import identity_in
 from coord.security.jwts import JwtChecker, JwtError, JwtRules
 from coord.security.passwords import check_hash
 from coord.security.tokens import TokenKind, new_token, token_in
+from coord.wal.format import (
+    SEGMENT_HEADER_BYTES,
+    UnknownFormatError,
+    decode_record,
+    decode_segment_header,
+)
+from coord.wal.snapshot_format import SnapshotDecoder
+from coord.wal.snapshot_format import SnapshotFormatError as ContainerError
 from coord.workflow.files import read_text
 from coord.workflow.problems import DefinitionError
 

@@ -11,8 +11,8 @@ from tests.architecture.test_import_arrows import module_name, modules_in
 
 # Modules, or whole packages, that read something other than a user's file.
 EXEMPT = {
-    "agentnode.identity": "a pipe from the parent process",
-    "agentnode.keeper": "/proc",
+    "agentnode.base.identity": "a pipe from the parent process",
+    "agentnode.worker.lease_keeper": "/proc",
     "chaos.about": "/proc",
     "chaos.histories.lateness": "/proc",
     "chaos.nemeses.disks": "a node's logs and journal",
@@ -23,10 +23,10 @@ EXEMPT = {
     "chaos.stock.node": "a configuration that the harness writes",
     "chaos.testbed": "logs and devices",
     "chaos.workloads.journal": "what its handlers write",
-    "coord.cli.guard": "/proc",
+    "coord.cli.keys.guard": "/proc",
     "coord.cli.new": "templates in the package",
     "coord.demo": "the standard library, and its own report",
-    "coord.journal": "the data directory",
+    "coord.wal": "the data directory",
     "coord.localcluster": "its own state, logs and /proc",
     "coord.node.dev": "its own layout",
     "coord.runtime.machine_memory": "/proc and /sys",

@@ -30,8 +30,8 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # Definitions of workflows, and their digest, which nodes make too.
     "coord.workflow": (),
     "coord.codec": ("coord.core", "coord.workflow"),
-    "coord.journal": (),
-    "coord.replication": ("coord.journal", "coord.ratelimit"),
+    "coord.wal": (),
+    "coord.replication": ("coord.wal", "coord.ratelimit"),
     # How a node drives the state machine, without gRPC.
     "coord.runtime": ("coord.core", "coord.codec", "coord.ratelimit", "coord.replication"),
     "coord.rpc": (
@@ -50,7 +50,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.channels",
         "coord.codec",
         "coord.core",
-        "coord.journal",
+        "coord.wal",
         "coord.node.config",
         "coord.ratelimit",
         "coord.replication",
@@ -133,11 +133,11 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "chaos.handlers": ("agentnode", "coord.client"),
     # Runs in the node's process: `coord serve`'s node, on a disk and clocks that can be hurt.
-    "chaos.nodes": ("coord.journal", "coord.node", "coord.node.config", "coord.node.serve"),
+    "chaos.nodes": ("coord.wal", "coord.node", "coord.node.config", "coord.node.serve"),
     "chaos.sim": (
         "coord.core",
         "coord.codec",
-        "coord.journal",
+        "coord.wal",
         "coord.replication",
         "coord.runtime",
     ),
@@ -153,7 +153,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "bench.apps": ("agentnode",),
     # ... and what is measured in the node's process, or of its parts.
     "bench.bounds": ("coord.core", "coord.codec"),
-    "bench.task_stages": ("coord.client", "coord.core", "coord.codec"),
+    "bench.profiling.task_stages": ("coord.client", "coord.core", "coord.codec"),
     "bench.state": (
         "coord.channels",
         "coord.localcluster",
@@ -174,12 +174,12 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
 }
 # No gRPC and no messages of the wire: the simulator runs these as they are.
-WITHOUT_GRPC = ("coord.core", "coord.journal", "coord.replication", "coord.runtime")
+WITHOUT_GRPC = ("coord.core", "coord.wal", "coord.replication", "coord.runtime")
 # No event loop either: the simulator runs these on a clock of its own.
 WITHOUT_LOOP = (
     "coord.core",
     "coord.codec",
-    "coord.journal",
+    "coord.wal",
     "coord.runtime.claim_queue",
     "coord.runtime.cluster_clock",
     "coord.runtime.driver",
@@ -216,9 +216,9 @@ CORE_MAY_IMPORT = {
 # The product reaches the engine in one place; the harness also runs it as published.
 IMPORTERS = {
     "pysyncobj": {
-        "coord.replication.pysyncobj_engine",
-        "chaos.sim.stock",
-        "chaos.sim.stock_files",
+        "coord.replication.engine.pysyncobj",
+        "chaos.sim.nodes.stock",
+        "chaos.sim.nodes.stock_files",
         "chaos.stock.node",
     }
 }

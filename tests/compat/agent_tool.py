@@ -10,7 +10,11 @@ import sys
 from typing import Any
 
 from agentnode import PermanentError, Registry, RegistryRunner, WorkerConfig
-from agentnode.app import serve
+
+try:
+    from agentnode.app import serve  # the releases
+except ImportError:
+    from agentnode.process.app import serve
 
 registry = Registry()
 

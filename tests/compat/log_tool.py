@@ -24,11 +24,16 @@ from typing import Any
 from coord.codec.envelope import decode_envelope, encode_envelope, to_batch
 from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.core.machine import Machine
-from coord.journal import OsFileSystem, SnapshotMeta, SnapshotStore
-from coord.replication.boot import OpenStorage, open_storage
 from coord.replication.entry_kinds import NO_OP, REGULAR
 from coord.replication.membership import encode_members
 from coord.replication.port import Member
+
+try:  # the releases
+    from coord.journal import OsFileSystem, SnapshotMeta, SnapshotStore
+    from coord.replication.boot import OpenStorage, open_storage
+except ImportError:
+    from coord.replication.host.boot import OpenStorage, open_storage
+    from coord.wal import OsFileSystem, SnapshotMeta, SnapshotStore
 
 try:  # where the first build has them
     from coord.replication.write_ops import AppendEntry, StoreVote

@@ -13,7 +13,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from bench.results import Results, Sample
+from bench.report.results import Results, Sample
 from bench.scenarios import SCENARIOS
 from coord.replication.election import ElectionTimes
 

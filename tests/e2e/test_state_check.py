@@ -13,10 +13,10 @@ import pytest
 from coord.client import Client
 from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.core.machine import Machine
-from coord.journal import OsFileSystem, SnapshotStore
 from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
 from coord.node.node import EXIT_FATAL
+from coord.wal import OsFileSystem, SnapshotStore
 from tests.support.faults import (
     STEADY,
     config_of,

@@ -9,7 +9,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from chaos.sim.disk import SimDisk
-from coord.journal import Entry, Journal, SnapshotMeta, SnapshotStore, Vote, VoteFile
+from coord.wal import Entry, Journal, SnapshotMeta, SnapshotStore, Vote, VoteFile
 
 GOLDEN = Path(__file__).parent / "journal_v1"
 LATER = Path(__file__).parent / "journal_v2"  # what is written otherwise since

@@ -93,7 +93,7 @@ def keepers(process: AgentProcess) -> list[psutil.Process]:
         return [
             child
             for child in psutil.Process(process.pid).children()
-            if "agentnode.keeper" in " ".join(child.cmdline())
+            if "agentnode.worker.lease_keeper" in " ".join(child.cmdline())
         ]
     return []
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from agentnode import AsyncTaskContext, Registry, ServiceFault, TaskContext, Worker
-from agentnode.executors import RegistryRunner
+from agentnode.runners.in_process import RegistryRunner
 from coord.client import Breaker, Budget, Client, FailedPreconditionError, TaskState
 from tests.support.agentnode import config
 from tests.support.rpc import local_node

@@ -7,10 +7,10 @@ import contextlib
 import time
 from collections.abc import AsyncIterator
 
-from agentnode.context import AsyncTaskContext
-from agentnode.executors import RegistryRunner
-from agentnode.registry import Registry
-from agentnode.worker import Worker
+from agentnode.handler.context import AsyncTaskContext
+from agentnode.handler.registry import Registry
+from agentnode.runners.in_process import RegistryRunner
+from agentnode.worker.worker import Worker
 from coord.client import Client, TaskState
 from tests.support.agentnode import config
 from tests.support.cut_link import link_to

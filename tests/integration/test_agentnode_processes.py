@@ -14,9 +14,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from agentnode.executors import RegistryRunner
-from agentnode.registry import Registry
-from agentnode.worker import Worker
+from agentnode.handler.registry import Registry
+from agentnode.runners.in_process import RegistryRunner
+from agentnode.worker.worker import Worker
 from coord.client import Client, InvalidArgumentError, SubmittedTask, Task, TaskSpec, TaskState
 from tests.support.agent_processes import HANDLERS, agent
 from tests.support.agentnode import config

@@ -13,7 +13,7 @@ import pytest
 
 from agentnode import Budget as WorkflowBudget
 from agentnode import WorkflowFunction
-from coord.cli.workflow_graph import mermaid
+from coord.cli.workflows.graph import mermaid
 from coord.client import Budget, WorkflowNode
 from coord.client.workflows.convert import nodes_of
 from coord.demo.stdlib_report import workflow as report

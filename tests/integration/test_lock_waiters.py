@@ -16,7 +16,7 @@ from unittest.mock import patch
 
 import pytest
 
-from bench.waiters_process import Plan
+from bench.clients.waiters_process import Plan
 from coord.client import Client
 from coord.pb import common_pb2, lock_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
@@ -82,7 +82,7 @@ async def writing(node: LocalNode) -> AsyncIterator[Writer]:
 async def waiters(node: LocalNode, **plan: Any) -> AsyncIterator[asyncio.subprocess.Process]:
     """A process with the waiters, once all of them wait."""
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", "bench.waiters_process"),
+        *(sys.executable, "-m", "bench.clients.waiters_process"),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         cwd=ROOT,

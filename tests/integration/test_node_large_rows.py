@@ -17,15 +17,15 @@ import pytest
 from coord.codec.envelope import EnvelopeItem, encode_envelope
 from coord.codec.kinds import CommandKind as K
 from coord.core.base.limits import LIMITS
-from coord.journal import Admission, OsFileSystem, SnapshotStore, Standing
 from coord.node.config import load_config
 from coord.node.node import Node
 from coord.pb import cluster_pb2, session_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
-from coord.replication.boot import open_storage
 from coord.replication.entry_kinds import NO_OP, REGULAR
+from coord.replication.host.boot import open_storage
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import AppendEntry, StoreAdmission, StoreVote, WriteOp
+from coord.wal import Admission, OsFileSystem, SnapshotStore, Standing
 from tests.support.core_rows import read_rows
 from tests.support.ports import free_port
 from tests.support.rpc import Stubs

@@ -13,7 +13,7 @@ import pytest
 from coord.pb import output_pb2 as pb
 from coord.pb import task_pb2 as tasks
 from coord.replication.port import Member, Role
-from coord.rpc.services import output as output_service
+from coord.rpc.services.tasks import output as output_service
 from coord.rpc.status import reason_in
 from coord.rpc.streams import output as output_stream
 from coord.runtime.output import kept

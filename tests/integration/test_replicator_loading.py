@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from chaos.sim.machine import LogMachine
+from chaos.sim.nodes.machine import LogMachine
 from coord.replication.port import LoadsAside
 from coord.replication.settings import ReplicaSettings
 from tests.support import replication

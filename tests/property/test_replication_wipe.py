@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from chaos.sim.plan import make_plan
-from coord.journal import Admission
-from coord.replication.own_admission import OwnAdmission
+from coord.replication.raft.own_join import OwnAdmission
+from coord.wal import Admission
 from tests.support.replication_wipe import WipingWorld
 
 pytestmark = pytest.mark.slow

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from chaos.sim.hardened import HardenedNode
+from chaos.sim.nodes.hardened import HardenedNode
+from chaos.sim.nodes.scheduler import SimOutcome
 from chaos.sim.plan import make_plan
-from chaos.sim.scheduler import SimOutcome
 from chaos.sim.world import World
 from coord.codec.envelope import BatchCache
 from coord.core import machine as core_machine
@@ -38,23 +38,23 @@ from coord.core.workflows.jobs import JobKind
 from coord.core.workflows.records import Job, Workflow
 from coord.core.workflows.states import GOES_ON, NodeState, WorkflowState
 from coord.core.workflows.tables import FlowTables
-from coord.journal import FileSystem, VoteFile, recovery
-from coord.journal.io import cut_file, open_file, sync_file
-from coord.journal.recovery import Recovered
-from coord.replication import following, leader_lease, reconfiguration
 from coord.replication.election import Election
-from coord.replication.engine_journal import EngineJournal
+from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate, Membership, MembershipHistory, changed
-from coord.replication.message_filter import Append, LogView, PeerFlow, Verdict
 from coord.replication.port import Member, MembershipChange, MembershipRefusal, Promote
-from coord.replication.progress import LeaderAccount
-from coord.replication.pysyncobj_engine import HardenedEngine
-from coord.replication.staleness import StalenessBound, StalenessRounds
+from coord.replication.raft import following, leader_lease, reconfiguration
+from coord.replication.raft.message_filter import Append, LogView, PeerFlow, Verdict
+from coord.replication.raft.progress import LeaderAccount
+from coord.replication.raft.staleness import StalenessBound, StalenessRounds
 from coord.replication.storage.operations import LogWriter
 from coord.replication.storage.writes import StoreVote
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.proposer import Proposer
 from coord.runtime.state_machine import ReplicatedStateMachine
+from coord.wal import FileSystem, VoteFile, recovery
+from coord.wal.io import cut_file, open_file, sync_file
+from coord.wal.recovery import Recovered
 from tests.support.sim import run_seed
 
 Patch = Callable[[pytest.MonkeyPatch], None]

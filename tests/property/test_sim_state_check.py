@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from chaos.sim.base_node import SimNode
-from chaos.sim.hardened import HardenedNode
 from chaos.sim.invariants import Violation
+from chaos.sim.nodes.base import SimNode
+from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.plan import make_plan
 from chaos.sim.world import World
 from coord.replication.errors import DivergenceError

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
+from chaos.sim.nodes.service import Done, Outcome, Service, SimBuild
 from chaos.sim.plan import make_plan
 from chaos.sim.runner import silent_nodes
-from chaos.sim.service import Done, Outcome, Service, SimBuild
 from chaos.sim.world import World
 from coord.codec.envelope import EnvelopeItem
 from coord.core.domains import DOMAINS

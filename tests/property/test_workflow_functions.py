@@ -85,7 +85,7 @@ def lists_are_truncated(patch: pytest.MonkeyPatch) -> None:
 
 
 def none_is_dropped(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("agentnode.results._MISSING", None)
+    patch.setattr("agentnode.handler.results._MISSING", None)
 
 
 @pytest.mark.parametrize("plant", [last_condition_wins, lists_are_truncated, none_is_dropped])

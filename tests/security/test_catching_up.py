@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from coord.client import Client
 from coord.pb import auth_pb2
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.security import jwts
 from coord.security.tokens import TokenKind, new_token
 from tests.support.intruders import ask, attempt

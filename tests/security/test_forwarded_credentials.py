@@ -9,7 +9,7 @@ import grpc
 import grpc.aio
 import pytest
 
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.rpc.call import Call, CallContext, Method
 from coord.rpc.forwarding import Forwarder
 from coord.rpc.streams.answer_room import AnswerRoom

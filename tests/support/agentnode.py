@@ -10,9 +10,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from agentnode.config import WorkerConfig
-from agentnode.executors import RegistryRunner, Runner
-from agentnode.ports import (
+from agentnode.base.ports import (
     ClaimedTask,
     CoordError,
     DefiniteError,
@@ -22,8 +20,10 @@ from agentnode.ports import (
     LostTask,
     NewToken,
 )
-from agentnode.registry import Registry
-from agentnode.worker import Worker
+from agentnode.config import WorkerConfig
+from agentnode.handler.registry import Registry
+from agentnode.runners.in_process import RegistryRunner, Runner
+from agentnode.worker.worker import Worker
 from coord.client.tasks.emitted import encode
 from coord.client.tasks.slots import Slots
 from coord.client.transport.errors import DeadlineError

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any
 
-from chaos.sim.machine import LogMachine
+from chaos.sim.nodes.machine import LogMachine
 from coord.replication.messages import Message
 from coord.replication.port import Role
-from coord.replication.replica import Replica
-from coord.replication.replica_ports import Boot
+from coord.replication.raft.replica import Replica
+from coord.replication.raft.replica_ports import Boot
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
 from tests.support.replication import members_of

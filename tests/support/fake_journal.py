@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from agentnode.ports import (
+from agentnode.base.ports import (
     ClaimedTask,
     CoordError,
     DefiniteError,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.rpc.forwarding import Forwarder
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.leader_view import LeaderView

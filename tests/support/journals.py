@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from chaos.sim.disk import SimDisk
-from coord.journal import DiskFullError, Entry, Journal, StorageDamagedError
+from coord.wal import DiskFullError, Entry, Journal, StorageDamagedError
 
 DIRECTORY = "/data/journal"
 

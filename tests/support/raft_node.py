@@ -8,17 +8,17 @@ from random import Random
 from typing import Any, Protocol
 
 from chaos.sim.disk import SimDisk
-from chaos.sim.machine import LogMachine
-from coord.journal import DiskFullError
-from coord.replication.boot import OpenStorage, open_storage
+from chaos.sim.nodes.machine import LogMachine
 from coord.replication.errors import FatalReplicaError
-from coord.replication.loading import restore
+from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.messages import InvalidMessageError, Message
 from coord.replication.peers.plausibility import EARLIEST_WALL_MS
 from coord.replication.port import Member, ReplicationError, WriteBlock
-from coord.replication.replica import Replica
+from coord.replication.raft.loading import restore
+from coord.replication.raft.replica import Replica
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
+from coord.wal import DiskFullError
 from tests.support.raft_trace import entry_text, members_text, result_text, write_text
 
 

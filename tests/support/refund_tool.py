@@ -15,8 +15,8 @@ from typing import Any
 import agentnode
 from agentnode import Registry, TaskContext, UnfinishedSideEffectError
 from agentnode.config import WorkerConfig
-from agentnode.executors import RegistryRunner
-from agentnode.worker import Worker
+from agentnode.runners.in_process import RegistryRunner
+from agentnode.worker.worker import Worker
 from coord.client import Client
 
 QUEUE = "refunds"

@@ -6,14 +6,14 @@ from collections.abc import Callable, Mapping
 from random import Random
 from typing import Any
 
-from chaos.sim.machine import LogMachine
-from coord.journal import Admission
+from chaos.sim.nodes.machine import LogMachine
 from coord.replication.messages import Message
 from coord.replication.port import Member, Role, StateMachine
-from coord.replication.replica import Replica
-from coord.replication.replica_ports import VOTES_ALREADY, Boot
+from coord.replication.raft.replica import Replica
+from coord.replication.raft.replica_ports import VOTES_ALREADY, Boot
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
+from coord.wal import Admission
 from tests.support.replication import members_of
 
 

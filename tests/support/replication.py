@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from chaos.sim.machine import LogMachine
-from coord.journal import FileSystem
+from chaos.sim.nodes.machine import LogMachine
+from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.port import Member, ReplicationError, Role
-from coord.replication.replicator import PySyncObjReplicator
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
+from coord.wal import FileSystem
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
-from chaos.sim.base_node import SimNode
-from chaos.sim.hardened import HardenedNode
+from chaos.sim.nodes.base import SimNode
+from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.plan import SimPlan
 from chaos.sim.world import SimResult, World
 

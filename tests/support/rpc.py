@@ -21,7 +21,7 @@ from coord.pb import (
     session_pb2_grpc,
     task_pb2_grpc,
 )
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.replication.port import Member, ReplicaStatus, Role
 from coord.rpc.server import RpcServer, ServerSettings
 from coord.rpc.streams.work import WorkStreams

@@ -13,13 +13,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from coord.cli import guard, lock
+from coord.cli.keys import guard, lock
 from coord.cli.output import Format, Output
-from coord.journal.filesystem import OsFileSystem
 from coord.localcluster import processes
 from coord.node.connections import allow_many_files
-from coord.replication import responsive_clock
+from coord.replication.host import responsive_clock
 from coord.testing.virtual_time import VirtualTime
+from coord.wal.filesystem import OsFileSystem
 
 
 def sync_file_and_directory(directory: Path) -> None:

@@ -11,8 +11,8 @@ import pytest
 
 from chaos.histories.history import read_history
 from coord import textfiles
+from coord.cli.auth.passwords import ask_password
 from coord.cli.exits import CommandError
-from coord.cli.passwords import ask_password
 from coord.cli.values import json_argument, payload_argument, read_value, text_argument
 from coord.node.config import ConfigError, load_config
 from coord.security.credentials import Credentials, CredentialsError, load_credentials, text_of

@@ -48,7 +48,7 @@ class Reader:
         return self._parsed[data]
 
     def _composed(self, parts: Parts) -> Any:
-        """Return what `coord.codec.workflow_inputs.composed` gives a worker."""
+        """Return what `coord.codec.workflows.inputs.composed` gives a worker."""
         found: list[tuple[str, Any]] = []
         lists: dict[str, list[Any]] = {}
         for part in parts:

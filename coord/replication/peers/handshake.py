@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-from coord.replication.levels import MAX_LEVEL
 from coord.replication.peers.frames import FrameError, pack, unpack
+from coord.replication.raft.levels import MAX_LEVEL
 
 MAGIC = "coord-peer"
 PROTOCOL_VERSION = 1

@@ -16,9 +16,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-from coord.journal import PeerRun
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError
 from coord.replication.peers.plausibility import latest_run
+from coord.wal import PeerRun
 
 MAX_REMEMBERED = 64
 

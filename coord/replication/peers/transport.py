@@ -27,7 +27,6 @@ from typing import Any
 
 import structlog
 
-from coord.replication.levels import Levels, too_low
 from coord.replication.peers.connections import Incoming, OutgoingConnection
 from coord.replication.peers.frames import packer
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError, Welcome, check_hello
@@ -35,6 +34,7 @@ from coord.replication.peers.log import PeerLog
 from coord.replication.peers.runs import OwnRun, PeerRuns
 from coord.replication.peers.tls import CertificateWatch, PeerSecurity
 from coord.replication.peers.tls_acceptor import TlsAcceptor
+from coord.replication.raft.levels import Levels, too_low
 
 log = structlog.get_logger(__name__)
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import replace
 
-from coord.journal import DiskFullError, Journal, Vote, VoteFile
 from coord.replication.storage.writes import (
     AppendEntry,
     Done,
@@ -18,6 +17,7 @@ from coord.replication.storage.writes import (
     TruncateFrom,
     WriteOp,
 )
+from coord.wal import DiskFullError, Journal, Vote, VoteFile
 
 MAX_GROUP_BYTES = 4 * 1024 * 1024
 Numbered = tuple[int, WriteOp]

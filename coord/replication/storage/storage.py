@@ -21,9 +21,9 @@ from queue import Empty, SimpleQueue
 from threading import Thread
 from typing import Any
 
-from coord.journal import DiskFullError, SnapshotStore
 from coord.replication.storage.operations import LogWriter, Numbered
 from coord.replication.storage.writes import WriteOp
+from coord.wal import DiskFullError, SnapshotStore
 
 DISK_RETRY_S = 0.25
 

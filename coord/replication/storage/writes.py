@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from coord.journal import Admission
+from coord.wal import Admission
 
 Entry = tuple[bytes, int, int]  # command, index, term
 

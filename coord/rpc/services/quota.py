@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from coord.codec.cluster import ClusterKind
-from coord.codec.tasks import TaskKind, namespace_quota_message
+from coord.codec.tasks.commands import TaskKind, namespace_quota_message
 from coord.core.account import state_size
 from coord.core.base.access import Thing
 from coord.core.tasks.commands import SetNamespaceQuota

@@ -17,8 +17,8 @@ from typer.testing import CliRunner, Result
 from agentnode import cli, command
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
-from agentnode.executors import RegistryRunner
-from agentnode.subprocess_runner import ExecRunner
+from agentnode.runners.command import ExecRunner
+from agentnode.runners.in_process import RegistryRunner
 from coord.client.transport.errors import DefiniteError, NoLeaderError
 from coord.node import grpc_io
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from agentnode.ports import JournalState
-from agentnode.subprocess_runner import ExecRunner
+from agentnode.base.ports import JournalState
+from agentnode.runners.command import ExecRunner
 from tests.support.agentnode import FakeClient, FakeTask, FakeTasks, running_worker
 from tests.support.waiting import eventually
 

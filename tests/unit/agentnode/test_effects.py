@@ -10,14 +10,14 @@ from typing import Any
 
 import pytest
 
-from agentnode.context import AsyncTaskContext, BaseContext, TaskContext
+from agentnode.base.ports import IndefiniteError, JournalState
 from agentnode.errors import (
     SideEffectNotDoneError,
     TaskCancelledError,
     UnfinishedSideEffectError,
 )
-from agentnode.ports import IndefiniteError, JournalState
-from agentnode.registry import Registry
+from agentnode.handler.context import AsyncTaskContext, BaseContext, TaskContext
+from agentnode.handler.registry import Registry
 from tests.support.agentnode import FakeClient, FakeKeyValue, FakeTask, running_worker
 from tests.support.waiting import eventually
 

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from agentnode import AsyncTaskContext, ExecRunner, Registry, TaskCancelledError, TaskContext
-from agentnode.executors import RegistryRunner, Runner
+from agentnode.runners.in_process import RegistryRunner, Runner
 from coord.client import TaskState
 from tests.support.agentnode import FakeClient, FakeTask, running_worker
 from tests.support.waiting import eventually

@@ -13,12 +13,12 @@ from typing import Any
 
 import pytest
 
-from agentnode import logs
-from agentnode.context import TaskContext
+from agentnode.base import logs
+from agentnode.base.values import MAX_RESULT_BYTES
 from agentnode.errors import RetryLater
-from agentnode.loop import VARIABLE, guarded, new_loop
-from agentnode.registry import Registry
-from agentnode.values import MAX_RESULT_BYTES
+from agentnode.handler.context import TaskContext
+from agentnode.handler.registry import Registry
+from agentnode.runners.loop import VARIABLE, guarded, new_loop
 from coord.client import TaskState
 from tests.support.agentnode import FakeClient, FakeTasks, running_worker
 from tests.support.waiting import eventually

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from agentnode.loading import load_registry
-from agentnode.ports import JournalState
-from agentnode.registry import Registry
+from agentnode.base.ports import JournalState
+from agentnode.handler.registry import Registry
+from agentnode.runners.loading import load_registry
 from tests.support.agentnode import FakeClient, running_worker
 from tests.support.waiting import eventually
 

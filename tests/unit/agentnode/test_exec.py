@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from agentnode.subprocess_runner import MAX_OUTPUT_BYTES, ExecRunner, task_as_json
+from agentnode.runners.command import MAX_OUTPUT_BYTES, ExecRunner, task_as_json
 from coord.pb import workflow_pb2 as pb
 from tests.support.agentnode import FakeClient, FakeTask, running_worker
 from tests.support.loop_clock import LoopClock

@@ -7,12 +7,12 @@ import threading
 
 import pytest
 
-from agentnode.context import AsyncTaskContext, TaskContext
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import DefiniteError
 from agentnode.errors import TaskCancelledError
-from agentnode.heartbeat import Heartbeats
-from agentnode.held import HeldTask
-from agentnode.ports import DefiniteError
-from agentnode.registry import Registry
+from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.handler.registry import Registry
+from agentnode.worker.heartbeat import Heartbeats
 from coord.client import ClaimedTask, TaskState
 from tests.support.agentnode import FakeClient, FakeWork, running_worker, unavailable
 from tests.support.loop_clock import LoopClock

@@ -10,7 +10,8 @@ import pytest
 import structlog
 from typer.testing import CliRunner
 
-from agentnode import cli, identity, logs
+from agentnode import cli
+from agentnode.base import identity, logs
 from coord.client import Credentials
 from coord.security import credentials as module
 from coord.security.credentials import Origin, origin_of

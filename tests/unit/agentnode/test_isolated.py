@@ -7,9 +7,9 @@ import json
 import socket
 from contextlib import closing
 
-from agentnode.held import HeldTask
-from agentnode.isolated import _Worker
-from agentnode.outcome import Done
+from agentnode.base.held import HeldTask
+from agentnode.base.outcome import Done
+from agentnode.runners.process_main import _Worker
 from coord.client import ClaimedTask
 
 

@@ -8,7 +8,7 @@ import json
 import pytest
 
 from agentnode.errors import TaskCancelledError, UnfinishedSideEffectError
-from agentnode.replay.ledger import Intent, Recorded, SideEffectLedger
+from agentnode.replay.legacy_effects import Intent, Recorded, SideEffectLedger
 from tests.support.agentnode import FakeKv
 
 

@@ -7,10 +7,10 @@ import threading
 
 import pytest
 
-from agentnode.context import AsyncTaskContext, TaskContext
+from agentnode.base.ports import DefiniteError
 from agentnode.errors import ServiceFault
-from agentnode.ports import DefiniteError
-from agentnode.registry import Registry
+from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.handler.registry import Registry
 from tests.support.agentnode import FakeClient, running_worker, unavailable
 from tests.support.waiting import eventually
 

@@ -3,7 +3,8 @@
 import pytest
 import structlog
 
-from agentnode import Agent, Context, PermanentError, logs
+from agentnode import Agent, Context, PermanentError
+from agentnode.base import logs
 
 
 @pytest.fixture

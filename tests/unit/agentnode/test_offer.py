@@ -11,9 +11,9 @@ import pytest
 
 from agentnode import Registry, ServiceFault, TaskContext
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
-from agentnode.executors import RegistryRunner
-from agentnode.subprocess_runner import ExecRunner
-from agentnode.worker import Worker
+from agentnode.runners.command import ExecRunner
+from agentnode.runners.in_process import RegistryRunner
+from agentnode.worker.worker import Worker
 from coord.client import FailedPreconditionError, InvalidArgumentError
 from coord.client.types import TaskState
 from tests.support.agentnode import FakeClient, FakeTasks, config, running_worker, unavailable
@@ -67,7 +67,7 @@ async def test_the_offer_is_declared_before_the_first_claim(registry: Registry) 
 async def test_below_the_level_a_worker_works_without_an_offer(
     registry: Registry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agentnode.offer._REFUSED_S", 0.3)
+    monkeypatch.setattr("agentnode.worker.offer._REFUSED_S", 0.3)
     client = FakeClient()
     client.workers.fail_next = [FailedPreconditionError("level 2", "LEVEL_TOO_LOW")]
     task = client.tasks.add()

@@ -6,8 +6,8 @@ from itertools import pairwise
 
 import structlog
 
-from agentnode.outage import LONGEST_S, Outage
-from agentnode.registry import Registry
+from agentnode.base.outage import LONGEST_S, Outage
+from agentnode.handler.registry import Registry
 from tests.support.agentnode import FakeClient, running_worker, unavailable
 from tests.support.waiting import eventually
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agentnode.outcome import describe
+from agentnode.base.outcome import describe
 from coord.client import TaskSpec
 from coord.client.tasks.convert import spec_message
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from agentnode.errors import LoadError, PermanentError
-from agentnode.loading import load_registry
-from agentnode.registry import Handler, Registry
+from agentnode.handler.registry import Handler, Registry
+from agentnode.runners.loading import load_registry
 
 
 @dataclass

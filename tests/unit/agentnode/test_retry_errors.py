@@ -19,9 +19,9 @@ from agentnode import (
     RetryLater,
     ServiceFault,
     TaskCancelledError,
-    wire,
 )
-from agentnode.outcome import Stopped, from_exception
+from agentnode.base.outcome import Stopped, from_exception
+from agentnode.runners import process_protocol as wire
 from coord.client import Budget, ErrorClass, TaskFailedError
 from tests.support.agentnode import FakeClient, running_worker
 from tests.support.waiting import eventually

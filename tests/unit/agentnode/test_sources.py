@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
-from agentnode import sources
+from agentnode.process import reload as sources
 
 
 async def test_changes_are_told_once(tmp_path: Path) -> None:

@@ -11,10 +11,10 @@ from typing import Any
 import pydantic
 import pytest
 
-from agentnode.context import AsyncTaskContext, TaskContext
+from agentnode.base.ports import IndefiniteError
 from agentnode.errors import PermanentError, StepRunningError, TaskCancelledError
-from agentnode.ports import IndefiniteError
-from agentnode.registry import Registry
+from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.handler.registry import Registry
 from agentnode.replay.calls import step_of
 from coord.client.transport.errors import ResourceExhaustedError
 from tests.support.agentnode import FakeClient, FakeTask, running_worker

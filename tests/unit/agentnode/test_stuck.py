@@ -8,9 +8,9 @@ import threading
 import pytest
 import structlog
 
-from agentnode.executors import RegistryRunner
-from agentnode.registry import Registry
-from agentnode.worker import Worker
+from agentnode.handler.registry import Registry
+from agentnode.runners.in_process import RegistryRunner
+from agentnode.worker.worker import Worker
 from tests.support.agentnode import FakeClient, FakeTasks, config, running_worker
 from tests.support.waiting import eventually
 

@@ -15,8 +15,8 @@ import psutil
 import pytest
 from structlog.testing import capture_logs
 
-from agentnode.endings import how_it_ended
-from agentnode.supervisor import Supervisor
+from agentnode.base.exit_status import how_it_ended
+from agentnode.process.supervisor import Supervisor
 from tests.support.waiting import eventually
 
 NOTE = "import os,sys; open(sys.argv[1], 'a').write(f'{os.getpid()}\\n')\n"

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from agentnode.outcome import Done, Failed, Outcome, Stopped, Suspended, Unhandled
-from agentnode.prerequisites import Prerequisites
-from agentnode.wire import outcome_from_json, outcome_to_json
+from agentnode.base.outcome import Done, Failed, Outcome, Stopped, Suspended, Unhandled
+from agentnode.base.prerequisites import Prerequisites
+from agentnode.runners.process_protocol import outcome_from_json, outcome_to_json
 from coord.client import Rate
 from coord.pb.workflow_pb2 import Commit, WorkflowDefinition
 

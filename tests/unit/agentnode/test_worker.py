@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import structlog
 
-from agentnode.context import AsyncTaskContext, TaskContext
+from agentnode.base.ports import ClaimedTask, DefiniteError, IndefiniteError
 from agentnode.errors import (
     ClusterUnreachableError,
     PermanentError,
@@ -17,11 +17,11 @@ from agentnode.errors import (
     TaskCancelledError,
     WorkerRefusedError,
 )
-from agentnode.executors import RegistryRunner
-from agentnode.ports import ClaimedTask, DefiniteError, IndefiniteError
-from agentnode.registry import Registry
-from agentnode.settlement import Returns
-from agentnode.worker import Worker
+from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.handler.registry import Registry
+from agentnode.runners.in_process import RegistryRunner
+from agentnode.worker.settlement import Returns
+from agentnode.worker.worker import Worker
 from tests.support.agentnode import FakeClient, config, running_worker, unavailable
 from tests.support.loop_clock import LoopClock
 from tests.support.waiting import eventually

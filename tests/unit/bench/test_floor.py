@@ -16,17 +16,17 @@ from rich.console import Console
 from bench.drivers import make_driver
 from bench.drivers.floor import Calls
 from bench.errors import BenchError
-from bench.figures import Figures
 from bench.floor.disk import Disk
 from bench.floor.leader import Leader
 from bench.floor.state import State
 from bench.floor.wire import SUBMIT
-from bench.job import Job
-from bench.report import ALL, Report
-from bench.results import Results, Sample
+from bench.harness.job import Job
+from bench.report.figures import Figures
+from bench.report.report import ALL, Report
+from bench.report.results import Results, Sample
+from bench.report.targets import FLOOR_CLAIMS, judge
 from bench.scenarios import floor
 from bench.systems.floor import FloorSystem
-from bench.targets import FLOOR_CLAIMS, judge
 from coord.pb import task_pb2 as pb
 from tests.support.waiting import eventually
 

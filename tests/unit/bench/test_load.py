@@ -10,9 +10,9 @@ import pytest
 
 from bench.drivers.base import payload
 from bench.errors import BenchError
-from bench.job import Job, Outcome, latency_figures, percentile
-from bench.killer import distribution, gap_of_each_kill
-from bench.load import arrivals, closed_loop, counted, open_loop
+from bench.harness.job import Job, Outcome, latency_figures, percentile
+from bench.harness.killer import distribution, gap_of_each_kill
+from bench.harness.load import arrivals, closed_loop, counted, open_loop
 from coord.testing.virtual_time import VirtualTime
 
 
@@ -20,7 +20,7 @@ from coord.testing.virtual_time import VirtualTime
 async def virtual_time(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[None]:
     """A clock on which no stall of this machine shows."""
     with VirtualTime(asyncio.get_running_loop()).running() as clock:
-        monkeypatch.setattr("bench.load.now", clock.time_s)
+        monkeypatch.setattr("bench.harness.load.now", clock.time_s)
         yield
 
 

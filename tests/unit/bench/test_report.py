@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from bench.bench import Metrics
 from bench.errors import BenchError
-from bench.figures import CYCLE, END_TO_END, LOCK_SERIAL, Figures
-from bench.report import ALL, Report, latency_plot, read
-from bench.results import Results, Sample
+from bench.harness.bench import Metrics
+from bench.report.figures import CYCLE, END_TO_END, LOCK_SERIAL, Figures
+from bench.report.report import ALL, Report, latency_plot, read
+from bench.report.results import Results, Sample
+from bench.report.targets import CLAIMS, judge
 from bench.scenarios.load import UNARY, UNARY_LEASED
-from bench.targets import CLAIMS, judge
 
 SVG = "{http://www.w3.org/2000/svg}"
 SUSTAINED: Metrics = {

@@ -9,17 +9,17 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from bench.bench import Bench, Metrics, Timing
 from bench.cli import parse
 from bench.errors import BenchError, NotAvailableError
-from bench.results import Results, Sample
-from bench.runner import Runner
+from bench.harness.bench import Bench, Metrics, Timing
+from bench.harness.runner import Runner
+from bench.report.results import Results, Sample
+from bench.report.table import show
+from bench.report.text import number
 from bench.scenarios import QUICK, SCENARIOS
 from bench.scenarios.base import Point, Scenario
 from bench.systems import PEERS
 from bench.systems.base import System
-from bench.table import show
-from bench.text import number
 
 
 def scenario(*points: Point, higher: bool = True) -> Scenario:

@@ -12,15 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from bench.bench import Bench, Metrics, Timing, client
-from bench.figures import HEADLINES, Figures
-from bench.job import Job
-from bench.plots import LATENCIES
-from bench.results import Results, Sample
+from bench.harness.bench import Bench, Metrics, Timing, client
+from bench.harness.job import Job
+from bench.report.figures import HEADLINES, Figures
+from bench.report.plots import LATENCIES
+from bench.report.results import Results, Sample
+from bench.report.targets import CLAIMS, judge
 from bench.scenarios import SCENARIOS
 from bench.systems.base import System
 from bench.systems.coord import CoordSystem
-from bench.targets import CLAIMS, judge
 
 
 class Nowhere(CoordSystem):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bench.task_stages import Stages
+from bench.profiling.task_stages import Stages
 
 
 def test_every_stage_takes_time() -> None:

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from chaos.sim.clients import SESSION_MS, SimClient
 from chaos.sim.clock import SimClock
 from chaos.sim.invariants import Violation
+from chaos.sim.nodes.service import Done, Outcome
 from chaos.sim.plan import make_plan
 from chaos.sim.promises import Promises
-from chaos.sim.service import Done, Outcome
+from chaos.sim.workloads.clients import SESSION_MS, SimClient
 from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionOpened
 from coord.core.tasks.commands import Claimed

@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import pytest
 
-from chaos.sim.base_node import Entry, SimNode
 from chaos.sim.invariants import Invariants, Violation
+from chaos.sim.nodes.base import Entry, SimNode
 from coord.codec.envelope import encode_envelope, to_batch
 from coord.core.batch import Applied
 from coord.core.machine import Machine

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from chaos.sim.invariants import Violation
-from chaos.sim.journals import Deeds, Journaling, compare
 from chaos.sim.plan import make_plan
+from chaos.sim.workloads.journals import Deeds, Journaling, compare
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.journal.commands import EntryState, Written
 from coord.core.journal.records import Entry

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from chaos.sim.rules import Revocations
+from chaos.sim.workloads.rules import Revocations
 from coord.core.auth.commands import Bootstrap, CreateToken, PutUser, RevokeToken, TokenCreated
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import session_not_found, unauthenticated

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from chaos.sim.clock import NodeClock, SimClock
-from chaos.sim.scheduler import NodeScheduler, SimOutcome
+from chaos.sim.nodes.scheduler import NodeScheduler, SimOutcome
 
 
 class Node:

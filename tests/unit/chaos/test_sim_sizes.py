@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from chaos.sim.plan import PROFILES, make_plan
-from chaos.sim.sizes import Sizes
+from chaos.sim.workloads.sizes import Sizes
 from chaos.sim.world import World
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS

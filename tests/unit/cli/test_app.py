@@ -20,7 +20,7 @@ def test_a_command_loads_no_other() -> None:
     program = (
         "import sys; from coord.cli.app import app;"
         "app(['lock', '--help'], standalone_mode=False);"
-        "sys.exit(', '.join({'coord.cli.task', 'coord.node.node', 'jsonschema'}"
+        "sys.exit(', '.join({'coord.cli.tasks.task', 'coord.node.node', 'jsonschema'}"
         " & set(sys.modules)) or None)"
     )
     done = subprocess.run(

@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from coord.cli import guard
+from coord.cli.keys import guard
 
 GUARD = [sys.executable, "-I", "-S", str(Path(guard.__file__))]
 # Starts a child that ignores SIGTERM, says who both are, and waits.

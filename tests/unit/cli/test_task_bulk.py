@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from coord.cli import read_ahead
+from coord.cli.tasks import read_ahead
 from coord.client import TaskSpec
 from coord.client.tasks.convert import spec_message
 from coord.client.transport import errors

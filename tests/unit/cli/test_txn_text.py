@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.txn_text import parse_condition, parse_operation
+from coord.cli.keys.txn_text import parse_condition, parse_operation
 
 
 @pytest.mark.parametrize(

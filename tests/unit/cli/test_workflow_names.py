@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from coord.cli.workflow_names import short_names
+from coord.cli.workflows.names import short_names
 from coord.client import NodeState, WorkflowNode
 
 

@@ -7,7 +7,7 @@ import re
 
 from rich.console import Console
 
-from coord.cli.workflow_screen import WorkflowScreen, tree
+from coord.cli.workflows.screen import WorkflowScreen, tree
 from coord.client import NodeState, Workflow, WorkflowNode, WorkflowState
 from tests.unit.cli.test_workflow import ENDED, NODES, workflow
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from coord.cli.task_options import OPTIONS
+from coord.cli.tasks.options import OPTIONS
 from coord.client import SubmittedTask, TaskOptions, TaskSpec
 from coord.client.sync.tasks import Tasks as BlockingTasks
 from coord.client.tasks.convert import spec_from, spec_message
@@ -21,7 +21,7 @@ from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.tasks import commands as core
 from coord.pb import scheduling_pb2
 from coord.pb import task_pb2 as pb
-from coord.rpc.services import task_wire
+from coord.rpc.services.tasks import task_wire
 from tests.support.cli import Cli
 
 ALL: dict[str, Any] = {

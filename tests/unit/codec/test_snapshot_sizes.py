@@ -24,7 +24,7 @@ from coord.core.kv.commands import KvPut, KvRange, KvTxn
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.snapshot import StateView
-from coord.journal.snapshot_format import MAX_CHUNK_BYTES
+from coord.wal.snapshot_format import MAX_CHUNK_BYTES
 from tests.support import first_snapshot_reader
 from tests.support.core_rows import read_rows
 from tests.support.row_source import ListSource, NamedRow, chunks_of

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coord.codec.workflows import ROWS, WorkflowKind
+from coord.codec.workflows.commands import ROWS, WorkflowKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId

@@ -5,8 +5,8 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from coord.journal import OsFileSystem
-from coord.replication.boot import open_storage
+from coord.replication.host.boot import open_storage
+from coord.wal import OsFileSystem
 
 
 def boot_id(directory: Path, wall_ms: int) -> int:

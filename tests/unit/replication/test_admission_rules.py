@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from coord.journal import Admission, Standing
-from coord.replication.admission import (
+from coord.replication.membership import Membership, membership
+from coord.replication.raft.join import (
     BeginToVote,
     Choose,
     Decision,
@@ -18,7 +18,7 @@ from coord.replication.admission import (
     decide,
     has_caught_up,
 )
-from coord.replication.membership import Membership, membership
+from coord.wal import Admission, Standing
 from tests.support.replication import members_of
 
 ALL = (("n1", 1), ("n2", 2), ("n3", 3))

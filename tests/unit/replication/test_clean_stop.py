@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from chaos.sim.disk import SimDisk, SimulatedCrash
-from coord.journal import CleanStop, DiskFullError, Journal, StorageDamagedError
-from coord.replication.boot import OpenStorage, open_storage
+from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.storage.writes import AppendEntry, StoreVote
+from coord.wal import CleanStop, DiskFullError, Journal, StorageDamagedError
 from tests.support.journals import DIRECTORY, entries, open_journal, recovered, segments
 from tests.support.replication import RealCluster
 

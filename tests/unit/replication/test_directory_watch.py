@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from coord.journal import DataDirectory, DataDirectoryLostError, OsFileSystem
+from coord.wal import DataDirectory, DataDirectoryLostError, OsFileSystem
 from tests.support.replication import RealCluster
 from tests.support.waiting import eventually
 

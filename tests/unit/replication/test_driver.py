@@ -9,11 +9,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from coord.replication.callers import Callers
-from coord.replication.driver import ReplicaDriver
 from coord.replication.election import ElectionTimes
 from coord.replication.entry_kinds import REGULAR
-from coord.replication.responsive_clock import ResponsiveClock
+from coord.replication.host.callers import Callers
+from coord.replication.host.driver import ReplicaDriver
+from coord.replication.host.responsive_clock import ResponsiveClock
 from coord.replication.settings import ReplicaSettings
 from tests.support.replica_world import ReplicaWorld
 from tests.support.waiting import eventually

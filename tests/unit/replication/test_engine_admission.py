@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from chaos.sim.disk import SimDisk
-from coord.journal import Admission, Standing
-from coord.replication.boot import open_storage
+from coord.replication.host.boot import open_storage
 from coord.replication.membership import encode_members
 from coord.replication.port import Role
-from coord.replication.replica_ports import Boot
+from coord.replication.raft.replica_ports import Boot
 from coord.replication.storage.writes import StoreAdmission, StoreBoot, StoreVote
+from coord.wal import Admission, Standing
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
 

@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from coord.replication.engine_journal import EngineJournal
+from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.pysyncobj import EngineSettings, HardenedEngine
 from coord.replication.errors import ApplyFailedError
 from coord.replication.membership import Electorate, membership
 from coord.replication.port import Role
-from coord.replication.pysyncobj_engine import EngineSettings, HardenedEngine
 from coord.replication.storage.writes import WriteOp
 from tests.support.replica_world import ReplicaWorld as World
 from tests.support.replication import members_of

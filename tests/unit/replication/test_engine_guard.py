@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pysyncobj import SyncObj
 
-from coord.replication import pysyncobj_engine
+from coord.replication.engine import pysyncobj as pysyncobj_engine
 from coord.replication.errors import EngineVersionError
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from coord.replication.engine_journal import EngineJournal
+from coord.replication.engine.log import EngineJournal
 from coord.replication.errors import InvariantError
 from coord.replication.membership import membership
 from coord.replication.storage.writes import (

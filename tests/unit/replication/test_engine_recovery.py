@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from coord.journal import StorageDamagedError
 from coord.replication.recovery import BASE_COMMAND, recover_log
 from coord.replication.storage.writes import Entry
+from coord.wal import StorageDamagedError
 
 
 def log(first: int, *terms: int) -> list[Entry]:

@@ -10,15 +10,15 @@ from typing import Any
 import pytest
 
 from chaos.sim.disk import SimDisk
-from coord.journal import Admission, SnapshotMeta, SnapshotStore
-from coord.replication.boot import OpenStorage, open_storage
+from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.membership import decode_members
 from coord.replication.messages import Message
 from coord.replication.port import AddLearner, Role
+from coord.replication.raft.replica_ports import Boot
+from coord.replication.raft.snapshots import describe
 from coord.replication.recovery import BASE_COMMAND
-from coord.replication.replica_ports import Boot
-from coord.replication.snapshots import describe
 from coord.replication.storage.writes import StoreAdmission, WriteOp
+from coord.wal import Admission, SnapshotMeta, SnapshotStore
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from coord.replication.errors import DivergenceError
-from coord.replication.message_filter import Answer, Append, PeerFlow, examine_append
+from coord.replication.raft.message_filter import Answer, Append, PeerFlow, examine_append
 
 
 class Log:

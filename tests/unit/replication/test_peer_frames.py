@@ -9,7 +9,7 @@ from collections.abc import Callable
 import msgpack
 import pytest
 
-from coord.replication.engine_journal import MAX_BATCH_ENTRIES
+from coord.replication.engine.log import MAX_BATCH_ENTRIES
 from coord.replication.entry_kinds import MEMBERS
 from coord.replication.membership import MAX_ENCODED_BYTES, decode_members, encode_members
 from coord.replication.messages import InvalidMessageError, check_message

@@ -11,8 +11,7 @@ import pytest
 import structlog
 
 from coord.replication.errors import LevelTooHighError
-from coord.replication.levels import MAX_LEVEL, Levels
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.replication.peers.frames import pack
 from coord.replication.peers.handshake import (
     Hello,
@@ -28,6 +27,7 @@ from coord.replication.port import (
     AddLearner,
     ReplicationError,
 )
+from coord.replication.raft.levels import MAX_LEVEL, Levels
 from coord.replication.settings import ReplicaSettings
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import RealCluster, members_of

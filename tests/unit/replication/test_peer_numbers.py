@@ -8,9 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from coord.journal import Admission, Standing
 from coord.replication import messages
-from coord.replication.admission import Facts, Follow, Wait, decide
 from coord.replication.membership import encode_members, membership
 from coord.replication.messages import FIELDS, MAX_INDEX, InvalidMessageError, Message
 from coord.replication.peers import plausibility
@@ -27,7 +25,9 @@ from coord.replication.peers.plausibility import (
     latest_run,
 )
 from coord.replication.port import Role
+from coord.replication.raft.join import Facts, Follow, Wait, decide
 from coord.replication.storage.writes import StoreBoot, StoreVote
+from coord.wal import Admission, Standing
 from tests.support.ballots import IDLE, Ballot
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of

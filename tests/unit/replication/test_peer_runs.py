@@ -15,19 +15,10 @@ import structlog
 import uvloop
 
 from chaos.sim.disk import SimDisk
-from chaos.sim.machine import LogMachine
-from coord.journal import (
-    MAX_OWN_RUNS,
-    DataDirectory,
-    DataDirectoryError,
-    DiskFullError,
-    OsFileSystem,
-    PeerRun,
-    PeerRunsFile,
-)
-from coord.journal.peer_runs import MAX_PEERS
-from coord.replication.boot import open_storage
+from chaos.sim.nodes.machine import LogMachine
 from coord.replication.errors import CopiedDirectoryError
+from coord.replication.host.boot import open_storage
+from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.messages import StampGuard
 from coord.replication.peers.handshake import (
     MAX_HANDSHAKE_BYTES,
@@ -40,8 +31,17 @@ from coord.replication.peers.handshake import (
 from coord.replication.peers.plausibility import EARLIEST_WALL_MS, MAX_AHEAD
 from coord.replication.peers.runs import MAX_REMEMBERED, OwnRun, PeerRuns
 from coord.replication.peers.runs_keeper import RunsKeeper
-from coord.replication.replicator import PySyncObjReplicator
 from coord.replication.settings import ReplicationConfig
+from coord.wal import (
+    MAX_OWN_RUNS,
+    DataDirectory,
+    DataDirectoryError,
+    DiskFullError,
+    OsFileSystem,
+    PeerRun,
+    PeerRunsFile,
+)
+from coord.wal.peer_runs import MAX_PEERS
 from tests.support.ports import free_ports
 from tests.support.replication import RealCluster
 from tests.support.transports import Node, RawPeer, connect, frame, linked, old_hello

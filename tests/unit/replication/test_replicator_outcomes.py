@@ -11,11 +11,11 @@ from threading import Event
 
 import pytest
 
-from coord.journal import OsFileSystem
-from coord.journal.filesystem import AppendFile
+from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.port import OutcomeUnknownError, ReplicationError, Role
-from coord.replication.replica_ports import ReplicaPorts
-from coord.replication.replicator import PySyncObjReplicator
+from coord.replication.raft.replica_ports import ReplicaPorts
+from coord.wal import OsFileSystem
+from coord.wal.filesystem import AppendFile
 from tests.support.replication import RealCluster
 
 

@@ -11,15 +11,15 @@ import pytest
 import structlog
 
 from chaos.sim.disk import SimDisk
-from chaos.sim.machine import LogMachine
+from chaos.sim.nodes.machine import LogMachine
 from coord.core.base.table import ViewGivenUpError
-from coord.journal import SnapshotStore, SyncFailedError, snapshot_format
 from coord.ratelimit import LogLimiter
 from coord.replication.background import AWAITED, UNHURRIED
+from coord.replication.host.problem_log import ProblemLog
 from coord.replication.port import SnapshotSource
-from coord.replication.problem_log import ProblemLog
-from coord.replication.replica_status import alarms_of, status_of
+from coord.replication.raft.replica_status import alarms_of, status_of
 from coord.replication.settings import ReplicaSettings
+from coord.wal import SnapshotStore, SyncFailedError, snapshot_format
 from tests.support.replica_world import ReplicaWorld
 
 SETTINGS = ReplicaSettings(snapshot_entries=20, keep_entries=5, max_log_bytes=3_000)

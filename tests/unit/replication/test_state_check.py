@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from coord.replication.engine_journal import EngineJournal
+from coord.replication.engine.log import EngineJournal
 from coord.replication.errors import DivergenceError
 from coord.replication.membership import Electorate, membership
 from coord.replication.messages import Message
-from coord.replication.outbox import Outbox
-from coord.replication.state_check import KEEP, REST, StateCheck, StateVerdict, judge
+from coord.replication.raft.outbox import Outbox
+from coord.replication.raft.state_check import KEEP, REST, StateCheck, StateVerdict, judge
 from tests.support.replication import members_of
 
 INTERVAL_S = 10.0

@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from chaos.sim.disk import SimDisk
-from coord.journal import Admission, DiskFullError, Journal, Vote, VoteFile
 from coord.replication.storage import storage as storage_module
 from coord.replication.storage.operations import LogWriter
 from coord.replication.storage.storage import LogStorage
@@ -21,6 +20,7 @@ from coord.replication.storage.writes import (
     StoreVote,
     TruncateFrom,
 )
+from coord.wal import Admission, DiskFullError, Journal, Vote, VoteFile
 from tests.support.waiting import eventually
 
 

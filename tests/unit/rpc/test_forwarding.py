@@ -11,7 +11,7 @@ import grpc
 import grpc.aio
 import pytest
 
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.rpc.call import Call, Method
 from coord.rpc.dispatcher import RerouteError
 from coord.rpc.forwarding import Forwarder

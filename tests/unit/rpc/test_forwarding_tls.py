@@ -15,7 +15,7 @@ import structlog
 from coord.channels import Security, add_port
 from coord.node.security import NodeSecurity
 from coord.replication.forward_keys import ForwardKeys
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.rpc.call import Call, CallContext, Method
 from coord.rpc.forwarding import Forwarder
 from coord.rpc.streams.answer_room import AnswerRoom

@@ -16,7 +16,7 @@ from coord.node import serve
 from coord.node.config import ServerConfig, load_config
 from coord.node.node import EXIT_FATAL, EXIT_OK, CannotStartError, Node
 from coord.pb import etcd_rpc_pb2 as etcd
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from tests.support.ports import free_port
 from tests.support.rpc import Stubs
 from tests.support.waiting import eventually

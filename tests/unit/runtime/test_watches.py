@@ -8,7 +8,7 @@ import pytest
 
 from coord.core.base.names import Name, in_default
 from coord.core.base.request import Event, EventKind
-from coord.replication.local import LocalReplicator
+from coord.replication.host.local import LocalReplicator
 from coord.runtime.claim_queue import Claimant, ClaimQueue, Kind, Survey
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.leader_view import LeaderView

@@ -13,7 +13,7 @@ import pytest
 import structlog
 from rich.text import Text
 
-from agentnode import logs
+from agentnode.base import logs
 from chaos.commands.check import show_result
 from coord.cli.output import Format, Output, raw
 from coord.runtime.logs import set_up_logs

@@ -6,8 +6,9 @@ import asyncio
 
 import pytest
 
-from agentnode import Agent, Context, Retry, as_completed, gather, lending
-from coord.cli.task_views import task_facts
+from agentnode import Agent, Context, Retry, as_completed, gather
+from agentnode.base import lending
+from coord.cli.tasks.views import task_facts
 from coord.client import (
     Child,
     CoordError,

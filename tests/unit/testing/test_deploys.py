@@ -10,7 +10,7 @@ import pytest
 from pydantic import AfterValidator, create_model
 
 from agentnode import Agent, Context, Rate, Retry, wait_for
-from agentnode.fingerprint import fingerprint_of
+from agentnode.runners.fingerprint import fingerprint_of
 from coord.client import FailedPreconditionError, TaskState, WorkflowState
 from coord.runtime.driver import Driver
 from tests.support.deployments import check_state, checked_cluster, release

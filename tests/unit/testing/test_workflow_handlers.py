@@ -11,7 +11,7 @@ import pytest
 from pydantic import BaseModel
 
 from agentnode import Agent, Budget, Context, Node, PermanentError, WorkflowEnd, delay, hours
-from coord.cli.workflow_views import whole_json, workflow_row
+from coord.cli.workflows.views import whole_json, workflow_row
 from coord.client import (
     CoordError,
     DeadlineError,

@@ -7,10 +7,11 @@ from unittest import mock
 
 import pytest
 
-from coord.workflow import counting, files
-from coord.workflow.document import built
+from coord.workflow import files
 from coord.workflow.problems import DefinitionError
-from coord.workflow.yaml_text import yaml_events
+from coord.workflow.syntax import counting
+from coord.workflow.syntax.document import built
+from coord.workflow.syntax.yaml_text import yaml_events
 
 NODES = [f"n{number}" for number in range(1_001)]
 NODE = {"queue": "a-long-enough-name-of-a-queue"}

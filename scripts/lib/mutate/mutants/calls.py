@@ -14,7 +14,7 @@ _FORWARDING: Final = "tests/unit/rpc/test_forwarding.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "retry-at-once-not-told-from-the-default",
-        "coord/codec/tasks.py",
+        "coord/codec/tasks/commands.py",
         'm.retry_after_ms if m.HasField("retry_after_ms") else None',
         "m.retry_after_ms or None",
         "tests/unit/codec/test_commands.py",

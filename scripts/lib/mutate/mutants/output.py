@@ -34,14 +34,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "output-taken-from-whoever-sends-it",
-        "coord/rpc/services/output.py",
+        "coord/rpc/services/tasks/output.py",
         "        if refused is None:\n            chunks",
         "        if True:\n            chunks",
         f"{_NODE}::test_only_the_current_token_may_write",
     ),
     mutant(
         "output-of-an-earlier-term-taken",
-        "coord/rpc/services/output.py",
+        "coord/rpc/services/tasks/output.py",
         "if request.term != self._backend.leadership.term:",
         "if not request.term:",
         f"{_NODE}::test_a_request_of_an_earlier_term_changes_nothing",

@@ -26,7 +26,7 @@ from agentnode import (
     TaskContext,
     key,
 )
-from agentnode.registry import Handler
+from agentnode.handler.registry import Handler
 from coord.client import ConcurrencyStrategy, OnExhausted, TaskSpec
 
 

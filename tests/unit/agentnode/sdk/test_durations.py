@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agentnode import Agent, Rate, Registry, Retry, WorkerConfig, approve, delay, wait_for
-from agentnode.durations import to_ms, to_permille
+from agentnode.base.durations import to_ms, to_permille
 from coord.client import Breaker, Budget, DeadlineError, TaskOptions
 from coord.client.tasks.convert import spec_message, task_message
 from coord.testing import LocalCluster

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from agentnode import Agent, Context, PermanentError, Result, wait_for
-from agentnode.flow_input import Payload
+from agentnode.handler.workflow_input import Payload
 from coord.client import PayloadForm
 from coord.pb import workflow_pb2 as pb
 from coord.runtime.driver import Driver

@@ -1,0 +1,1 @@
+"""Values, interfaces and utilities that all parts of the worker use."""

@@ -1,0 +1,201 @@
+"""A task that this worker holds, from the claim to the settlement of its result.
+
+The event loop and the thread of the handler share it. The handler leaves checkpoints and progress
+here, and the heartbeats pick them up. The event loop leaves the order to stop here, and the handler
+sees it. No method waits for anything.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import StrEnum
+
+from agentnode.base.ports import ClaimedTask
+from agentnode.base.spending import Spending
+from agentnode.errors import TaskCancelledError
+from coord import clock
+
+_MAX_MARGIN_S = 1.0
+
+
+def margin_s(time_s: float) -> float:
+    """Return how long before the end of a time a handler is told to stop: a second, or a tenth of
+    that time if it is less, because neither clocks nor threads are exact."""
+    return min(time_s / 10, _MAX_MARGIN_S)
+
+
+class CancelReason(StrEnum):
+    """The reason for which a handler is told to stop."""
+
+    LEASE_LOST = "lease lost"
+    TIMEOUT = "timed out"
+    DRAIN = "worker is leaving"
+    STOPPED = "its workflow is being stopped"
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """A report that a handler has left for the next heartbeat. `mark` is the number of the last
+    report in it."""
+
+    checkpoint: bytes | None
+    progress_permille: int | None
+    mark: int
+
+
+class HeldTask:
+    """One attempt at one task. `cancel` and `on_cancel` belong to the event loop."""
+
+    def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
+        self.claim = claim
+        self.lease_start = lease_start
+        self.spending = Spending(claim)
+        self.arrived_s = clock.now_s()
+        self.cancelled = threading.Event()
+        self.cancel_reason: CancelReason | None = None
+        self.cancel_detail = ""
+        # When the task will be taken away, on the local monotonic clock: its workflow is being
+        # stopped. What is committed until then still counts.
+        self.ends_at: float | None = None
+        self.ends_why = ""
+        # The lease is lost for good: nothing that this attempt says counts any more.
+        self.lost = False
+        # The handler has ended and its outcome is on the way, so the end of the task is no news.
+        self.settling = False
+        # The handler has failed by itself, so a drain must not turn the attempt into a release.
+        self.has_failed = False
+        self._cancel_callbacks: list[Callable[[], object]] = []
+        self._end_callbacks: list[Callable[[], object]] = []
+        self._lock = threading.Lock()
+        self._checkpoint: bytes | None = None
+        self._progress_permille: int | None = None
+        self._reports = 0
+        self._confirmed = 0
+        self._uses = 0
+
+    @property
+    def lease_expires(self) -> float:
+        """The end of the lease on the local monotonic clock. Soon after it, somebody else may hold
+        the task."""
+        ttl_s = self.claim.lease_ttl_ms / 1000
+        return self.lease_start + ttl_s - margin_s(ttl_s)
+
+    @property
+    def key(self) -> tuple[str, int]:
+        """The task, and the fencing token under which it is held."""
+        return self.claim.task_id, self.claim.fencing_token
+
+    @property
+    def workflow_id(self) -> str | None:
+        """The workflow that the task is a node of, if any."""
+        place = self.claim.workflow
+        return None if place is None else place.workflow_id
+
+    @property
+    def log_fields(self) -> dict[str, object]:
+        """The fields that identify this attempt in the log."""
+        claim, workflow_id = self.claim, self.workflow_id
+        fields = {"task_id": claim.task_id, "queue": claim.queue, "attempt": claim.attempt}
+        return fields if workflow_id is None else {**fields, "workflow_id": workflow_id}
+
+    @property
+    def is_cancelled(self) -> bool:
+        """True once the attempt was given up, or its lease has expired unnoticed."""
+        return self.cancelled.is_set() or clock.now_s() >= self.lease_expires
+
+    def cancellation(self) -> TaskCancelledError:
+        """Return the error that says why the attempt was given up."""
+        reason = self.cancel_reason or CancelReason.LEASE_LOST
+        return TaskCancelledError(
+            f"{reason}: {self.cancel_detail}" if self.cancel_detail else str(reason)
+        )
+
+    def check_cancelled(self) -> None:
+        """Raise TaskCancelledError if the attempt was given up."""
+        if self.is_cancelled:
+            raise self.cancellation()
+
+    def cancel(self, reason: CancelReason, detail: str = "") -> None:
+        """Tell the handler to stop. The first reason stays, but a lost lease overrides it."""
+        if reason is CancelReason.LEASE_LOST:
+            if self.lost:
+                return
+            self.lost = True
+        elif self.cancel_reason is not None or (self.has_failed and reason is CancelReason.DRAIN):
+            return
+        self.cancel_reason = reason
+        self.cancel_detail = detail
+        self.cancelled.set()
+        callbacks, self._cancel_callbacks = self._cancel_callbacks, []
+        for callback in callbacks:
+            callback()
+
+    def on_cancel(self, callback: Callable[[], object]) -> None:
+        """Call `callback` when the handler is told to stop, or at once if that has happened
+        already."""
+        if self.cancel_reason is not None:
+            callback()
+        else:
+            self._cancel_callbacks.append(callback)
+
+    def end_by(self, ends_at: float, why: str) -> None:
+        """Tell the handler until when it may go on. The first time stays."""
+        if self.ends_at is not None:
+            return
+        self.ends_at, self.ends_why = ends_at, why
+        callbacks, self._end_callbacks = self._end_callbacks, []
+        for callback in callbacks:
+            callback()
+
+    def on_end_by(self, callback: Callable[[], object]) -> None:
+        """Call `callback` when the time of the handler has been limited, or at once if that has
+        happened already."""
+        if self.ends_at is not None:
+            callback()
+        else:
+            self._end_callbacks.append(callback)
+
+    def new_use(self) -> int:
+        """Return a number for the next use of a limit. Any thread may call this."""
+        with self._lock:
+            self._uses += 1
+            return self._uses
+
+    def report(self, *, checkpoint: bytes | None = None, progress: int | None = None) -> None:
+        """Leave a report for the next heartbeat. It replaces an older one. Any thread may call
+        this."""
+        with self._lock:
+            self._reports += 1
+            if checkpoint is not None:
+                self._checkpoint = checkpoint
+            if progress is not None:
+                self._progress_permille = progress
+
+    def pending(self) -> Report:
+        """Return what the cluster does not have yet."""
+        with self._lock:
+            return Report(self._checkpoint, self._progress_permille, self._reports)
+
+    @property
+    def has_checkpoint(self) -> bool:
+        """True while a checkpoint waits to be sent."""
+        with self._lock:
+            return self._checkpoint is not None
+
+    @property
+    def has_progress(self) -> bool:
+        """True while a progress report waits to be sent."""
+        with self._lock:
+            return self._progress_permille is not None
+
+    def confirm(self, report: Report) -> None:
+        """Take note that the cluster has this report. What the handler has reported since stays
+        pending."""
+        with self._lock:
+            if self._checkpoint is report.checkpoint:
+                self._checkpoint = None
+            if self._reports == report.mark:
+                self._progress_permille = None
+            self._confirmed = max(self._confirmed, report.mark)

@@ -1,0 +1,223 @@
+"""The end of a handler as a value. No exception of a handler travels through the worker."""
+
+from __future__ import annotations
+
+import concurrent.futures
+import traceback
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import coord.client
+from agentnode.base.prerequisites import NOTHING, Prerequisites
+from agentnode.errors import (
+    MAX_RETRY_MS,
+    Overloaded,
+    PermanentError,
+    RetryLater,
+    ServiceFault,
+    TaskCancelledError,
+    TaskSuspended,
+)
+from coord.pb.workflow_pb2 import Commit
+
+# The store accepts 16 KiB, but people have to read the error.
+MAX_ERROR_BYTES = 8_192
+_TRACEBACK_FRAMES = 8
+_RELATED_ERRORS = 4  # causes, or other members of a group, that an error names
+_RELATED_ERROR_BYTES = 500
+# The number of frames that are searched for those: endless recursion has very many.
+_FRAMES_LOOKED_AT = 64
+# The frames of these are no code of the user. Calls of a context in a thread go through futures.
+_OWN_PACKAGES = (
+    Path(__file__).parents[1],
+    Path(coord.client.__file__).parents[1],
+    Path(concurrent.futures.__file__).parent,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Done:
+    """The end of a handler that returned. `result` is to be committed, with what it leaves to other
+    tasks of its workflow. The `prerequisites` come before that. `locks` are those that the
+    commit releases; see `give_up_locks`."""
+
+    result: bytes
+    commit: Commit | None = None
+    prerequisites: Prerequisites = NOTHING
+    locks: Sequence[coord.client.LockGrant] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Failed:
+    """The end of an attempt that failed. `fault` means that the service has failed which the limits
+    of the task protect. An `overloaded` attempt does not count against `max_attempts`."""
+
+    error: str
+    retryable: bool = True
+    retry_after_ms: int | None = None
+    fault: bool = False
+    overloaded: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Stopped:
+    """The end of a handler that stopped because it was told to."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unhandled:
+    """A task that this worker cannot handle, although another one may. It has no handler for it,
+    or the payload does not fit the code whose fingerprint is `rejected_by`."""
+
+    reason: str
+    rejected_by: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Suspended:
+    """The end of a handler that waits. Its task is in nobody's hands already."""
+
+    waits_for: str
+
+
+Outcome = Done | Failed | Stopped | Unhandled | Suspended
+
+
+def give_up_locks(locks: Sequence[coord.client.LockGrant]) -> None:
+    """Let the handler's client forget locks, and release those that no commit has released."""
+    for grant in locks:
+        grant.lost.set_soon()
+
+
+def from_exception(error: BaseException, permanent: tuple[type[BaseException], ...]) -> Outcome:
+    """Return what an exception from a handler means. An unknown exception is worth another attempt.
+
+    This function never raises, although the exception may be of any class, and its methods may
+    raise too."""
+    try:
+        return _meaning(error, permanent)
+    except BaseException as second:
+        return Failed(
+            f"the handler raised {_type_name(error)}, which cannot be described"
+            f" (that raised {_type_name(second)})"
+        )
+
+
+def _meaning(error: BaseException, permanent: tuple[type[BaseException], ...]) -> Outcome:
+    match error:
+        case TaskCancelledError():
+            return Stopped()
+        case TaskSuspended():
+            return Suspended(text_of(error))
+        case BaseExceptionGroup() if (waits := error.subgroup(TaskSuspended)) is not None:
+            return _meaning(waits.exceptions[0], permanent)  # it was in an asyncio.TaskGroup
+        case BaseExceptionGroup():
+            return _group_meaning(error, permanent)
+        case RetryLater():
+            return _retry_later(error)
+        case ServiceFault():
+            after_ms = error.retry_after_ms
+            known = after_ms if type(after_ms) is int and 0 <= after_ms <= MAX_RETRY_MS else None
+            overloaded = isinstance(error, Overloaded)
+            return Failed(describe(error), True, known, fault=True, overloaded=overloaded)
+        case PermanentError():
+            return Failed(describe(error), retryable=False)
+        case _:
+            return Failed(describe(error), retryable=not isinstance(error, permanent))
+
+
+def _group_meaning(
+    group: BaseExceptionGroup[BaseException], permanent: tuple[type[BaseException], ...]
+) -> Outcome:
+    """Combine the meanings of a group's members. One permanent error makes the task dead, the
+    longest requested delay applies, and the attempt is free only if every member is an overload."""
+    if isinstance(group, permanent):
+        permanent = (BaseException,)
+    meanings = [(_meaning(member, permanent), member) for member in members_of(group)]
+    failed = [(one, member) for one, member in meanings if isinstance(one, Failed)]
+    if not failed:
+        return Stopped()
+    failed.sort(key=lambda pair: (pair[0].retryable, pair[0].overloaded))
+    first, failures = failed[0][0], [one for one, _ in failed]
+    others = [f"Also raised: {_summary(member)}" for _, member in failed[1 : 1 + _RELATED_ERRORS]]
+    if (more := len(failed) - 1 - len(others)) > 0:
+        others.append(f"... and {more} more")
+    delays = [one.retry_after_ms for one in failures if one.retry_after_ms is not None]
+    return Failed(
+        bounded("\n".join([first.error, *others])),
+        first.retryable,
+        max(delays, default=None),
+        fault=any(one.fault for one in failures),
+        overloaded=first.overloaded,
+    )
+
+
+def members_of(error: BaseException) -> Iterator[BaseException]:
+    """Yield the exceptions in a group and its nested groups, or else the exception itself."""
+    if isinstance(error, BaseExceptionGroup):
+        for member in error.exceptions:
+            yield from members_of(member)
+    else:
+        yield error
+
+
+def _retry_later(error: RetryLater) -> Failed:
+    after_ms = error.after_ms
+    if type(after_ms) is not int or not 0 <= after_ms <= MAX_RETRY_MS:
+        return Failed(
+            bounded(f"RetryLater requires after_ms to be an integer from 0 to {MAX_RETRY_MS}")
+        )
+    return Failed(bounded(text_of(error)), retryable=True, retry_after_ms=after_ms)
+
+
+def describe(error: BaseException) -> str:
+    """Return the type, the message, the innermost frames of the user's code and the causes
+    (`raise ... from`), as text of bounded size."""
+    head = f"{_type_name(error)}: {text_of(error)}"
+    lines = [f"{head}\n{_frames(error)}".rstrip()]
+    cause = error.__cause__
+    while cause is not None and len(lines) <= _RELATED_ERRORS:
+        lines.append(f"Caused by: {_summary(cause)}")
+        cause = cause.__cause__
+    return bounded("\n".join(lines))
+
+
+def _summary(error: BaseException) -> str:
+    first = next(members_of(error))
+    return bounded(f"{_type_name(first)}: {text_of(first)}", _RELATED_ERROR_BYTES)
+
+
+def text_of(error: BaseException) -> str:
+    """Return the message of an exception, bounded in size. The text says so if there is no message
+    to be had."""
+    try:
+        # `str` may return a subclass with its own methods. Its slices are plain texts.
+        return str.__getitem__(str(error), slice(MAX_ERROR_BYTES))
+    except BaseException as second:
+        return f"(message unavailable: converting it raised {_type_name(second)})"
+
+
+def _frames(error: BaseException) -> str:
+    try:
+        frames = [
+            frame
+            for frame in traceback.extract_tb(error.__traceback__, limit=-_FRAMES_LOOKED_AT)
+            if not any(map(Path(frame.filename).is_relative_to, _OWN_PACKAGES))
+        ]
+        return "".join(traceback.format_list(frames[-_TRACEBACK_FRAMES:]))
+    except BaseException:
+        return ""  # source lines come from loaders, which anybody may have written
+
+
+def _type_name(error: BaseException) -> str:
+    name = type.__getattribute__(type(error), "__name__")
+    return str(name)[:200]
+
+
+def bounded(text: str, limit: int = MAX_ERROR_BYTES) -> str:
+    """Return at most `limit` bytes of UTF-8 of this text, without cutting a character."""
+    data = text[: limit + 1].encode("utf-8", "replace")
+    if len(data) <= limit:
+        return data.decode()
+    return data[: limit - 3].decode("utf-8", "ignore") + "..."

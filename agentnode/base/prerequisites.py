@@ -1,0 +1,111 @@
+"""What the cluster has to know before tasks and workflows can begin: the definitions of workflows,
+and the limits that hold the rates of task functions and the budgets of workflows."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Final, Protocol, TypeVar
+from weakref import WeakKeyDictionary
+
+from agentnode.base.ports import CoordError, DefinitionsApi, NamedLimitsApi
+from agentnode.base.spending import BUDGET
+from coord.client import Budget, NotFoundError, Rate
+from coord.pb.workflow_pb2 import WorkflowDefinition
+
+T = TypeVar("T")
+
+
+class Client(Protocol):
+    """The part of `coord.client.Client` that is told about these things."""
+
+    @property
+    def limits(self) -> NamedLimitsApi: ...
+    @property
+    def workflows(self) -> DefinitionsApi: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Prerequisites:
+    """What a workflow needs registered with the cluster. `definitions` are in the order in which
+    they must be stored. `rates` are keyed by limit name, and `budgets` by workflow name."""
+
+    definitions: tuple[WorkflowDefinition, ...] = ()
+    rates: Mapping[str, Rate] = field(default_factory=dict)
+    budgets: Mapping[str, int] = field(default_factory=dict)
+
+    def __bool__(self) -> bool:
+        return bool(self.definitions or self.rates or self.budgets)
+
+
+NOTHING: Final = Prerequisites()
+
+_defined: Final[WeakKeyDictionary[Client, dict[str, Rate | int]]] = WeakKeyDictionary()
+
+
+async def with_prerequisites(
+    client: Client, needed: Prerequisites, call: Callable[[], Awaitable[T]]
+) -> T:
+    """Return what a call returns that needs all this. Definitions are stored only if the cluster
+    does not know one of them."""
+    if not needed:
+        return await call()
+    async with limits_defined(client, needed):
+        try:
+            return await call()
+        except CoordError as error:
+            if error.reason != "DEFINITION_NOT_FOUND" or not needed.definitions:
+                raise
+        for definition in needed.definitions:
+            await client.workflows.put(definition)
+        return await call()
+
+
+@asynccontextmanager
+async def limits_defined(client: Client, needed: Prerequisites) -> AsyncIterator[None]:
+    """Submit tasks or start workflows in the block. The first time that a client does so, the
+    cluster is told their rates and budgets."""
+    known = _defined.setdefault(client, {})
+    for name, rate in needed.rates.items():
+        if known.get(name) != rate:
+            await _define_rate(client, name, rate)
+            known[name] = rate
+    for workflow, amount in needed.budgets.items():
+        if f"{workflow}{BUDGET}" not in known:
+            await _define_budget(client, workflow, amount)
+            known[f"{workflow}{BUDGET}"] = amount
+    try:
+        yield
+    except NotFoundError:
+        for name in needed.rates:  # somebody has deleted a limit: the next call defines it again
+            known.pop(name, None)
+        raise
+
+
+async def _define_rate(client: Client, name: str, rate: Rate) -> None:
+    """Set the rate of a limit. Its other parts stay as an operator has set them."""
+    try:
+        found = await client.limits.get(name)
+    except NotFoundError:
+        await client.limits.set(name, rate=rate)
+    else:
+        if found.rate != rate:  # otherwise the right to read the limit is enough
+            await client.limits.set(
+                name,
+                rate=rate,
+                slots=found.slots,
+                budget=found.budget,
+                breaker=found.breaker,
+                by=found.by,
+            )
+
+
+async def _define_budget(client: Client, workflow: str, amount: int) -> None:
+    """Make a limit that holds the budget of each workflow with this name by itself, together with
+    all workflows in it. One that exists stays as it is, because somebody may have raised it."""
+    name = f"{workflow}{BUDGET}"
+    try:
+        await client.limits.get(name)
+    except NotFoundError:
+        await client.limits.set(name, budget=Budget(amount), by=f"workflow:{workflow}")

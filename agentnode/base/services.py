@@ -1,0 +1,71 @@
+"""What the context of a handler needs from its worker."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import NamedTuple, Protocol
+
+from agentnode.base.held import HeldTask
+from agentnode.base.lending import LendSlot, keep_slot
+from agentnode.base.ports import (
+    AuthApi,
+    FlowsApi,
+    JournalApi,
+    KvApi,
+    LimitsApi,
+    OutputApi,
+    WaitsApi,
+)
+from agentnode.errors import TaskCancelledError
+from coord.client import Client
+
+
+class LeaseKeeper(Protocol):
+    """The part of the heartbeats that a context talks to."""
+
+    def reported(self, held: HeldTask) -> None: ...
+
+    async def confirm(self, held: HeldTask) -> bool: ...
+
+
+class Observation(NamedTuple):
+    """What a durable call gave the handler: a stored value, or the name of an exception. `branch`
+    is empty for the handler's own task or thread. `cleanup`: an exception was being handled."""
+
+    call: str
+    outcome: bytes | str
+    branch: str
+    cleanup: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ContextServices:
+    """The services that the contexts of one worker share."""
+
+    auth: AuthApi
+    journal: JournalApi
+    kv: KvApi
+    limits: LimitsApi
+    output: OutputApi
+    waits: WaitsApi
+    leases: LeaseKeeper
+    flows: FlowsApi
+    loop: asyncio.AbstractEventLoop
+    draining: Callable[[], bool]
+    client: Callable[[], Client]
+    loop_thread: int = field(default_factory=threading.get_ident)
+    # `with lend_slot(held):` lets the worker run another task while the handler waits in the block.
+    lend_slot: LendSlot = keep_slot
+    observe: Callable[[Observation], None] | None = None
+
+
+async def confirm(held: HeldTask, services: ContextServices) -> None:
+    """Return when the handler's reports are durable. A cancelled handler may do this too while the
+    lease holds, because its last checkpoint is worth keeping."""
+    while not await services.leases.confirm(held):
+        if held.lost or held.cancelled.is_set():
+            raise TaskCancelledError("the checkpoint could not be stored")
+        await asyncio.sleep(0.1)

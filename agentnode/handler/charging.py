@@ -1,0 +1,155 @@
+"""The reports with which a worker sends the charges of its handlers to the cluster.
+
+Every journal write carries the running totals, so a recorded step is always paid for. A separate
+report goes out a second after a charge, and before the task is suspended, released, failed or
+completed. It also goes out if the lease is lost. The cluster charges only the increase of the
+totals, so it does not matter how often they arrive."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+import structlog
+
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import (
+    ChargesApi,
+    ClaimedTask,
+    CoordError,
+    JournalEntry,
+    JournalResult,
+    JournalWrite,
+    is_worth_repeating,
+)
+from agentnode.base.services import ContextServices
+from coord import clock
+
+_DELAY_S: Final = 1.0
+_AGAIN_S: Final = 0.2
+_LATE_S: Final = 30.0  # a report is retried for so long after the lease has ended
+
+
+class Reporter:
+    """The reports of one worker, whose unsettled tasks are `held`. It belongs to the event loop."""
+
+    def __init__(self, api: ChargesApi, held: Mapping[tuple[str, int], HeldTask]) -> None:
+        self._api = api
+        self._held = held
+        self._delayed: dict[tuple[str, int], asyncio.Task[None]] = {}
+        self._context = contextvars.copy_context()  # reports are no branches of a handler
+        self._log = structlog.get_logger("agentnode.task")
+
+    def serving(self, services: ContextServices) -> ContextServices:
+        """Return the same services, with reports wherever a handler's call needs one."""
+        reporting = _Reporting(self, services)
+        return replace(
+            services, journal=reporting, waits=reporting, limits=reporting, leases=reporting
+        )
+
+    def unreported(self, task: ClaimedTask) -> HeldTask | None:
+        """Return the held task if it has something to report."""
+        held = self.held(task)
+        return held if held is not None and _is_due(held) else None
+
+    def held(self, task: ClaimedTask) -> HeldTask | None:
+        """Return the held task, unless it is settled."""
+        return self._held.get((task.task_id, task.fencing_token))
+
+    def report_soon(self, held: HeldTask) -> None:
+        """Report after a delay, together with whatever is charged until then."""
+        if _is_due(held) and held.key not in self._delayed:
+            loop, context = asyncio.get_running_loop(), self._context.copy()
+            self._delayed[held.key] = loop.create_task(self._report_later(held), context=context)
+
+    async def report(self, held: HeldTask) -> None:
+        """Return when the cluster has the charges so far, or when that has failed for good."""
+        if not _is_due(held):
+            return
+        spending, began_s = held.spending, clock.now_s()
+        version, totals = spending.version, spending.report()
+        while True:
+            try:
+                for name in await self._api.charge(held.claim, totals):
+                    warn_uncounted(held, name)
+                break
+            except CoordError as error:
+                is_late = clock.now_s() > max(began_s, held.lease_expires) + _LATE_S
+                if is_late or not is_worth_repeating(error):
+                    fields = {**held.log_fields, "charges": totals, "error": str(error)}
+                    self._log.warning("charges could not be reported", **fields)
+                    break
+            await asyncio.sleep(_AGAIN_S)
+        spending.reported = max(spending.reported, version)
+
+    def close(self) -> None:
+        """Cancel the reports that are still delayed."""
+        for task in tuple(self._delayed.values()):
+            task.cancel()
+
+    async def _report_later(self, held: HeldTask) -> None:
+        try:
+            while _is_due(held):
+                await asyncio.sleep(_DELAY_S)
+                await self.report(held)
+        finally:
+            del self._delayed[held.key]
+
+
+def _is_due(held: HeldTask) -> bool:
+    return held.spending.is_unreported and held.spending.is_reportable
+
+
+def warn_uncounted(held: HeldTask, limit: str) -> None:
+    """Log that charges under this name count nowhere, once for each run of a handler."""
+    if limit not in held.spending.warned:
+        held.spending.warned.add(limit)
+        structlog.get_logger("agentnode.task").warning(
+            "charge ignored: no budget with this name applies to the task, or the worker is not "
+            "permitted to use it",
+            **held.log_fields,
+            limit=limit,
+        )
+
+
+class _Reporting:
+    """The journal, waits, limits and leases of a worker, with reports added to their calls."""
+
+    def __init__(self, reporter: Reporter, services: ContextServices) -> None:
+        self._reporter, self._services = reporter, services
+        self.read, self.take = services.journal.read, services.limits.take
+
+    async def write(
+        self, task: ClaimedTask, items: Sequence[JournalWrite]
+    ) -> Sequence[JournalResult]:
+        if (held := self._reporter.unreported(task)) is not None:
+            items = [items[0]._replace(charges=held.spending.report()), *items[1:]]
+        return await self._services.journal.write(task, items)
+
+    async def suspend(
+        self, task: ClaimedTask, key: str, signals: Sequence[str], **options: Any
+    ) -> JournalEntry | None:
+        held = self._reporter.held(task)
+        if held is not None:
+            await self._reporter.report(held)
+        ended = await self._services.waits.suspend(task, key, signals, **options)
+        if held is not None and ended is None:
+            held.spending.closed = True
+        return ended
+
+    async def give_back(self, task: ClaimedTask, name: str, **options: Any) -> object:
+        """Report first, so that a budget never has room that is already spent."""
+        if options["charge"] is not None and (held := self._reporter.held(task)) is not None:
+            await self._reporter.report(held)
+        return await self._services.limits.give_back(task, name, **options)
+
+    def reported(self, held: HeldTask) -> None:
+        self._reporter.report_soon(held)
+        self._services.leases.reported(held)
+
+    async def confirm(self, held: HeldTask) -> bool:
+        await self._reporter.report(held)
+        return await self._services.leases.confirm(held)

@@ -1,0 +1,276 @@
+"""`ctx.call` and `ctx.start`: children, composed of steps and waits.
+
+1. A step draws a random token. Its arguments, those of the call, identify the child.
+2. A step submits the child with the token as its idempotency key, and returns the id.
+3. A wait takes the signal that the cluster sends whenever the child ends.
+4. A step reads the outcome. If an operator has retried the child meanwhile, 3 follows again.
+
+Only the first call needs an identity: the others have keys. Nothing else is awaited, so gathers and
+races over children replay in order. Threads run the same code, with calls that block."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import uuid
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from functools import partial
+from typing import Any, Final, Generic, TypeVar
+
+import structlog
+
+from agentnode.base.services import confirm
+from agentnode.errors import PermanentError, WaitTimeoutError
+from agentnode.handler.child_kinds import FAILURES, ChildKind
+from agentnode.replay import signals
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call, Kind, step_of, wait_of
+from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.events import WaitOptions
+from agentnode.replay.run import Run
+from agentnode.replay.slots import shortened
+from agentnode.replay.threads import BlockingCall, OnLoop
+from coord.client import Client, CoordError, DeadlineError, Parent, TaskFailedError
+
+R = TypeVar("R")
+
+CHILDREN_LEVEL: Final = 8
+_ABANDONED: Final = "its parent has cancelled the call"
+_cancellations: Final[set[asyncio.Task[None]]] = set()
+
+
+class ChildCall(Generic[R]):
+    """One child, and its second copy if it is hedged. `on_loop` is given in threads, where the
+    coroutines of this class block and never yield."""
+
+    def __init__(self, run: Run, kind: ChildKind[R], on_loop: OnLoop | None = None) -> None:
+        self.kind = kind
+        self.ids: list[str] = []
+        self._run = run
+        self._on_loop = on_loop
+        self._token = ""
+        self._submitting: list[Awaitable[str]] = []  # requests that outlive a cancelled step
+        self._calls: Counter[str] = Counter()
+        self._hedge_in_ms = kind.hedge_after_ms  # 0: no copy is due
+        self._signalled = False  # and the outcome has not been read since
+        self._result: bytes | None = None
+        self._failure: Exception | None = None  # for the next `result`
+        self._settling = asyncio.Lock()  # one signal ends one wait
+
+    async def start(self, origin: Origin) -> None:
+        """Create the child, unless an earlier run has done so."""
+        if origin.scope is not None and origin.scope.running:
+            raise RuntimeError(
+                f"{self.kind.name} cannot be a child of {origin.scope.call}, because a step cannot"
+                " suspend: use ctx.call and ctx.start in the handler, outside the step"
+            )
+        if self._run.held.claim.feature_level < CHILDREN_LEVEL:
+            raise PermanentError(
+                f"ctx.call and ctx.start need feature level {CHILDREN_LEVEL}, and the cluster is"
+                " below it: upgrade every node, then run `coord cluster level raise`"
+            )
+        self._token = await self._observe(self._drawing(), origin)
+        self.ids.append(await self._step("start", self._submit))
+
+    async def result(self, timeout_ms: int | None, *, keep_concurrency: bool) -> R:
+        """Wait for the child, and return its result or raise its failure."""
+        while self._result is None and self._failure is None:  # another waiter may take a failure
+            await self.settle(timeout_ms, keep_concurrency=keep_concurrency)
+        failure, self._failure = self._failure, None
+        if failure is not None:
+            raise failure
+        assert self._result is not None
+        return self.kind.read(self.ids[0], self._result)
+
+    async def settle(self, timeout_ms: int | None, *, keep_concurrency: bool = False) -> None:
+        """Wait until the child has ended. Raises DeadlineError after `timeout_ms`."""
+        if timeout_ms is not None and self._on_loop is None and self._settling.locked():
+            await self._settle_after_others(timeout_ms, keep_concurrency)
+            return
+        async with self._settling:
+            while self._result is None and self._failure is None:
+                if not self._signalled:
+                    timeout_ms = await self._await_signal(timeout_ms, keep_concurrency)
+                try:
+                    self._result = await self._step("outcome", self._outcome)
+                except FAILURES as failure:
+                    self._failure = failure
+                else:
+                    self._signalled = False
+
+    async def cancel(self, reason: str) -> None:
+        """Cancel the child, once over all runs."""
+        self._hedge_in_ms = 0
+        await self._step("cancel", partial(self._cancel, self.ids, reason))
+
+    def abandon(self) -> None:
+        """Cancel the child if the handler has cancelled the current asyncio task, and is not being
+        unwound. This neither waits nor records: a step here would count as progress of an attempt
+        that may be failing. Each replay repeats it."""
+        run, task = self._run, asyncio.current_task()
+        if task is None or not task.cancelling() or run.is_suspended or run.held.is_cancelled:
+            return
+        cancelling = run.journal.start(self._abandon())
+        _cancellations.add(cancelling)
+        cancelling.add_done_callback(_cancellations.discard)
+
+    # ---- durable calls
+
+    def _drawing(self) -> Call:
+        """Return the step that draws the child's token. If the journal has it under an alias, that
+        name is kept, so that a rename does not start the child again."""
+        for alias in self.kind.aliases:
+            call = self._drawing_as(alias)
+            if shortened(call.identity) in self._run.history.identities:
+                return call
+        return self._drawing_as(self.kind.name)
+
+    def _drawing_as(self, name: str) -> Call:
+        def draw(arguments: object) -> Any:
+            return uuid.uuid4().hex
+
+        draw.__name__ = f"child {name}"
+        try:
+            return step_of(draw, [self.kind.arguments])
+        except PermanentError:  # only their annotations say how to serialize them
+            return step_of(draw, [self.kind.payload])
+
+    def _key(self, what: str) -> str:
+        self._calls[what] += 1
+        return f"child {self.ids[0] if self.ids else self._token} {what} {self._calls[what]}"
+
+    async def _step(self, what: str, act: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
+        on_loop = self._on_loop
+        function = act if on_loop is None else lambda: on_loop(act())
+        call = Call(Kind.STEP, self._key(what), True, Any, function)
+        return await self._observe(call, self._run.origin())
+
+    async def _observe(self, call: Call, origin: Origin) -> Any:
+        if self._on_loop is None:
+            return await DurableCall(self._run, call, origin).step()
+        return BlockingCall(self._run, call, origin, self._on_loop).step()
+
+    async def _settle_after_others(self, timeout_ms: int, keep_concurrency: bool) -> None:
+        """Queue behind the branch that waits for the signal, and race that against a sleep."""
+        options: WaitOptions = {"timeout_ms": timeout_ms, "keep_concurrency": keep_concurrency}
+        sleep = DurableCall(self._run, wait_of([], self._key("timeout")), self._run.origin())
+        timer = asyncio.ensure_future(sleep.wait([], options))
+        settled = asyncio.ensure_future(self.settle(None, keep_concurrency=keep_concurrency))
+        try:
+            await asyncio.wait([timer, settled], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            timer.cancel()
+            settled.cancel()
+        if settled.done():
+            settled.result()
+        else:
+            timer.result()
+            raise self._timed_out()
+
+    def _timed_out(self) -> DeadlineError:
+        message = f"child {self.ids[0]} did not finish within the timeout"
+        return DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+
+    async def _await_signal(self, timeout_ms: int | None, keep_concurrency: bool) -> int | None:
+        """Wait until a copy has ended, and start the second one when it is due. Return what is left
+        of the timeout."""
+        while True:
+            hedge_ms = self._hedge_in_ms
+            hedges = hedge_ms > 0 and (timeout_ms is None or hedge_ms < timeout_ms)
+            with contextlib.suppress(WaitTimeoutError):
+                await self._wait(hedge_ms if hedges else timeout_ms, keep_concurrency)
+                self._signalled = True
+                return timeout_ms
+            if not hedges:
+                if timeout_ms is None:
+                    continue  # an earlier version of the handler had a timeout here
+                if hedge_ms:
+                    self._hedge_in_ms = max(1, hedge_ms - max(0, timeout_ms))
+                raise self._timed_out()
+            timeout_ms = None if timeout_ms is None else timeout_ms - hedge_ms
+            copy = await self._step("hedge", self._hedge)
+            self._hedge_in_ms = 0 if copy else 2 * hedge_ms
+            self.ids += [copy] if copy else []
+
+    async def _wait(self, timeout_ms: int | None, keep_concurrency: bool) -> None:
+        options: WaitOptions = {
+            "key": self._key("wait"),
+            "timeout_ms": timeout_ms,
+            "keep_concurrency": keep_concurrency,
+        }
+        names = [self.kind.signal(one) for one in self.ids]
+        waiting = signals.next_event(self._run, self._run.origin(), names, bytes, options)
+        if self._on_loop is None:
+            await waiting
+        else:
+            self._on_loop(waiting)
+
+    # ---- what the steps do
+
+    @property
+    def _client(self) -> Client:
+        return self._run.services.client()
+
+    async def _submit(self, *, copy: bool = False) -> str:
+        parent = Parent(*self._run.held.key, called=True, hedged=self.kind.hedge_after_ms > 0)
+        token = f"{self._token}-copy" if copy else self._token
+        request = self._run.journal.start(self.kind.submit(self._client, token, parent, copy=copy))
+        request.add_done_callback(lambda done: done.cancelled() or done.exception())
+        self._submitting.append(request)
+        return await asyncio.shield(request)
+
+    async def _hedge(self) -> str:
+        """Start the second copy and return its id, or "" if the first is not a straggler. A copy of
+        a task that is still queued would only queue behind it."""
+        first = await self.kind.status(self._client, self.ids[0])
+        runs = first.started and first.result is None and first.failure is None
+        return await self._submit(copy=True) if runs else ""
+
+    async def _outcome(self) -> bytes | None:
+        """Return the result of a copy, and cancel the other. Raise the first failure if all have
+        failed, and return None while one can still succeed."""
+        failures = []
+        for child_id in self.ids:
+            result, failure, _ = await self.kind.status(self._client, child_id)
+            if result is not None:
+                others = [one for one in self.ids if one != child_id]
+                await self._cancel(others, f"its copy {child_id} finished first")
+                return result
+            if failure is not None and not await self._revived(failure):
+                failures.append(failure)
+        if len(failures) == len(self.ids):
+            raise failures[0]
+        return None
+
+    async def _revived(self, failure: Exception) -> bool:
+        """Retry a task that was cancelled only because an earlier attempt of this parent no longer
+        needed it. Otherwise no retry of the parent could succeed."""
+        held = self._run.held
+        reasons = (_ABANDONED, f"its parent {held.claim.task_id} was cancelled")
+        if not isinstance(failure, TaskFailedError) or failure.last_error not in reasons:
+            return False
+        await confirm(held, self._run.services)  # the cancelled parent may be this very attempt
+        try:
+            await self._client.tasks.retry(failure.task_id)
+        except CoordError as error:
+            if error.reason not in {"TASK_NOT_FINISHED", "TASK_FINISHED"}:  # retried by another
+                raise
+        return True
+
+    async def _cancel(self, ids: Sequence[str], reason: str) -> None:
+        for child_id in ids:
+            await self.kind.cancel(self._client, child_id, reason)
+
+    async def _abandon(self) -> None:
+        submitted = await asyncio.gather(*self._submitting, return_exceptions=True)
+        ids = [*dict.fromkeys([*self.ids, *[one for one in submitted if isinstance(one, str)]])]
+        try:
+            await self._cancel(ids, _ABANDONED)
+        except CoordError as error:
+            structlog.get_logger("agentnode.task").warning(
+                "could not cancel the child of a cancelled call",
+                **self._run.held.log_fields,
+                children=ids,
+                error=str(error),
+            )

@@ -1,0 +1,227 @@
+"""What `ctx.call` can run as a child: a task or a workflow. These are the plain requests to the
+cluster. `agentnode.handler.child_calls` makes them durable."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
+
+from agentnode.base.prerequisites import NOTHING, Prerequisites, limits_defined
+from coord.client import (
+    AppVersion,
+    Client,
+    CoordError,
+    Parent,
+    TaskFailedError,
+    TaskSpec,
+    TaskState,
+    Workflow,
+    WorkflowFailedError,
+)
+from coord.client.workflows.ending import check_has_result
+from coord.client.workflows.workflows import Workflows
+from coord.workflow.arguments import json_list
+from coord.workflow.bundle import Bundle
+
+R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
+
+Pack = Callable[[Sequence[bytes | None]], bytes]
+
+FAILURES: Final = (TaskFailedError, WorkflowFailedError)
+_MAX_ERROR_BYTES: Final = 12_000  # as JSON, so that the failure can be recorded whole
+
+
+class Status(NamedTuple):
+    """How far a child is. It has a `result` or a `failure` once it has ended."""
+
+    result: bytes | None = None
+    failure: TaskFailedError | WorkflowFailedError | None = None
+    started: bool = True
+
+
+class ChildKind(Protocol[R_co]):
+    """One call of a task or workflow, with its arguments."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def payload(self) -> bytes: ...
+    @property
+    def arguments(self) -> Any:
+        """What identifies the call, together with the name."""
+
+    @property
+    def hedge_after_ms(self) -> int: ...
+    @property
+    def aliases(self) -> tuple[str, ...]:
+        """Other names under which an earlier attempt may have recorded the call."""
+
+    def signal(self, child_id: str) -> str:
+        """Return the name of the signal that the cluster sends when the child ends."""
+
+    async def submit(self, client: Client, token: str, parent: Parent, *, copy: bool) -> str:
+        """Create the child, once for each token, and return its id."""
+
+    async def status(self, client: Client, child_id: str) -> Status: ...
+
+    async def cancel(self, client: Client, child_id: str, reason: str) -> None:
+        """Cancel the child, unless it has ended."""
+
+    def read(self, child_id: str, data: bytes) -> R_co:
+        """Return a result as its annotation says."""
+
+    def run_here(self) -> Any:
+        """Run the child without a cluster. Return its result, or an awaitable of it."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChildTask(Generic[R]):
+    """A task as a child. Raises TypeError for options that a child cannot have."""
+
+    spec: TaskSpec
+    arguments: Any
+    read: Callable[[str, bytes], R]
+    run_here: Callable[[], Any]
+    prerequisites: Prerequisites = NOTHING
+    hedge_after_ms: int = 0
+    aliases: tuple[str, ...] = ()
+    version: str = ""
+
+    def __post_init__(self) -> None:
+        spec = self.spec
+        if spec.idempotency_key:
+            raise TypeError(
+                f"{self.name}: ctx.call and ctx.start already create the child only once: remove"
+                " idempotency_key, or use submit to share a task between parents"
+            )
+        excludes = spec.concurrency_limit <= 1 or spec.concurrency_strategy
+        if self.hedge_after_ms and spec.concurrency_key and excludes:
+            raise TypeError(
+                f"{self.name}: hedge_after_ms runs two copies at a time, which the concurrency key"
+                " prevents: give it a limit of at least 2 and the strategy QUEUE"
+            )
+
+    @property
+    def name(self) -> str:
+        return self.spec.type
+
+    @property
+    def payload(self) -> bytes:
+        return self.spec.payload
+
+    def signal(self, child_id: str) -> str:
+        return f"$task:{child_id}"
+
+    async def submit(self, client: Client, token: str, parent: Parent, *, copy: bool) -> str:
+        spec = replace(self.spec, idempotency_key=token)
+        if copy:  # it starts now, and not on the worker of the straggler by preference
+            spec = replace(spec, delay_ms=0, affinity_key="", affinity_wait_ms=0)
+        try:
+            async with limits_defined(client, self.prerequisites):
+                (task,) = await client.tasks.submit_many(
+                    [spec], parent=parent, version=self.version
+                )
+        except CoordError as error:
+            if error.reason != "IDEMPOTENCY_CONFLICT":
+                raise
+            return error.metadata["task_id"]  # an earlier run has submitted it with other options
+        return task.task_id
+
+    async def status(self, client: Client, child_id: str) -> Status:
+        task = await client.tasks.get(child_id, omit_payload=True)
+        if task.state is TaskState.COMPLETED:
+            return Status(task.result)
+        if not task.finished:
+            return Status(started=task.attempt > 0)
+        error = _shortened(task.last_error)
+        message = f"task {child_id} is {task.state}: {error}"
+        state = task.state.name
+        return Status(
+            None, TaskFailedError(message, task_id=child_id, state=state, last_error=error)
+        )
+
+    async def cancel(self, client: Client, child_id: str, reason: str) -> None:
+        try:
+            await client.tasks.cancel(child_id, reason)
+        except CoordError as error:
+            if error.reason not in {"TASK_FINISHED", "TASK_NOT_FOUND"}:
+                raise
+
+
+@dataclass(frozen=True, slots=True)
+class ChildWorkflow(Generic[R]):
+    """A workflow as a child."""
+
+    name: str
+    definition: Bundle
+    payload: bytes
+    arguments: Any
+    read: Callable[[str, bytes], R]
+    prerequisites: Prerequisites
+    hedge_after_ms: int = 0
+    aliases: tuple[str, ...] = ()
+    version: AppVersion | None = None
+    pack: Pack = json_list
+
+    def signal(self, child_id: str) -> str:
+        return f"$workflow:{child_id}"
+
+    async def submit(self, client: Client, token: str, parent: Parent, *, copy: bool) -> str:
+        child_id = f"{parent.task_id}-{token}"
+        try:
+            async with limits_defined(client, self.prerequisites):
+                await client.workflows.start(
+                    self.definition,
+                    self.payload,
+                    workflow_id=child_id,
+                    parent=parent,
+                    version=self.version,
+                )
+        except CoordError as error:
+            if error.reason != "IDEMPOTENCY_CONFLICT":  # as for tasks
+                raise
+        return child_id
+
+    async def status(self, client: Client, child_id: str) -> Status:
+        workflow = await client.workflows.get(child_id, without_nodes=True)
+        if not workflow.state.finished:
+            return Status()
+        try:
+            return Status(await result_data(client.workflows, workflow, self.pack))
+        except WorkflowFailedError as failure:
+            state, error = failure.state, _shortened(failure.last_error)
+            message = _shortened(failure.message)
+        return Status(
+            None, WorkflowFailedError(message, workflow_id=child_id, state=state, last_error=error)
+        )
+
+    async def cancel(self, client: Client, child_id: str, reason: str) -> None:
+        try:
+            await client.workflows.cancel(child_id, reason)
+        except CoordError as error:
+            if error.reason not in {"WORKFLOW_ENDED", "WORKFLOW_NOT_FOUND"}:
+                raise
+
+    def run_here(self) -> Any:
+        raise RuntimeError(
+            f"workflow {self.name!r} needs a cluster, but its parent was called directly: submit"
+            " the parent as a task (coord.testing.LocalCluster runs tasks in tests)"
+        )
+
+
+async def result_data(workflows: Workflows, end: Workflow, pack: Pack) -> bytes:
+    """Return the result of a workflow that has ended. Raises WorkflowFailedError if it has none.
+    `pack` turns a list of results into one."""
+    check_has_result(end)
+    if not end.has_results:
+        return end.result
+    return pack(await workflows.results(end.workflow_id))
+
+
+def _shortened(text: str) -> str:
+    while len(json.dumps(text)) > _MAX_ERROR_BYTES:
+        text = text[: len(text) // 2] + "..."
+    return text

@@ -1,0 +1,102 @@
+"""Named limits that a handler takes for a part of its work.
+
+What it takes belongs to the lease of its task. So nothing stays taken for longer than the lease,
+whatever becomes of this process."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Final
+
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import CoordError, LimitsApi, is_worth_repeating
+from agentnode.errors import Overloaded, ServiceFault, TaskCancelledError
+from coord import clock
+
+# The cluster answers after this time at the latest, so that a thread that waits notices a
+# cancellation.
+_WAIT_MS: Final = 5_000
+_AGAIN_S: Final = 0.2
+
+
+class Use:
+    """One `ctx.limit` block."""
+
+    def __init__(self, limits: LimitsApi, held: HeldTask, name: str, cost: int) -> None:
+        self.held, self.name = held, name
+        self.charged = self.called_step = self.ran_step = False
+        self._limits, self._cost, self._number = limits, cost, held.new_use()
+        self._succeeded: bool | None = None
+
+    async def take(self) -> None:
+        """Wait until the limit has room, and take it. Raises TaskCancelledError if the attempt is
+        given up meanwhile, and CoordError if the cluster refuses it."""
+        held, name = self.held, self.name
+        while not held.cancelled.is_set():
+            try:
+                if await self._limits.take(
+                    held.claim, name, self._cost, use=self._number, wait_ms=_WAIT_MS
+                ):
+                    return
+            except CoordError as error:
+                if not is_worth_repeating(error):
+                    raise
+                await asyncio.sleep(_AGAIN_S)
+        raise TaskCancelledError(f"the attempt was abandoned while waiting for limit {name!r}")
+
+    @contextmanager
+    def block(self) -> Iterator[None]:
+        """Run the user's code, and note what it charges and how it ends."""
+        outer = _enclosing.get()
+        _enclosing.set((self, *outer))
+        try:
+            yield
+            self._succeeded = True
+        except ServiceFault as fault:
+            self._succeeded = False
+            self.charged |= isinstance(fault, Overloaded)  # a rejected call costs nothing
+            raise
+        finally:
+            _enclosing.set(outer)
+
+    async def give_back(self) -> None:
+        """Release the limit, unless the end of the lease does that. A budget is not charged the
+        cost if the block has charged it, or has only replayed steps."""
+        held = self.held
+        is_paid = self.charged or (self.called_step and not self.ran_step)
+        charge = 0 if is_paid and held.spending.is_reportable else None
+        while not held.lost and clock.now_s() < held.lease_expires:
+            try:
+                await self._limits.give_back(
+                    held.claim,
+                    self.name,
+                    use=self._number,
+                    succeeded=self._succeeded,
+                    charge=charge,
+                )
+            except CoordError as error:
+                if is_worth_repeating(error):
+                    await asyncio.sleep(_AGAIN_S)
+                    continue
+            return
+
+
+_enclosing: ContextVar[tuple[Use, ...]] = ContextVar("limits", default=())  # innermost first
+
+
+def note_charge(held: HeldTask, name: str) -> None:
+    """Have a charge replace the cost of the innermost block of its limit."""
+    for use in _enclosing.get():
+        if use.held is held and use.name == name:
+            use.charged = True
+            return
+
+
+def note_step(*, runs: bool) -> None:
+    """Tell the enclosing blocks that a step or effect is called, or that its function `runs`."""
+    for use in _enclosing.get():
+        use.called_step = True
+        use.ran_step |= runs

@@ -1,0 +1,94 @@
+"""The running handler as the parent of the tasks and workflows that it submits.
+
+Handlers need no context argument for that: the attempt is in a context variable. asyncio tasks,
+`asyncio.run` and `asyncio.to_thread` inherit it. A plain `threading.Thread` does not."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Final, Protocol, TypeVar
+
+from agentnode.base.held import HeldTask
+from agentnode.handler.context import ContextServices
+from coord.client import CoordError, Parent
+
+CHILDREN_LEVEL: Final = 8
+_LEASE_REFUSED: Final = frozenset({"STALE_FENCING_TOKEN", "TASK_NOT_CLAIMED"})
+_PARENT_REFUSED: Final = _LEASE_REFUSED | {"TASK_FINISHED", "TASK_NOT_FOUND", "LEVEL_TOO_LOW"}
+
+_T = TypeVar("_T")
+_T_co = TypeVar("_T_co", covariant=True)
+
+
+class _Submit(Protocol[_T_co]):
+    def __call__(self, *, parent: Parent | None) -> Awaitable[_T_co]: ...
+
+
+@dataclass(slots=True)
+class _Attempt:
+    held: HeldTask
+    services: ContextServices
+    ended: bool = False
+
+    async def has_lease(self) -> bool:
+        if self.held.lost:
+            return False
+        confirm = self.services.leases.confirm(self.held)
+        return await asyncio.wrap_future(
+            asyncio.run_coroutine_threadsafe(confirm, self.services.loop)
+        )
+
+
+_current: ContextVar[_Attempt | None] = ContextVar("attempt", default=None)
+
+
+@contextmanager
+def as_parent(held: HeldTask, services: ContextServices) -> Iterator[None]:
+    """Run a handler in the block. Call this in the asyncio task or the thread of that handler."""
+    attempt = _Attempt(held, services)
+    _current.set(attempt)
+    try:
+        yield
+    finally:
+        attempt.ended = True  # for the background tasks that it leaves behind
+
+
+def _running() -> _Attempt | None:
+    attempt = _current.get()
+    return None if attempt is None or attempt.ended else attempt
+
+
+def in_handler() -> bool:
+    """Return whether the caller is a part of a running handler."""
+    return _running() is not None
+
+
+def slot_lent() -> AbstractContextManager[None]:
+    """Lend the slot of the calling handler while the block runs. Elsewhere, do nothing."""
+    attempt = _running()
+    return nullcontext() if attempt is None else attempt.services.lend_slot(attempt.held)
+
+
+async def submit_as_child(submit: _Submit[_T], *, keyed: bool) -> _T:
+    """Make one request that names the calling handler as the parent, if there is one.
+
+    If the cluster refuses the parent, the request is repeated without it: a cancelled handler may
+    submit cleanup work, and a handler may be connected to another cluster or namespace. The one
+    exception is a request with an idempotency key (`keyed`) after the lease was lost. The next
+    holder submits that child, and must be the one that creates it."""
+    attempt = _running()
+    if attempt is None or attempt.held.claim.feature_level < CHILDREN_LEVEL:
+        return await submit(parent=None)
+    try:
+        return await submit(parent=Parent(*attempt.held.key))
+    except CoordError as error:
+        if error.reason not in _PARENT_REFUSED:
+            raise
+        fenced = keyed and error.reason in _LEASE_REFUSED and not attempt.ended
+        if fenced and not await attempt.has_lease():
+            raise
+    return await submit(parent=None)

@@ -1,0 +1,282 @@
+"""A registry of task handlers by name.
+
+A handler accepts the payload, and optionally a context. See `agentnode.base.values` for how
+payloads are decoded and results encoded.
+"""
+
+from __future__ import annotations
+
+import inspect
+import typing
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any, Protocol, TypeVar
+
+from agentnode.base.durations import Duration, to_ms
+from agentnode.base.values import UNUSABLE, ValueType, annotated, encode, to_bytes
+from agentnode.errors import LoadError, PayloadMismatchError
+from agentnode.handler.results import value_type
+from agentnode.handler.workflow_input import Input, Part, Payload, composed
+from coord.client import AppVersion
+
+_F = TypeVar("_F", bound=Callable[..., Any])
+
+Arguments = tuple[Sequence[object], Mapping[str, object]]
+
+
+class CallForm(Protocol):
+    """The way from a payload to the arguments of a function, and from its result to bytes."""
+
+    def check(self) -> None:
+        """Raise an exception if annotations of the function cannot be used."""
+
+    async def gathered(self, parts: Sequence[Part]) -> Input:
+        """Return what came in parts as `arguments` takes it."""
+
+    def arguments(self, given: Input, context: object) -> Arguments:
+        """Return the arguments by position and by name. Raises ValueError when the payload does not
+        fit."""
+
+    def result(self, value: object) -> bytes:
+        """Return a result as it travels. Raises an exception that says why if it cannot."""
+
+
+@dataclass(frozen=True)
+class Handler:
+    """A registered function and its options."""
+
+    name: str
+    function: Callable[..., Any]
+    form: CallForm
+    is_async: bool
+    timeout_ms: int = 0
+    permanent: tuple[type[BaseException], ...] = ()
+    queue: str = ""  # the queue for its tasks, if it declares one
+    process: bool = False  # it runs in a separate process
+    aliases: tuple[str, ...] = ()  # additional task types that it handles
+
+    @property
+    def parameters(self) -> int:
+        """How many a registry's handler takes: none, the payload, or the payload and a context."""
+        return _count_parameters(self.function)
+
+    def call(self, given: Input, context: object) -> Any:
+        """Call the function, and return what it returns: a coroutine if the handler is one. Raises
+        PayloadMismatchError when the payload does not fit."""
+        by_position, by_name = self._arguments(given, context)
+        return self.function(*by_position, **by_name)
+
+    def decode(self, payload: bytes) -> object:
+        """Return the payload as a registry's handler gets it, or None if it takes none."""
+        return next(iter(self._arguments(payload, None)[0]), None)
+
+    def _arguments(self, given: Input, context: object) -> Arguments:
+        try:
+            return self.form.arguments(given, context)
+        except ValueError as error:
+            raise PayloadMismatchError(
+                f"the payload is not valid for handler {self.name!r}: {error}"
+            ) from None
+
+    def encode(self, value: object) -> bytes:
+        """Return a result in the form in which it is stored. Raises PermanentError when it is not
+        JSON, does not match its annotation, or is too large."""
+        return encode(value, f"handler {self.name!r}", self.form.result)
+
+    def check(self) -> None:
+        """Resolve the annotations now. Raises LoadError when that fails."""
+        try:
+            self.form.check()
+        except UNUSABLE as error:
+            raise LoadError(
+                f"handler {self.name!r}: cannot use its payload annotation: {error}"
+            ) from None
+
+
+class RegistryForm:
+    """The form of the handlers of a registry: they take nothing, the payload, or the payload and a
+    context."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self._function = function
+        self._parameters = _count_parameters(function)
+
+    def check(self) -> None:
+        self._type.check()
+
+    async def gathered(self, parts: Sequence[Part]) -> Input:
+        return await composed(parts)
+
+    def arguments(self, given: Input, context: object) -> Arguments:
+        data = given.data if isinstance(given, Payload) else given
+        assert isinstance(data, bytes)
+        return (self._type.read(data), context)[: self._parameters], {}
+
+    def result(self, value: object) -> bytes:
+        return to_bytes(value) if isinstance(value, bytes) else self._result_type.write(value)
+
+    @cached_property
+    def _result_type(self) -> ValueType:
+        """No handle reads these results, so they need only be convertible to their annotation, and
+        one that cannot be used is ignored."""
+        try:
+            hints = typing.get_type_hints(annotated(self._function), include_extras=True)
+            kind = ValueType(value_type(hints.get("return", Any)).annotation, strict=False)
+            kind.check()
+        except UNUSABLE:
+            return ValueType(Any)
+        return kind
+
+    @cached_property
+    def _type(self) -> ValueType:
+        # This is done late, because an annotation may name something that the module defines
+        # further down.
+        names = list(inspect.signature(self._function).parameters)
+        if not names:
+            return ValueType(Any)
+        return ValueType(typing.get_type_hints(annotated(self._function)).get(names[0], Any))
+
+
+class Registry:
+    """A worker's handlers, by task type. See `Agent` for `version`."""
+
+    def __init__(self, *, version: str | None = "") -> None:
+        if not isinstance(version, str | None):
+            raise TypeError(f"version must be a string such as '2', not {version!r}")
+        self.version = version or ""
+        self._handlers: dict[str, Handler] = {}
+        self._by_type: dict[str, Handler] = {}  # by names and aliases
+
+    def task(
+        self,
+        name: str | None = None,
+        *,
+        timeout_ms: Duration = 0,
+        permanent: tuple[type[BaseException], ...] = (),
+        aliases: Iterable[str] = (),
+    ) -> Callable[[_F], _F]:
+        """Return a decorator that registers a handler under `name`, by default the function's name.
+
+        A plain function runs in its own thread, and a coroutine function on the event loop.
+        `timeout_ms` limits each attempt (0 means no limit). Exceptions of the `permanent` types
+        make the task dead immediately; all others are retried. `aliases` lists additional task
+        types to handle.
+
+        Raises ValueError for a duplicate name, and TypeError if the function cannot be a handler.
+        """
+        timeout_ms = to_ms(timeout_ms)
+        if timeout_ms < 0:
+            raise ValueError(f"timeout_ms must be 0 or more, not {timeout_ms}")
+        other_names = checked_aliases(aliases)
+
+        def register(function: _F) -> _F:
+            self.add(
+                Handler(
+                    name=name or _name_of(function),
+                    function=function,
+                    form=RegistryForm(function),
+                    is_async=is_async(function),
+                    timeout_ms=timeout_ms,
+                    permanent=permanent,
+                    aliases=other_names,
+                )
+            )
+            return function
+
+        return register
+
+    def add(self, handler: Handler) -> None:
+        """Register a handler. Raises ValueError if its name or an alias is already registered."""
+        names = (handler.name, *handler.aliases)
+        for name in names:
+            other = self._by_type.get(name)
+            if other is not None and other.name == handler.name:
+                raise ValueError(f"two handlers are named {name!r}")
+            if other is not None:
+                raise ValueError(
+                    f"{other.name!r} and {handler.name!r} both handle tasks of type {name!r}:"
+                    " remove the alias"
+                )
+        self._handlers[handler.name] = handler
+        self._by_type |= dict.fromkeys(names, handler)
+
+    def find(self, task_type: str, queue: str) -> Handler | None:
+        """Return the handler for a task type. A task without a type uses the handler named after
+        its queue, or the only registered handler."""
+        if task_type:
+            return self._by_type.get(task_type)
+        if queue in self._by_type:
+            return self._by_type[queue]
+        return next(iter(self._handlers.values())) if len(self._handlers) == 1 else None
+
+    @property
+    def types(self) -> list[str]:
+        """The names and aliases of all handlers."""
+        return list(self._by_type)
+
+    @property
+    def app_version(self) -> AppVersion | None:
+        """The application version and the tasks that it handles, or None if there is no version."""
+        if not self.version:
+            return None
+        return AppVersion(self.version, tuple(self.queues), tuple(self.types))
+
+    @property
+    def queues(self) -> list[str]:
+        """The queues that the handlers declare."""
+        return list(dict.fromkeys(handler.queue for handler in self if handler.queue))
+
+    def check(self) -> None:
+        """Raise LoadError if the registry is empty or has an invalid handler."""
+        if not self._handlers:
+            raise LoadError("it has no handlers: decorate a function with `@agent.task()`")
+        for handler in self:
+            handler.check()
+
+    def __iter__(self) -> Iterator[Handler]:
+        return iter(self._handlers.values())
+
+    def __len__(self) -> int:
+        return len(self._handlers)
+
+
+def checked_aliases(aliases: Iterable[str]) -> tuple[str, ...]:
+    """Return the aliases of a handler. Raises TypeError unless they are a list of names."""
+    is_list = isinstance(aliases, Iterable) and not isinstance(aliases, str)
+    names = tuple(aliases) if is_list else ()
+    if not is_list or not all(isinstance(name, str) and name for name in names):
+        raise TypeError(f'aliases must be a list of names such as ["old_name"], not {aliases!r}')
+    return tuple(dict.fromkeys(names))
+
+
+def _name_of(function: Callable[..., Any]) -> str:
+    name = getattr(function, "__name__", None)
+    if not isinstance(name, str):
+        raise TypeError("this handler has no name: register it with task('name')")
+    return name
+
+
+def is_async(function: Callable[..., Any]) -> bool:
+    """Return whether a call is a coroutine. This also holds for an object whose call is a coroutine
+    function."""
+    if inspect.isasyncgenfunction(function):
+        raise TypeError("a handler must return one result; it cannot be an async generator")
+    called = getattr(function, "__call__", None)  # noqa: B004 - what a call runs, not whether
+    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(called)
+
+
+def _count_parameters(function: Callable[..., Any]) -> int:
+    positional = 0
+    for parameter in inspect.signature(function).parameters.values():
+        match parameter.kind:
+            case parameter.POSITIONAL_ONLY | parameter.POSITIONAL_OR_KEYWORD:
+                if positional < 2 or parameter.default is parameter.empty:
+                    positional += 1
+            case parameter.KEYWORD_ONLY if parameter.default is parameter.empty:
+                raise TypeError(f"a handler takes (payload) or (payload, ctx), not {parameter}")
+            case _:
+                pass
+    if positional > 2:
+        raise TypeError(f"a handler takes (payload) or (payload, ctx), not {positional} parameters")
+    return positional

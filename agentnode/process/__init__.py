@@ -1,0 +1,1 @@
+"""The worker process: startup, signals, supervision and reloading."""

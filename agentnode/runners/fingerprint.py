@@ -1,0 +1,63 @@
+"""The fingerprint of a worker's code, with which it rejects payloads.
+
+The cluster keeps a parked task from workers with the same fingerprint. It covers the schemas of the
+handlers' parameters and their custom validators. A change that it misses costs only time: a newly
+started worker always tries a parked task."""
+
+from __future__ import annotations
+
+import hashlib
+import inspect
+import re
+import typing
+from collections.abc import Iterator, Mapping
+from types import CodeType
+from typing import Any, Final
+
+import pydantic
+
+from agentnode.base.values import UNUSABLE, annotated
+from agentnode.handler.registry import Registry
+
+# Addresses of objects, and the ids in the references of pydantic, differ between processes.
+_PER_PROCESS: Final = re.compile(r" at 0x[0-9a-f]+|(?<=:)(?:str:)?\d{6,}")
+
+
+def fingerprint_of(registry: Registry) -> str:
+    """Return a short text that is equal in all processes that have loaded the same handlers."""
+    found = hashlib.sha256(registry.version.encode())
+    for handler in sorted(registry, key=lambda one: one.name):
+        for part in (handler.name, *_parameters(handler.function)):
+            found.update(_PER_PROCESS.sub("", part).encode(errors="replace") + b"\0")
+    return found.hexdigest()[:16]
+
+
+def _parameters(function: Any) -> Iterator[str]:
+    try:
+        hints = typing.get_type_hints(annotated(function), include_extras=True)
+    except UNUSABLE:
+        hints = {}
+    for name, parameter in inspect.signature(function).parameters.items():
+        yield f"{name} {parameter.default is parameter.empty}"
+        try:
+            yield from _parts(pydantic.TypeAdapter(hints.get(name, Any)).core_schema)
+        except UNUSABLE:  # the context, for example
+            yield repr(hints.get(name))
+
+
+def _parts(value: object) -> Iterator[str]:
+    """Yield the content of a pydantic schema, with the bytecode of its validators."""
+    if isinstance(value, Mapping):
+        for key, item in value.items():
+            yield str(key)
+            yield from _parts(item)
+    elif isinstance(value, list | tuple):
+        for item in value:
+            yield from _parts(item)
+    elif isinstance(value, set | frozenset):
+        yield from sorted(map(repr, value))
+    elif isinstance(code := getattr(value, "__code__", value), CodeType):
+        yield code.co_code.hex()
+        yield from _parts((code.co_names, code.co_consts))
+    else:
+        yield repr(value)

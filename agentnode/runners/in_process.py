@@ -1,0 +1,211 @@
+"""Execution of registered handlers: coroutines run on the event loop, plain functions in threads.
+
+Each attempt of a plain function gets its own daemon thread, which is named after the task. The
+slots of the worker bound the number of threads. The interpreter would join the threads of a pool
+when it ends, so one handler that never returns could keep a stopped worker from exiting.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import functools
+import os
+import threading
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Protocol
+
+from agentnode.base.held import HeldTask
+from agentnode.base.outcome import (
+    Done,
+    Failed,
+    Outcome,
+    Stopped,
+    Unhandled,
+    bounded,
+    from_exception,
+    give_up_locks,
+)
+from agentnode.errors import PayloadMismatchError
+from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
+from agentnode.handler.parenthood import as_parent
+from agentnode.handler.registry import Handler, Registry
+from agentnode.handler.results import Result
+from agentnode.handler.workflow_input import Input, parts_of, payload_of
+from agentnode.replay.branches import HANDLER_THREAD
+from agentnode.replay.run import Run
+from agentnode.runners.fingerprint import fingerprint_of
+from coord.client import LockGrant
+
+_EXIT_FORKED = 70
+
+
+class Runner(Protocol):
+    """The interface of a runner, which runs one attempt and returns its outcome. An optional
+    `version` attribute gives the application version."""
+
+    async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
+        """Return when the handler has ended, also after `held` was cancelled.
+
+        Call it in a task of its own (see `in_task`), which is cancelled with `held`. It raises
+        nothing else than CancelledError."""
+
+    def timeout_ms(self, held: HeldTask) -> int:
+        """Return how long this attempt may take; 0 = no limit."""
+
+    def types(self, queues: Sequence[str]) -> Sequence[str]:
+        """Return the types of tasks that it can run for a worker of these queues; none = all."""
+
+
+class RegistryRunner:
+    """Runs tasks with the handlers of a registry."""
+
+    def __init__(self, registry: Registry) -> None:
+        self._registry = registry
+
+    def handler_of(self, held: HeldTask) -> Handler | None:
+        """Return the handler for a task, if there is one."""
+        return self._registry.find(held.claim.type, held.claim.queue)
+
+    def types(self, queues: Sequence[str]) -> Sequence[str]:
+        names = self._registry.types
+        untyped = any(self._registry.find("", queue) is not None for queue in queues)
+        return [*names, ""] if untyped else names
+
+    @property
+    def version(self) -> str:
+        """The application version, or "" if there is none."""
+        return self._registry.version
+
+    def timeout_ms(self, held: HeldTask) -> int:
+        handler = self.handler_of(held)
+        return handler.timeout_ms if handler is not None else 0
+
+    async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
+        handler = self.handler_of(held)
+        if handler is None:
+            return Unhandled(f"no handler for type {held.claim.type!r}")
+        run = _run_coroutine if handler.is_async else _run_in_thread
+        outcome = await run(handler, held, services)
+        if isinstance(outcome, Unhandled):
+            return Unhandled(outcome.reason, _fingerprint(self._registry))
+        return outcome
+
+
+_fingerprint = functools.lru_cache(8)(fingerprint_of)
+
+
+def _outcome_of(error: BaseException, handler: Handler, held: HeldTask) -> Outcome:
+    """Return what an exception means. A payload that a program has written was right for some
+    version of the handler, so its task is parked. Any other payload that does not fit is wrong."""
+    claim = held.claim
+    if type(error) is PayloadMismatchError and (claim.payload_form or claim.workflow is not None):
+        return Unhandled(bounded(str(error)))
+    return from_exception(error, handler.permanent)
+
+
+async def in_task(attempt: Coroutine[Any, Any, Outcome]) -> Outcome:
+    """Run an attempt in a task of its own. That may be cancelled before it has begun."""
+    task = asyncio.create_task(attempt)
+    await asyncio.wait({task})
+    return Stopped() if task.cancelled() else task.result()
+
+
+async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:
+    process, own_task = os.getpid(), asyncio.current_task()
+    assert own_task is not None
+    held.on_cancel(own_task.cancel)
+    run = Run(held, services)
+    outcome: Outcome
+    try:
+        context = AsyncTaskContext(held, services, run)
+        given = await _input(handler, held, services)
+        await run.load()
+        with as_parent(held, services):
+            work = handler.call(given, context)
+            run.watch(work, own_task.cancel)
+            outcome = _done(handler, context, await work)
+    except BaseException as error:
+        run.escaped(error)
+        is_stopped = issubclass(type(error), asyncio.CancelledError) and held.cancelled.is_set()
+        outcome = Stopped() if is_stopped else _outcome_of(error, handler, held)
+    finally:
+        _end_a_fork(process)
+    return await run.finish(outcome)
+
+
+async def _input(handler: Handler, held: HeldTask, services: ContextServices) -> Input:
+    """Return what the handler works on."""
+    parts = parts_of(held.claim, services.flows)
+    return await handler.form.gathered(parts) if parts else payload_of(held.claim)
+
+
+def _done(handler: Handler, context: BaseContext, result: object) -> Done:
+    given = result.releases if isinstance(result, Result) else ()
+    locks = [one if isinstance(one, LockGrant) else one.inner for one in given]
+    try:
+        value, commit = context.committed(result)
+        return Done(handler.encode(value), commit, context.prerequisites, locks)
+    except BaseException:
+        give_up_locks(locks)
+        raise
+
+
+async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:
+    run = Run(held, services)
+    try:
+        given = await _input(handler, held, services)
+        await run.load()
+    except Exception as error:
+        return from_exception(error, handler.permanent)
+
+    def attempt() -> Outcome:
+        try:
+            run.watch_thread()
+            context = TaskContext(held, services, run)
+            with as_parent(held, services):
+                return _done(handler, context, handler.call(given, context))
+        except BaseException as error:
+            run.escaped(error)
+            return _outcome_of(error, handler, held)
+
+    name = f"{HANDLER_THREAD}{held.claim.task_id}"
+    return await run.finish(await _in_thread(attempt, name=name))
+
+
+async def _in_thread(work: Callable[[], Outcome], *, name: str) -> Outcome:
+    """Run `work` in a new daemon thread. There is an outcome, however the thread ends."""
+    loop = asyncio.get_running_loop()
+    ended: asyncio.Future[Outcome] = loop.create_future()
+    process = os.getpid()
+
+    def settle(outcome: Outcome) -> None:
+        if not ended.done():
+            ended.set_result(outcome)
+
+    def body() -> None:
+        outcome: Outcome = Failed("the handler's thread exited without an outcome")
+        try:
+            outcome = work()
+        except BaseException as error:  # for example one that another thread raised in this one
+            outcome = from_exception(error, ())
+        finally:
+            _end_a_fork(process)
+            # The worker may be gone and its event loop closed. Then nobody waits for this outcome.
+            with contextlib.suppress(RuntimeError):
+                loop.call_soon_threadsafe(settle, outcome)
+
+    try:
+        in_context = contextvars.copy_context().run
+        threading.Thread(target=in_context, args=(body,), name=name, daemon=True).start()
+    except RuntimeError as error:
+        return Failed(f"could not start a thread for the handler: {error}")
+    return await ended
+
+
+def _end_a_fork(process: int) -> None:
+    """End a child process that a handler forked off and let return from there: it must not become a
+    second worker."""
+    if os.getpid() != process:
+        os._exit(_EXIT_FORKED)

@@ -1,0 +1,267 @@
+"""A process for handlers that run apart (see `agentnode.runners.process_pool`). It loads the
+handlers, and runs them for one task after the other.
+
+    python -m agentnode.runners.process_main FD MODULE[:NAME] LOG_FORMAT LOG_LEVEL
+
+The context of the handler works as in a worker. For what needs the cluster, it asks the worker over
+the socket FD. Standard input brings the credentials of the worker. The process ends when the worker
+ends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import json
+import os
+import socket
+import sys
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from agentnode.base import identity, logs
+from agentnode.base.held import CancelReason, HeldTask
+from agentnode.base.lending import Lender
+from agentnode.base.outcome import Done, Failed, Outcome, give_up_locks
+from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
+from agentnode.errors import LoadError
+from agentnode.handler.context import ContextServices
+from agentnode.handler.registry import Registry
+from agentnode.handler.workflow_input import Page
+from agentnode.runners import process_protocol as wire
+from agentnode.runners.in_process import RegistryRunner, in_task
+from agentnode.runners.loading import load_registry
+from agentnode.runners.loop import guarded, new_loop
+from agentnode.runners.process_client import MAX_LINE_BYTES
+from coord.client import Client
+from coord.client.tasks.emitting import Emitter
+from coord.pb.output_pb2 import EmitItem
+from coord.pb.task_pb2 import ItemResult
+
+_EXIT_ORPHANED = 70
+_FLUSH_S = 5.0
+
+
+@dataclass(frozen=True, slots=True)
+class _KeyValue:
+    value: bytes
+    mod_revision: int
+
+
+class _Worker:
+    """The worker as the context of a handler needs it: its journal, its key-value store, its
+    limits, its heartbeats and its way for output."""
+
+    def __init__(self, writer: asyncio.StreamWriter, held: HeldTask) -> None:
+        self.draining = False
+        self._writer = writer
+        self._answers: dict[int, asyncio.Future[Any]] = {}
+        self._last_number = 0
+        self._held = {held.key}  # nothing once the attempt has ended
+        self._spending = held.spending
+        self._output = Emitter(lambda: self._held, self._send_output)
+        self._output.leader(1)  # the worker takes output at any time
+
+    async def get(self, key: str) -> _KeyValue | None:
+        found = await self._ask("get", key)
+        if found is None:
+            return None
+        return _KeyValue(wire.bytes_from_json(found[0]) or b"", found[1])
+
+    async def compare_and_set(self, key: str, expected_mod_revision: int, value: bytes) -> bool:
+        return bool(
+            await self._ask(
+                "compare_and_set", key, expected_mod_revision, wire.bytes_to_json(value)
+            )
+        )
+
+    async def delete(self, key: str) -> None:
+        await self._ask("delete", key)
+
+    async def write(self, task: ClaimedTask, items: Sequence[JournalWrite]) -> list[JournalResult]:
+        results = await self._ask("write", [wire.write_to_json(one) for one in items])
+        return [wire.written_from_json(one) for one in results]
+
+    async def read(
+        self, task_id: str, *, fencing_token: int, after: int, limit: int, omit_outcomes: bool
+    ) -> list[JournalEntry]:
+        return wire.entries_from_json(await self._ask("read", after, limit, omit_outcomes))
+
+    async def take(
+        self, task: ClaimedTask, name: str, cost: int = 1, *, use: int, wait_ms: int
+    ) -> bool:
+        return bool(await self._ask("take", name, cost, use, wait_ms))
+
+    async def give_back(
+        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None
+    ) -> None:
+        await self._ask("give_back", name, use, succeeded, charge)
+
+    async def suspend(
+        self,
+        task: ClaimedTask,
+        key: str,
+        signals: Sequence[str],
+        *,
+        wait_ms: int | None,
+        keep_concurrency: bool,
+        journal_length: int | None,
+    ) -> JournalEntry | None:
+        await self._output.flush(self._held, _FLUSH_S)
+        request = key, list(signals), wait_ms, keep_concurrency, journal_length
+        entry = await self._ask("suspend", *request)
+        return wire.entry_from_json(entry)
+
+    async def results(
+        self, workflow_id: str, node: str, *, first: int, limit: int, task: ClaimedTask
+    ) -> Page:
+        return wire.results_from_json(await self._ask("results", workflow_id, node, first, limit))
+
+    async def create_task_token(self, task: ClaimedTask, *, roles: Sequence[str]) -> NewToken:
+        return NewToken(await self._ask("credential", list(roles)))
+
+    def emit(self, task: ClaimedTask, chunk: Any, *, number: int = 0) -> None:
+        self._output.emit((task.task_id, task.fencing_token), chunk, number)
+
+    async def finish(self, held: HeldTask, outcome: Outcome) -> None:
+        """Hand over the outcome. The worker hears nothing more of this attempt, even if the handler
+        has left threads behind: the next message is about the next task."""
+        await self._output.flush(self._held, _FLUSH_S)
+        self.say({"outcome": wire.outcome_to_json(outcome)})
+        self._held.clear()
+        await self._output.close()
+        with contextlib.suppress(OSError):
+            await self._writer.drain()
+
+    async def _send_output(self, items: Sequence[EmitItem], _: int) -> list[ItemResult]:
+        chunks = [chunk for item in items for chunk in item.chunks]
+        await self._ask("emit", [(c.number, wire.bytes_to_json(c.data), c.format) for c in chunks])
+        return [ItemResult() for _ in items]
+
+    def reported(self, held: HeldTask) -> None:
+        self._send_charges()
+        report = held.pending()
+        held.confirm(report)
+        if report.checkpoint is not None or report.progress_permille is not None:
+            checkpoint = wire.bytes_to_json(report.checkpoint)
+            self.say({"report": [checkpoint, report.progress_permille]})
+
+    async def confirm(self, held: HeldTask) -> bool:
+        self.reported(held)
+        return bool(await self._ask("confirm"))
+
+    def answered(self, message: dict[str, Any]) -> None:
+        waiting = self._answers.pop(message["answer"], None)
+        if waiting is None or waiting.done():
+            return
+        if "error" in message:
+            waiting.set_exception(wire.error_from_json(message["error"]))
+        else:
+            waiting.set_result(message["value"])
+
+    def say(self, message: dict[str, Any]) -> None:
+        self._send_charges()  # first, because the worker adds them to what follows
+        self._send(message)
+
+    def _send_charges(self) -> None:
+        if self._spending.is_unreported:
+            self._spending.reported = self._spending.version
+            self._send({"charges": asdict(self._spending.own())})
+
+    def _send(self, message: dict[str, Any]) -> None:
+        if self._held:
+            self._writer.write(json.dumps(message).encode() + b"\n")
+
+    async def _ask(self, *what: Any) -> Any:
+        if not self._held:
+            raise RuntimeError("the attempt has ended")
+        self._last_number = number = self._last_number + 1
+        answer = self._answers[number] = asyncio.get_running_loop().create_future()
+        self.say({"ask": number, "what": what})
+        return await answer
+
+
+async def _listen(reader: asyncio.StreamReader, worker: _Worker, held: HeldTask) -> dict[str, Any]:
+    """Do what the worker says, and return the next claim."""
+    with contextlib.suppress(OSError):
+        while line := await reader.readline():
+            message: dict[str, Any] = json.loads(line)
+            if "claim" in message:
+                return message
+            if "answer" in message:
+                worker.answered(message)
+            elif "ends_at" in message:
+                held.end_by(message["ends_at"], message["why"])
+            elif "cancel" in message:
+                held.cancel(CancelReason(message["cancel"]), message["detail"])
+            else:
+                held.lease_start = message["lease_start"]
+                worker.draining = message["draining"]
+    os._exit(_EXIT_ORPHANED)  # nobody is there to commit what the handler would go on with
+
+
+@functools.cache
+def _client() -> Client:
+    """Return the client behind `ctx.client`. It has the worker's endpoints and credentials, and
+    lives as long as this process."""
+    return Client()
+
+
+async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadError) -> Outcome:
+    if isinstance(registry, LoadError):
+        return Failed(f"the handler's process could not load it: {registry}")
+    services = ContextServices(
+        auth=worker,
+        journal=worker,
+        kv=worker,
+        limits=worker,
+        output=worker,
+        waits=worker,
+        leases=worker,
+        flows=worker,
+        loop=asyncio.get_running_loop(),
+        draining=lambda: worker.draining,
+        client=_client,
+        lend_slot=Lender(asyncio.get_running_loop(), lambda _, on: worker.say({"lend": on})).lent,
+    )
+    return await in_task(RegistryRunner(registry).run(held, services))
+
+
+async def serve(fd: int, registry: Registry | LoadError) -> None:
+    """Run one attempt after the other, each from the claim to the outcome."""
+    link = socket.socket(fileno=fd)
+    link.set_inheritable(False)
+    reader, writer = await asyncio.open_connection(sock=link, limit=MAX_LINE_BYTES)
+    message = json.loads(await reader.readline())
+    while True:
+        claim = wire.claim_from_json(message["claim"])
+        held = HeldTask(claim, lease_start=asyncio.get_running_loop().time())
+        held.arrived_s = message["arrived_s"]
+        worker = _Worker(writer, held)
+        listening = asyncio.ensure_future(_listen(reader, worker, held))
+        with guarded():
+            outcome = await _attempt(held, worker, registry)
+            await worker.finish(held, outcome)
+            if isinstance(outcome, Done) and outcome.locks:  # the worker commits meanwhile
+                loop = asyncio.get_running_loop()
+                loop.call_later(claim.lease_ttl_ms / 1_000, give_up_locks, outcome.locks)
+            message = await listening
+
+
+def main() -> None:
+    fd, reference, log_format, log_level = sys.argv[1:]
+    logs.configure(log_format, log_level)
+    identity.receive()  # before the handlers are loaded, which may make clients
+    registry: Registry | LoadError
+    try:
+        registry = load_registry(reference)
+    except LoadError as error:
+        registry = error
+    with asyncio.Runner(loop_factory=new_loop) as runner:
+        runner.run(serve(int(fd), registry))
+
+
+if __name__ == "__main__":
+    main()

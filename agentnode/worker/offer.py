@@ -1,0 +1,101 @@
+"""The offer of a worker: the types of tasks that it handles, its labels, and its resources.
+
+The cluster hands a worker only tasks that its offer is enough for. The client declares the offer
+again with every new session. Here it is declared at the start and whenever it changes: once a task
+is lost or cancelled, the cluster takes its resources for free, but its handler may still run. So
+the worker offers less until that handler has ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+import structlog
+
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import CoordError, InvalidArgumentError, WorkersApi, is_worth_repeating
+from agentnode.errors import WorkerRefusedError
+
+_RETRY_S: Final = 0.5
+_REFUSED_S: Final = 60.0  # a cluster below feature level 3 may be raised to it
+
+
+class Offer:
+    """The offer of one worker. All methods must be called on the event loop."""
+
+    def __init__(
+        self,
+        workers: WorkersApi,
+        types: Sequence[str],
+        labels: Mapping[str, str],
+        resources: Mapping[str, int],
+        version: str = "",
+    ) -> None:
+        self.settled = asyncio.Event()  # the cluster has an offer, or takes none
+        self._workers = workers
+        self._types = types
+        self._labels = labels
+        self._resources = resources
+        self._version = {"version": version} if version else {}
+        self._withheld: dict[tuple[str, int], Mapping[str, int]] = {}  # by task
+        self._changed = asyncio.Event()
+        self._log = structlog.get_logger("agentnode.offer")
+
+    def withhold(self, held: HeldTask) -> None:
+        """Offer less by what this task takes, until its handler has ended."""
+        if held.claim.resources:
+            self._withheld[held.key] = held.claim.resources
+            self._changed.set()
+
+    def handler_ended(self, held: HeldTask) -> None:
+        """Offer again what was withheld for this task."""
+        if self._withheld.pop(held.key, None) is not None:
+            self._changed.set()
+
+    async def run(self) -> None:
+        """Declare the offer now and after every change, until cancelled. Raises WorkerRefusedError
+        when the cluster says that there can be no such offer."""
+        declared: Mapping[str, int] | None = None
+        while True:
+            self._changed.clear()
+            wait_s, resources = None, self._free()
+            if resources != declared:
+                wait_s = await self._declare(resources)
+                declared = resources if wait_s is None else None
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await self._changed.wait()
+
+    async def _declare(self, resources: Mapping[str, int]) -> float | None:
+        """Return after how many seconds to try again; None if the cluster has the offer."""
+        try:
+            await self._workers.offer(
+                types=self._types, labels=self._labels, resources=resources, **self._version
+            )
+        except InvalidArgumentError as error:
+            raise WorkerRefusedError(
+                f"the cluster rejected its labels or resources: {error}"
+            ) from error
+        except CoordError as error:
+            if is_worth_repeating(error):
+                return _RETRY_S
+            if self._version:  # without the offer, it would continue runs of any version
+                raise WorkerRefusedError(f"the cluster rejected its version: {error}") from error
+            if not self.settled.is_set():
+                self._log.info(
+                    "the worker continues without advertising its capabilities", reason=error.reason
+                )
+            self.settled.set()
+            return _REFUSED_S
+        self.settled.set()
+        return None
+
+    def _free(self) -> Mapping[str, int]:
+        free = dict(self._resources)
+        for taken in self._withheld.values():
+            for name in free.keys() & taken.keys():
+                free[name] = max(0, free[name] - taken[name])
+        return free

@@ -1,0 +1,231 @@
+"""The settlement of attempts: the worker tells the cluster how an attempt ended, and repeats that
+until it has an answer.
+
+Repeating is safe, because every call carries the fencing token. At worst the store says that the
+worker does not hold the task any more. Then nothing of this attempt counts.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from agentnode.base.held import CancelReason, HeldTask
+from agentnode.base.outcome import (
+    Done,
+    Failed,
+    Outcome,
+    Stopped,
+    Suspended,
+    Unhandled,
+    bounded,
+    give_up_locks,
+)
+from agentnode.base.ports import (
+    CoordError,
+    DefiniteError,
+    ErrorClass,
+    HeldTasksApi,
+    IndefiniteError,
+    is_worth_repeating,
+)
+from agentnode.base.prerequisites import Client, with_prerequisites
+from agentnode.worker.heartbeat import LOST_REASONS, Heartbeats
+
+_BACKOFF_FIRST_S = 0.05
+_BACKOFF_MAX_S = 2.0
+_RETURN_FIRST_MS = 1_000
+_RETURN_MAX_MS = 30_000
+_MAX_RETURNS = 10_000
+_PARKING_LEVEL = 8
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """The end of an attempt, for the log."""
+
+    event: str
+    level: int = logging.INFO
+    facts: Mapping[str, object] = field(default_factory=dict)
+
+
+class Settlement:
+    """The calls that commit results, report failures and give tasks back."""
+
+    def __init__(self, client: Client, tasks: HeldTasksApi, heartbeats: Heartbeats) -> None:
+        self._client = client
+        self._tasks = tasks
+        self._heartbeats = heartbeats
+        self._returns = Returns()
+
+    async def settle(self, held: HeldTask, outcome: Outcome) -> Ending:
+        """Do what the outcome asks for. A cancelled attempt can at most still commit."""
+        try:
+            return await self._settle(held, outcome)
+        finally:
+            if isinstance(outcome, Done):
+                give_up_locks(outcome.locks)
+
+    async def _settle(self, held: HeldTask, outcome: Outcome) -> Ending:
+        if isinstance(outcome, Suspended):
+            return Ending("task waits", facts={"waits_for": outcome.waits_for})
+        if held.lost:
+            return Ending("task dropped", logging.WARNING, {"reason": held.cancel_detail})
+        if isinstance(outcome, Done):
+            return await self._commit(held, outcome)
+        if isinstance(outcome, Unhandled):
+            parks = outcome.rejected_by and held.claim.feature_level >= _PARKING_LEVEL
+            return await (self._park if parks else self._pass_on)(held, outcome)
+        if held.cancel_reason is CancelReason.DRAIN:
+            await self._store_last_checkpoint(held)
+            return await self.give_back(held, str(held.cancel_reason))
+        if isinstance(outcome, Stopped) and held.ends_at is not None:
+            return await self.give_back(held, str(CancelReason.STOPPED))
+        if held.cancel_reason is CancelReason.TIMEOUT:
+            outcome = Failed(f"{held.cancel_reason}: {held.cancel_detail}")
+        if isinstance(outcome, Stopped):
+            outcome = Failed("the handler stopped unexpectedly")
+        await self._store_last_checkpoint(held)
+        return await self._report_failure(held, outcome)
+
+    async def give_back(self, held: HeldTask, reason: str = "") -> Ending:
+        """Release the task. The attempt does not count. With a `reason`, the handler has begun."""
+        refusal = await _deliver(held, lambda: self._tasks.release(held.claim, reason=reason))
+        return _refused(refusal) or Ending("task given back")
+
+    async def _pass_on(self, held: HeldTask, outcome: Unhandled) -> Ending:
+        """Release the task, because another worker may be able to handle it. The delay grows each
+        time the task comes back. The attempt does not count."""
+        delay_ms = self._returns.next_delay_ms(held.claim.task_id)
+        refusal = await _deliver(
+            held, lambda: self._tasks.release(held.claim, delay_ms=delay_ms, reason=outcome.reason)
+        )
+        facts = {"reason": outcome.reason, "delay_ms": delay_ms}
+        level = logging.WARNING if self._returns.is_news(outcome.reason) else logging.DEBUG
+        return _refused(refusal) or Ending("task passed on", level, facts)
+
+    async def _park(self, held: HeldTask, outcome: Unhandled) -> Ending:
+        """Release the task for workers with other code. The attempt does not count."""
+        release = partial(
+            self._tasks.release, held.claim, reason=outcome.reason, rejected_by=outcome.rejected_by
+        )
+        refusal = await _deliver(held, release)
+        level = logging.WARNING if self._returns.is_news(outcome.reason) else logging.DEBUG
+        return _refused(refusal) or Ending("task parked", level, {"reason": outcome.reason})
+
+    async def _commit(self, held: HeldTask, outcome: Done) -> Ending:
+        complete = partial(self._complete, held, outcome)
+        refusal = await _deliver_with(held, complete, charges=held.spending.with_outcome())
+        if refusal is None or held.lost or refusal.reason in LOST_REASONS:
+            return _refused(refusal) or Ending("task committed")
+        # The result itself is refused, for example as too large. Another attempt would produce the
+        # same one.
+        return await self._report_failure(
+            held, Failed(bounded(f"the result was rejected: {refusal}"), retryable=False)
+        )
+
+    async def _complete(self, held: HeldTask, outcome: Done, **given: Any) -> None:
+        if outcome.commit is not None:
+            given["commit"] = outcome.commit
+        complete = partial(self._tasks.complete, held.claim, outcome.result, **given)
+        await with_prerequisites(self._client, outcome.prerequisites, complete)
+
+    async def _report_failure(self, held: HeldTask, failed: Failed) -> Ending:
+        fail = partial(
+            self._tasks.fail,
+            held.claim,
+            failed.error,
+            retryable=failed.retryable,
+            retry_after_ms=failed.retry_after_ms,
+        )
+        given: dict[str, object] = {"charges": held.spending.with_outcome(), "fault": failed.fault}
+        if failed.overloaded:
+            given["error_class"] = ErrorClass.OVERLOAD
+        refusal = await _deliver_with(held, fail, **given)
+        return _refused(refusal) or Ending(
+            "task failed",
+            logging.WARNING if failed.retryable else logging.ERROR,
+            {"error": failed.error, "retryable": failed.retryable},
+        )
+
+    async def _store_last_checkpoint(self, held: HeldTask) -> None:
+        """Store the checkpoint from which the next attempt starts. There is only one try: others
+        wait for this task, and a missing checkpoint costs time, not correctness."""
+        if held.has_checkpoint:
+            await self._heartbeats.confirm(held)
+
+
+class Returns:
+    """The number of times that this worker has given back tasks that it cannot handle. Only the
+    latest of these tasks are counted."""
+
+    def __init__(self, most: int = _MAX_RETURNS) -> None:
+        self._most = most
+        self._times: OrderedDict[str, int] = OrderedDict()
+        self._reasons: set[str] = set()
+
+    def next_delay_ms(self, task_id: str) -> int:
+        """Return the delay: a second the first time, then twice as long each time, and at most half
+        a minute. It is up to a fifth shorter, so that tasks of one moment do not all come back in
+        one moment."""
+        times = self._times.pop(task_id, 0)
+        self._times[task_id] = times + 1
+        if len(self._times) > self._most:
+            self._times.popitem(last=False)
+        delay_ms = min(_RETURN_FIRST_MS * 2 ** min(times, 10), _RETURN_MAX_MS)
+        return int(delay_ms * random.uniform(0.8, 1.0))
+
+    def is_news(self, reason: str) -> bool:
+        """Return whether this is the first task with this reason."""
+        known = reason in self._reasons
+        if len(self._reasons) < self._most:
+            self._reasons.add(reason)
+        return not known
+
+
+async def _deliver_with(
+    held: HeldTask, call: Callable[..., Awaitable[object]], **given: object
+) -> CoordError | None:
+    """Deliver what an attempt has spent and met, together with its outcome. If the cluster refuses
+    that, as it does below feature level 3, deliver the outcome alone."""
+    refusal = await _deliver(held, partial(call, **given))
+    if refusal is None or refusal.reason in LOST_REASONS or not any(given.values()):
+        return refusal
+    return await _deliver(held, call) if isinstance(refusal, DefiniteError) else refusal
+
+
+async def _deliver(held: HeldTask, call: Callable[[], Awaitable[object]]) -> CoordError | None:
+    """Call until there is an answer or the lease is over. Return the refusal, if the answer is
+    one."""
+    unsure, backoff_s = False, _BACKOFF_FIRST_S
+    while True:
+        try:
+            await call()
+        except CoordError as error:
+            if unsure and error.reason == "TASK_FINISHED":
+                # That was this worker's earlier call, whose answer was lost.
+                return None
+            if held.lost or not is_worth_repeating(error):
+                return error
+            unsure = unsure or isinstance(error, IndefiniteError)
+        else:
+            return None
+        await asyncio.sleep(backoff_s)
+        backoff_s = min(backoff_s * 2, _BACKOFF_MAX_S)
+
+
+def _refused(refusal: CoordError | None) -> Ending | None:
+    if refusal is None:
+        return None
+    unknown = isinstance(refusal, IndefiniteError)
+    return Ending(
+        "task abandoned, outcome unknown" if unknown else "task dropped",
+        logging.WARNING,
+        {"reason": refusal.reason, "error": str(refusal)},
+    )

@@ -1,0 +1,464 @@
+"""The worker. It takes tasks from the work stream while slots are free, runs them, and settles
+their outcomes.
+
+A task arrives, and the heartbeats keep its lease while the handler runs. Then its outcome is
+settled: the task is committed, failed or given back. That frees the slot. The result and the free
+slot travel together, so a slot that is always busy costs one round trip a task. A lost lease, which
+the stream reports at once, or a time-out cancels the handler. A slot stays taken until its handler
+has really ended. So a handler that ignores its cancellation costs a slot, but never causes an
+overload.
+
+A worker that stops takes no more tasks. Handlers may finish within the drain time-out. Those that
+still run then are cancelled; their checkpoints are stored and their tasks given back, which does
+not count as an attempt.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine, Sequence
+from typing import Any, Protocol, cast
+
+import structlog
+
+from agentnode.base.held import CancelReason, HeldTask, margin_s
+from agentnode.base.lending import Lender
+from agentnode.base.logs import escape_by_default
+from agentnode.base.outage import Outage
+from agentnode.base.outcome import Failed, Outcome, Stopped, describe
+from agentnode.base.ports import (
+    AuthApi,
+    CoordError,
+    EndingTask,
+    JournalApi,
+    KvApi,
+    LostTask,
+    TasksApi,
+    WorkerLimitsApi,
+    WorkersApi,
+    WorkflowsApi,
+)
+from agentnode.config import WorkerConfig
+from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
+from agentnode.handler.charging import Reporter
+from agentnode.handler.context import ContextServices
+from agentnode.runners.in_process import Runner
+from agentnode.worker.heartbeat import Heartbeats
+from agentnode.worker.lease_keeper_client import KeeperProcess
+from agentnode.worker.offer import Offer
+from agentnode.worker.settlement import Ending, Settlement
+from coord import clock
+from coord.client import Client
+
+# The time for giving tasks back, on top of the time in which handlers clean up.
+_GIVE_BACK_S = 3.0
+
+
+class WorkerClient(Protocol):
+    """The part of `coord.client.Client` that a worker uses."""
+
+    @property
+    def tasks(self) -> TasksApi: ...
+    @property
+    def workers(self) -> WorkersApi: ...
+    @property
+    def journal(self) -> JournalApi: ...
+    @property
+    def kv(self) -> KvApi: ...
+    @property
+    def limits(self) -> WorkerLimitsApi: ...
+    @property
+    def workflows(self) -> WorkflowsApi: ...
+    @property
+    def auth(self) -> AuthApi: ...
+    def report_stuck(self, task_ids: Sequence[str]) -> None: ...
+
+
+class Worker:
+    """A worker that claims and runs tasks. Start it with `run` and shut it down with `stop`. Call
+    all methods on the same event loop."""
+
+    def __init__(
+        self,
+        client: WorkerClient,
+        runner: Runner,
+        config: WorkerConfig,
+        *,
+        keeper: KeeperProcess | None = None,
+    ) -> None:
+        escape_by_default()
+        self._client = client
+        self._runner = runner
+        self._config = config
+        self._work = client.tasks.work(
+            config.queues,
+            slots=config.slots,
+            lease_ttl_ms=config.lease_ttl_ms,
+            worker=config.name,
+            on_lost=self._lost,
+            on_ending=self._ending,
+            on_trouble=self._in_trouble,
+            on_connected=self._connected,
+        )
+        self._heartbeats = Heartbeats(
+            self._work, checkpoint_delay_ms=config.checkpoint_delay_ms, keeper=keeper
+        )
+        self._settlement = Settlement(client, self._work, self._heartbeats)
+        types, version = runner.types(config.queues), getattr(runner, "version", "")
+        self._offer = Offer(client.workers, types, config.labels, config.resources, version)
+        self._stop = asyncio.Event()
+        self._stop_now = asyncio.Event()
+        self._attempts: set[asyncio.Task[None]] = set()
+        self._handlers: set[asyncio.Task[Outcome]] = set()
+        self._unsettled: dict[tuple[str, int], HeldTask] = {}
+        self._charges = Reporter(client.limits, self._unsettled)
+        self._all_settled = asyncio.Event()
+        self._all_settled.set()
+        self._stuck: dict[tuple[str, int], str] = {}  # tasks whose handlers do not end
+        self._restart_timer: asyncio.TimerHandle | None = None
+        self._wants_restart = False
+        self._trouble: CoordError | None = None
+        self._log = structlog.get_logger("agentnode.worker").bind(worker=config.name)
+        self._outage = Outage(
+            self._log, "connection lost", "still no connection", "connected again"
+        )
+
+    def stop(self) -> None:
+        """Start a graceful shutdown. A second call cancels the running handlers and stops the
+        worker immediately."""
+        if self._stop.is_set():
+            self._stop_now.set()
+        self._stop.set()
+
+    @property
+    def running(self) -> int:
+        """The number of occupied slots."""
+        return self._work.in_use
+
+    @property
+    def wants_restart(self) -> bool:
+        """True if the worker stopped because all of its slots were stuck."""
+        return self._wants_restart
+
+    async def run(self) -> None:
+        """Process tasks until stopped, and return once every claimed task is settled or released.
+
+        Raises WorkerRefusedError if the cluster rejects the worker, and ClusterUnreachableError if
+        no node responds within `connect_timeout_ms` at startup.
+        """
+        services = ContextServices(
+            auth=self._client.auth,
+            journal=self._client.journal,
+            kv=self._client.kv,
+            limits=self._client.limits,
+            output=self._work,
+            waits=self._work,
+            leases=self._heartbeats,
+            loop=asyncio.get_running_loop(),
+            draining=self._stop.is_set,
+            flows=self._client.workflows,
+            client=lambda: cast(Client, self._client),
+            lend_slot=Lender(asyncio.get_running_loop(), self._lend_slot).lent,
+        )
+        offering = asyncio.create_task(self._offer.run())
+        try:
+            await self._first_offer(offering)
+            await self._serve(self._charges.serving(services), offering)
+        finally:
+            self._charges.close()
+            await _end(offering)
+
+    async def _first_offer(self, offering: asyncio.Task[None]) -> None:
+        """Wait until the cluster knows what this worker offers, before it claims anything."""
+        limit_s = self._config.connect_timeout_ms / 1000
+        settled = self._offer.settled.wait()
+        await _first(offering, settled, self._stop.wait(), timeout_s=limit_s)
+        if offering.done():
+            offering.result()
+        if not self._offer.settled.is_set() and not self._stop.is_set():
+            raise ClusterUnreachableError("no node accepted the worker's registration")
+
+    async def _serve(self, services: ContextServices, offering: asyncio.Task[None]) -> None:
+        async with self._work:
+            heartbeats = asyncio.create_task(self._heartbeats.run())
+            taking = asyncio.create_task(self._take_all(services))
+            stopping = asyncio.create_task(self._stop.wait())
+            queues, slots = list(self._config.queues), self._config.slots
+            self._log.info("worker started", queues=queues, slots=slots)
+            try:
+                await asyncio.wait(
+                    {heartbeats, taking, stopping, offering}, return_when=asyncio.FIRST_COMPLETED
+                )
+                self._stop.set()
+                await self._drain(taking)
+            finally:
+                await _end(taking, stopping, *self._handlers, *self._attempts)
+                await _end(heartbeats)
+        for task in (heartbeats, taking, offering):
+            if task.done() and not task.cancelled():
+                task.result()
+        self._log.info("worker stopped")
+
+    async def _take_all(self, services: ContextServices) -> None:
+        """Start every task that arrives, until no more can arrive."""
+        try:
+            await self._first_contact()
+            async for claim in self._work:
+                age_s = clock.now_s() - claim.claimed_at_s
+                since = asyncio.get_running_loop().time() - age_s
+                await self._take(HeldTask(claim, lease_start=since), services)
+        except CoordError as error:
+            raise WorkerRefusedError(f"the cluster refused to assign work: {error}") from error
+
+    async def _first_contact(self) -> None:
+        try:
+            async with asyncio.timeout(self._config.connect_timeout_ms / 1000):
+                await self._work.connected()
+        except TimeoutError:
+            why = self._trouble or "no response"
+            raise ClusterUnreachableError(f"no node of the cluster answers: {why}") from None
+
+    def _lend_slot(self, held: HeldTask, lent: bool) -> None:
+        self._work.lend_slot(held.claim, lent)
+
+    def _lost(self, lost: LostTask) -> None:
+        """Cancel the handler of a task whose lease is over, as the stream reports."""
+        state = lost.state.name.lower()
+        detail = f"{state}: {lost.reason}" if lost.reason else state
+        self._heartbeats.lost(lost.task_id, lost.fencing_token, detail)
+
+    def _ending(self, ending: EndingTask) -> None:
+        """Tell a handler that its workflow is being stopped, as the stream reports."""
+        held = self._unsettled.get((ending.task_id, ending.fencing_token))
+        if held is not None:
+            ends_at = asyncio.get_running_loop().time() + ending.grace_ms / 1000
+            held.end_by(ends_at, ending.reason)
+
+    def _in_trouble(self, error: CoordError) -> None:
+        self._trouble = error
+        self._outage.failed(error)
+
+    def _connected(self) -> None:
+        self._trouble = None
+        self._outage.worked()
+
+    async def _take(self, held: HeldTask, services: ContextServices) -> None:
+        if self._stop.is_set():
+            # The task arrived while the worker is leaving. Give it back untouched.
+            await self._settlement.give_back(held)
+            return
+        self._unsettled[held.key] = held
+        self._heartbeats.add(held)  # at once: news of its loss may come in this turn of the loop
+        self._all_settled.clear()
+        task = asyncio.create_task(self._attempt(held, services))
+        self._attempts.add(task)
+        task.add_done_callback(self._attempt_ended)
+
+    def _attempt_ended(self, task: asyncio.Task[None]) -> None:
+        self._attempts.discard(task)
+        if not task.cancelled() and task.exception() is not None:
+            self._log.error("attempt failed unexpectedly", exc_info=task.exception())
+
+    async def _attempt(self, held: HeldTask, services: ContextServices) -> None:
+        """Handle a task from its arrival until its slot is free."""
+        handler = None
+        try:
+            handler = await self._run_and_settle(held, services)
+            if handler is not None and not handler.done():
+                await self._wait_for_stuck(held, handler)
+                await self._charges.report(held)
+        finally:
+            self._offer.handler_ended(held)
+            self._work.free_slot(held.claim)
+
+    async def _wait_for_stuck(self, held: HeldTask, handler: asyncio.Task[Outcome]) -> None:
+        """Wait for a handler that ignores its cancellation. It keeps its slot, and everybody can
+        see that."""
+        claim = held.claim
+        self._log.warning(
+            "handler ignores its cancellation and keeps its slot",
+            **held.log_fields,
+            type=claim.type,
+        )
+        self._stuck[held.key] = claim.task_id
+        self._stuck_changed()
+        try:
+            await asyncio.wait({handler})
+        finally:
+            del self._stuck[held.key]
+            self._stuck_changed()
+
+    def _stuck_changed(self) -> None:
+        self._client.report_stuck(list(self._stuck.values()))
+        after_ms = self._config.restart_stuck_after_ms
+        if len(self._stuck) < self._config.slots or not after_ms:
+            if self._restart_timer is not None:
+                self._restart_timer.cancel()
+                self._restart_timer = None
+        elif self._restart_timer is None:
+            loop = asyncio.get_running_loop()
+            self._restart_timer = loop.call_later(after_ms / 1_000, self._restart)
+
+    def _restart(self) -> None:
+        self._log.error(
+            "all slots are stuck; the worker exits so that it can be restarted",
+            task_ids=list(self._stuck.values()),
+        )
+        self._wants_restart = True
+        self.stop()
+        self.stop()
+
+    async def _run_and_settle(
+        self, held: HeldTask, services: ContextServices
+    ) -> asyncio.Task[Outcome] | None:
+        """Run a task and settle its outcome. Return the handler, or None if it was not started."""
+        claim, about = held.claim, held.log_fields
+        loop = asyncio.get_running_loop()
+        try:
+            if not await self._is_ours(held):
+                self._log.warning("claim arrived too late", **about)
+                return None
+            token = claim.fencing_token
+            self._log.debug("task started", **about, type=claim.type, fencing_token=token)
+            started_at = loop.time()
+            handler = self._start(held, services)
+            outcome = await self._outcome(held, handler)
+            held.settling, held.has_failed = True, isinstance(outcome, Failed)
+            if not handler.done():
+                self._work.keep_slot(claim)
+            ending = await self._settle(held, outcome)
+            elapsed_ms = round((loop.time() - started_at) * 1000)
+            facts = {**about, "elapsed_ms": elapsed_ms, **ending.facts}
+            self._log.log(ending.level, ending.event, **facts)
+            return handler
+        finally:
+            self._heartbeats.remove(held)
+            self._unsettled.pop(held.key, None)
+            if not self._unsettled:
+                self._all_settled.set()
+
+    async def _settle(self, held: HeldTask, outcome: Outcome) -> Ending:
+        await self._charges.report(held)
+        try:
+            return await self._settlement.settle(held, outcome)
+        except Exception as error:
+            # Whatever the handler has left behind, the task must not stay without an owner.
+            failed = Failed(f"the outcome could not be reported: {describe(error)}")
+            return await self._settlement.settle(held, failed)
+
+    async def _is_ours(self, held: HeldTask) -> bool:
+        """Return whether the claim still holds. The cluster is asked if its answer took most of the
+        lease, as in a failover."""
+        if held.lost:
+            return False
+        age_ms = (asyncio.get_running_loop().time() - held.lease_start) * 1000
+        if age_ms < held.claim.lease_ttl_ms * 2 / 3:
+            return True
+        return await self._heartbeats.confirm(held)
+
+    def _start(self, held: HeldTask, services: ContextServices) -> asyncio.Task[Outcome]:
+        handler = asyncio.create_task(self._runner.run(held, services))
+        self._handlers.add(handler)
+        handler.add_done_callback(self._handlers.discard)
+        limits_ms = [self._runner.timeout_ms(held), held.claim.attempt_timeout_ms]
+        limit_ms = min((limit for limit in limits_ms if limit), default=0)
+        if limit_ms:
+            why = f"after {limit_ms} ms"
+            _cancel_after(limit_ms / 1000, handler, held, CancelReason.TIMEOUT, why)
+        held.on_end_by(lambda: _cancel_in_time(handler, held))
+        return handler
+
+    async def _outcome(self, held: HeldTask, handler: asyncio.Task[Outcome]) -> Outcome:
+        """Return how the handler ended: Stopped for one that goes on after its cancellation."""
+        held.on_cancel(lambda: self._offer.withhold(held))
+        await _ended_or_cancelled(handler, held)
+        if not handler.done():
+            await _first(
+                handler, self._stop_now.wait(), timeout_s=self._config.cancel_grace_ms / 1000
+            )
+        if not handler.done() or handler.cancelled():
+            return Stopped()
+        broken = handler.exception()
+        if broken is not None:
+            return Failed(f"the attempt could not be run: {describe(broken)}")
+        return handler.result()
+
+    async def _drain(self, taking: asyncio.Task[None]) -> None:
+        """Ask for no more tasks, and end those that are here."""
+        leaving = asyncio.create_task(self._work.stop())
+        try:
+            await self._finish()
+            # Tasks that were already on their way are given back as they arrive.
+            await asyncio.wait({leaving, taking}, timeout=_GIVE_BACK_S)
+        finally:
+            await _end(leaving)
+
+    async def _finish(self) -> None:
+        """Let handlers finish. Then cancel the others and give their tasks back."""
+        if self._unsettled:
+            self._log.info("draining", tasks=len(self._unsettled))
+        await _first(
+            self._all_settled.wait(),
+            self._stop_now.wait(),
+            timeout_s=self._config.drain_timeout_ms / 1000,
+        )
+        for held in list(self._unsettled.values()):
+            held.cancel(CancelReason.DRAIN)
+        await _first(
+            self._all_settled.wait(),
+            timeout_s=self._config.cancel_grace_ms / 1000 + _GIVE_BACK_S,
+        )
+
+
+def _cancel_in_time(handler: asyncio.Task[Outcome], held: HeldTask) -> None:
+    """Cancel a handler shortly before its task is taken away, so that it can still commit what it
+    has."""
+    assert held.ends_at is not None
+    left_s = held.ends_at - asyncio.get_running_loop().time()
+    _cancel_after(left_s - margin_s(left_s), handler, held, CancelReason.STOPPED, held.ends_why)
+
+
+def _cancel_after(
+    delay_s: float,
+    handler: asyncio.Task[Outcome],
+    held: HeldTask,
+    reason: CancelReason,
+    detail: str,
+) -> None:
+    """Cancel a handler that still runs after this time."""
+    timer = asyncio.get_running_loop().call_later(delay_s, held.cancel, reason, detail)
+    handler.add_done_callback(lambda _: timer.cancel())
+
+
+async def _ended_or_cancelled(handler: asyncio.Task[Outcome], held: HeldTask) -> None:
+    """Wait until a handler has ended, or was told to."""
+    news = asyncio.get_running_loop().create_future()
+
+    def tell(_: object = None) -> None:
+        if not news.done():
+            news.set_result(None)
+
+    handler.add_done_callback(tell)
+    held.on_cancel(tell)
+    await news
+
+
+async def _first(
+    *things: asyncio.Task[Any] | Coroutine[Any, Any, object], timeout_s: float | None = None
+) -> None:
+    """Wait until one of them is done. Tasks go on, coroutines are cancelled."""
+    own = [asyncio.create_task(thing) for thing in things if asyncio.iscoroutine(thing)]
+    others = [thing for thing in things if isinstance(thing, asyncio.Task)]
+    try:
+        await asyncio.wait([*own, *others], timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in own:
+            task.cancel()
+
+
+async def _end(*tasks: asyncio.Task[Any]) -> None:
+    """Cancel them, and wait for their end for a limited time."""
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        await asyncio.wait(tasks, timeout=1.0)

@@ -1,0 +1,1 @@
+"""Runs scenarios: workspaces, jobs, load and faults."""

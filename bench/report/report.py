@@ -1,0 +1,81 @@
+"""The output of a run: tables on the terminal, and the requested files."""
+
+from __future__ import annotations
+
+import json
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from rich.console import Console
+
+from bench.errors import BenchError
+from bench.report import markdown
+from bench.report.figures import Figures
+from bench.report.plots import latencies_svg, ratios_svg
+from bench.report.results import Results
+from bench.report.table import show
+from bench.report.targets import judge, to_dicts
+from bench.scenarios import SCENARIOS
+
+ALL = tuple(SCENARIOS.values())
+RATIOS = "Speed relative to other systems"
+LATENCIES = "Latency"
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The files to write. `plot` names the plot of the ratios; the plot of the latencies is written
+    beside it."""
+
+    json: Path | None = None
+    markdown: Path | None = None
+    plot: Path | None = None
+
+    def make(self, results: Results, output: Console) -> None:
+        """Write all files, then print the tables, because the terminal may be gone."""
+        figures = Figures(results, ALL)
+        findings = judge(figures)
+        if self.json is not None:
+            found = results.to_dict(ALL) | {
+                "ratios": figures.of_floor(),
+                "targets": to_dicts(findings),
+            }
+            _write(self.json, json.dumps(found, indent=2) + "\n")
+        if self.plot is not None:
+            _write(self.plot, ratios_svg(figures))
+            _write(latency_plot(self.plot), latencies_svg(figures))
+        if self.markdown is not None:
+            page = markdown.page(results, ALL, self._pictures(self.markdown))
+            _write(self.markdown, page)
+        show(results, ALL, findings, output)
+
+    def _pictures(self, page: Path) -> list[tuple[str, str]]:
+        if self.plot is None:
+            return []
+        plots = ((RATIOS, self.plot), (LATENCIES, latency_plot(self.plot)))
+        return [(text, os.path.relpath(path, page.parent)) for text, path in plots]
+
+
+def latency_plot(plot: Path) -> Path:
+    return plot.with_stem(f"{plot.stem}-latency")
+
+
+def read(paths: tuple[Path, ...]) -> Results:
+    """Return the combined results of earlier runs from their --json files. Raise BenchError for
+    other files."""
+    runs = []
+    for path in paths:
+        try:
+            runs.append(json.loads(path.read_text(encoding="utf-8")))
+        except (OSError, ValueError) as error:
+            raise BenchError(f"{path}: {error}") from error
+    try:
+        return Results.from_dicts(runs)
+    except (KeyError, TypeError) as error:
+        raise BenchError(f"no results of scripts/bench: {error!r}") from error
+
+
+def _write(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text, encoding="utf-8")

@@ -1,0 +1,286 @@
+"""The targets, and whether a run has met them.
+
+A target has one or several claims. If a run did not measure a claim, or not at the size that the
+target requires, then the claim is neither met nor missed.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from bench.report.figures import (
+    BATCH_32,
+    BATCH_100,
+    CHAINS,
+    COMMIT,
+    CYCLE,
+    END_TO_END,
+    GET,
+    GET_UNARY,
+    LOCK,
+    LOCK_SERIAL,
+    Figures,
+    Headline,
+)
+from bench.report.results import Row
+from bench.report.text import number
+from bench.scenarios import fairness, floor, limits, load, steps, streams, tls, workflows
+
+DEEP = "1,000,000 pending"
+SUSTAINED_S = 1_800
+SUSTAINED_RATE = 1_157
+KILLS = 100
+FLAT = 1.1
+SATURATED = ("saturation", "saturated for 300 s", "elections")
+FAIR = ("fairness", fairness.ROW, "off_percent")
+STREAMED = ("streams", streams.row(1_000), "p99_ms")
+STEPS = ("steps", steps.SIDE_BY_SIDE, "per_second")
+STEP = ("steps", steps.ALONE, "times_slower")
+TLS_BATCH = ("tls", tls.BATCH, "of_plain")
+TLS_CYCLE = ("tls", tls.CYCLE, "of_plain")
+CHAIN = ("workflows", workflows.CHAIN, "of_plain")
+MAP = ("workflows", workflows.MAP, "of_plain")
+APPROVALS = ("approvals", workflows.approvals_row(100_000), "bytes_each")
+BLOCKED = ("limits", limits.BLOCKED_ROW, "times_slower")
+
+Measured = Callable[[Figures], float | None]
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A bound that `measured` must reach, or must not exceed with `at_most`.
+
+    `peer` names the system that it compares with. `broken` returns the errors of failed
+    measurements.
+    """
+
+    target: int
+    text: str
+    bound: float
+    unit: str
+    measured: Measured
+    at_most: bool = False
+    peer: str = ""
+    broken: Callable[[Figures], Sequence[str]] = lambda _: ()
+
+    @property
+    def goal(self) -> str:
+        sign = "=" if self.at_most and not self.bound else "<=" if self.at_most else ">="
+        return f"{sign} {_amount(self.bound, self.unit)}"
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """The result of a claim in a run. `met` is None if it was not measured."""
+
+    target: int
+    text: str
+    goal: str
+    measured: float | None
+    shown: str
+    met: bool | None
+
+    @property
+    def verdict(self) -> str:
+        return {True: "met", False: "not met", None: "not measured"}[self.met]
+
+
+def _amount(value: float, unit: str) -> str:
+    return f"{number(value)} {unit}".rstrip()
+
+
+def _ratio(target: int, headline: Headline, peer: str, bound: float) -> Claim:
+    def measured(figures: Figures) -> float | None:
+        return figures.ratio(headline, peer)
+
+    text = f"{headline.title}: {'lower than' if headline.less else 'against'} {peer}'s"
+    return Claim(target, text, bound, "x", measured, peer=peer)
+
+
+def _value(
+    target: int,
+    text: str,
+    place: tuple[str, str, str],
+    bound: float,
+    unit: str,
+    *,
+    at_most: bool = True,
+) -> Claim:
+    """Return a claim about a single figure."""
+
+    def measured(figures: Figures) -> float | None:
+        return figures.value(*place)
+
+    return Claim(target, text, bound, unit, measured, at_most)
+
+
+def _of_floor(work: floor.Work, bound: float, *, at_most: bool = False) -> Claim:
+    place = (floor.NAME, work.label, floor.RATIO)
+    return _value(0, f"Times the bare loop: {work.label}", place, bound, "x", at_most=at_most)
+
+
+def _deep(figures: Figures, figure: str) -> list[float]:
+    rows = [row for row in figures.rows("depth") if row.label.startswith(DEEP)]
+    return [row.medians[figure] for row in rows if figure in row.medians]
+
+
+def _times_slower(figures: Figures) -> float | None:
+    return max(_deep(figures, "times_slower"), default=None)
+
+
+def _bytes_each(figures: Figures) -> float | None:
+    return max(_deep(figures, "bytes_each"), default=None)
+
+
+def _longest_pause(figures: Figures) -> float | None:
+    """Return it over all loads and a snapshot; both must have been measured."""
+    rows = [row for row in figures.rows("snapshot") if "1,000,000" in row.label]
+    loads, snapshots = _deep(figures, "pause_ms"), [row.medians["pause_ms"] for row in rows]
+    return max(loads + snapshots) if loads and snapshots else None
+
+
+def _leased_of_etcd(figures: Figures) -> float | None:
+    ours = figures.value(GET_UNARY.scenario, load.UNARY_LEASED, GET_UNARY.figure)
+    theirs = figures.of(GET_UNARY, "etcd")
+    return ours / theirs if ours and theirs else None
+
+
+def _failover(which: str, figure: str, bound_ms: float) -> Claim:
+    def measured(figures: Figures) -> float | None:
+        rows = [row for row in figures.rows("failover") if row.medians.get("kills", 0) >= KILLS]
+        return max((row.medians[figure] for row in rows), default=None)
+
+    text = f"No write after a kill of the leader, {which} of {KILLS}"
+    return Claim(0, text, bound_ms, "ms", measured, at_most=True)
+
+
+def _rejoin_elections(figures: Figures) -> float | None:
+    rows = figures.rows("rejoin")
+    at_full_size = any("1,000,000" in row.label for row in rows)
+    return sum(row.medians.get("elections", 0) for row in rows) if at_full_size else None
+
+
+def _five_of_three(figures: Figures) -> float | None:
+    rows = [row for row in figures.rows("nodes") if row.label.endswith(": 5 nodes")]
+    return min((row.medians["of_smallest"] for row in rows), default=None)
+
+
+def _sustained_row(figures: Figures) -> Row | None:
+    """Return the row of a run with the full length and rate."""
+    for row in figures.rows("sustained"):
+        found = row.medians
+        if found.get("seconds", 0) >= SUSTAINED_S and found["rate"] >= SUSTAINED_RATE:
+            return row
+    return None
+
+
+def _sustained(target: int, text: str, bound: float, unit: str, figure: str) -> Claim:
+    def measured(figures: Figures) -> float | None:
+        row = _sustained_row(figures)
+        return None if row is None else row.medians[figure]
+
+    def broken(figures: Figures) -> Sequence[str]:
+        return figures.errors("sustained")
+
+    return Claim(target, text, bound, unit, measured, at_most=True, broken=broken)
+
+
+FLOOR_CLAIMS: Mapping[str, Claim] = {
+    floor.CYCLE.label: _of_floor(floor.CYCLE, 0.6),
+    floor.BATCH_32.label: _of_floor(floor.BATCH_32, 0.9),
+    floor.BATCH_100.label: _of_floor(floor.BATCH_100, 0.6),
+    floor.COMMIT.label: _of_floor(floor.COMMIT, 1.1, at_most=True),
+}
+CLAIMS: tuple[Claim, ...] = (
+    *FLOOR_CLAIMS.values(),
+    _ratio(1, CYCLE, "postgres", 4),
+    _ratio(1, CYCLE, "etcd", 9),
+    _value(1, f"{CYCLE.title}: p99", (CYCLE.scenario, CYCLE.label, "p99_ms"), 10, "ms"),
+    _ratio(2, BATCH_32, "postgres", 1.2),
+    _ratio(2, BATCH_32, "etcd", 3),
+    _ratio(2, BATCH_100, "postgres", 1.2),
+    _ratio(3, END_TO_END, "procrastinate", 5),
+    _ratio(3, END_TO_END, "celery", 8),
+    _ratio(4, COMMIT, "etcd", 1),
+    _value(4, "Cycle p99 at half of capacity", ("open", "50 % of capacity", "p99_ms"), 10, "ms"),
+    _ratio(5, LOCK, "etcd", 3),
+    _ratio(5, LOCK_SERIAL, "etcd", 1),
+    _ratio(6, GET_UNARY, "etcd", 0.4),
+    Claim(
+        6,
+        f"{GET_UNARY.title}, leader lease: against etcd's",
+        0.5,
+        "x",
+        _leased_of_etcd,
+        peer="etcd",
+    ),
+    _ratio(6, GET, "etcd", 1),
+    Claim(
+        *(7, "1,000,000 pending: times slower than empty, worst figure", 1.5, "x"),
+        measured=_times_slower,
+        at_most=True,
+    ),
+    Claim(
+        *(7, "1,000,000 pending: memory per task beside its payload", 1_000, "bytes"),
+        measured=_bytes_each,
+        at_most=True,
+    ),
+    Claim(8, "5 nodes: throughput, times that of 3", 0.6, "x", measured=_five_of_three),
+    _sustained(9, "30 minutes, a kill a minute: tasks lost or doubled", 0, "", "lost"),
+    _sustained(
+        9, "30 minutes: time until a kill's backlog is gone, worst", 10, "s", "drained_worst_s"
+    ),
+    _sustained(
+        9,
+        "30 minutes: memory at the end, times that at half-time",
+        FLAT,
+        "x",
+        "memory_end_of_middle",
+    ),
+    _value(
+        0, "Idle CPU with 100 agents", ("agents", "100 agents", "busiest_node_percent"), 1.5, "%"
+    ),
+    Claim(0, "Longest pause with 1,000,000 tasks", 50, "ms", _longest_pause, at_most=True),
+    _failover("median", "gap_p50_ms", 150),
+    _failover("worst", "gap_worst_ms", 500),
+    _value(0, "Elections in 5 minutes of saturation", SATURATED, 0, ""),
+    Claim(0, "Elections during a rejoin, 1,000,000 tasks", 0, "", _rejoin_elections, at_most=True),
+    _value(0, "Share of a tenant, off its weight", FAIR, 2, "%"),
+    _value(0, "Claim with 90 % of 10,000 keys blocked: times slower", BLOCKED, 1.5, "x"),
+    _value(0, "Output of 1,000 tasks, from emit to reader: p99", STREAMED, 100, "ms"),
+    _value(0, "Steps a second of 64 tasks", STEPS, 2_000, "", at_most=False),
+    _value(
+        0, "Batches with TLS and rules, times those without", TLS_BATCH, 0.85, "x", at_most=False
+    ),
+    _value(0, "Cycle with TLS and rules, times that without", TLS_CYCLE, 0.75, "x", at_most=False),
+    _ratio(0, CHAINS, "dbos", 3),
+    _ratio(0, CHAINS, "celery", 3),
+    _value(0, "Steps of chains, times plain tasks", CHAIN, 0.7, "x", at_most=False),
+    _value(0, "Tasks of a map, times plain tasks", MAP, 0.8, "x", at_most=False),
+    _value(0, "Memory of a workflow that waits for an approval", APPROVALS, 4_000, "bytes"),
+    _value(0, "One step: times slower than a durable write", STEP, 2, "x"),
+)
+
+
+def judge(figures: Figures, claims: Sequence[Claim] = CLAIMS) -> list[Finding]:
+    """Judge all claims, in order."""
+    return [_judge(claim, figures) for claim in claims]
+
+
+def _judge(claim: Claim, figures: Figures) -> Finding:
+    if broken := claim.broken(figures):
+        shown, met = f"failed: {broken[0]}", False
+        return Finding(claim.target, claim.text, claim.goal, None, shown, met)
+    value = claim.measured(figures)
+    if value is None:
+        return Finding(claim.target, claim.text, claim.goal, None, "", None)
+    good = value <= claim.bound if claim.at_most else value >= claim.bound
+    shown = _amount(value, claim.unit)
+    return Finding(claim.target, claim.text, claim.goal, value, shown, good)
+
+
+def to_dicts(findings: Sequence[Finding]) -> list[dict[str, Any]]:
+    return [dataclasses.asdict(finding) for finding in findings]

@@ -1,0 +1,1 @@
+"""Simulated clients, and the checkers of what they observe."""

@@ -1,0 +1,1 @@
+"""Commands for users, roles, tokens, certificates and the audit log."""

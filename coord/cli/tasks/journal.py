@@ -1,0 +1,104 @@
+"""`coord task journal`: the steps, effects, waits and signals of a task."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from typing import Annotated, Any, Final
+
+import typer
+
+from coord.cli.output import Column, bytes_cell, bytes_json
+from coord.cli.remote import Remote
+from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.views import moment
+from coord.client import JournalEntry, JournalState
+from coord.client.journal_types import summary_of
+from coord.terminal.text import gist
+
+_WORDS: Final = {
+    JournalState.STEP: ("step", "done"),
+    JournalState.EFFECT_BEGUN: ("effect", "begun"),
+    JournalState.EFFECT_DONE: ("effect", "done"),
+    JournalState.EFFECT_NOT_DONE: ("effect", "not-done"),
+    JournalState.SIGNAL: ("signal", "unread"),
+    JournalState.SIGNAL_TAKEN: ("signal", "taken"),
+    JournalState.WAITED: ("wait", "done"),
+    JournalState.TIMED_OUT: ("wait", "timed-out"),
+}
+_ROW: Final = (
+    Column("number", rank=4),
+    "kind",
+    "state",
+    Column("key", wraps=True),
+    Column("signal", rank=3),
+    Column("attempt", rank=1),
+    Column("worker", rank=3, wraps=True),
+    Column("written", rank=5),
+    Column("outcome", rank=2, wraps=True),
+)
+
+
+async def journal(
+    cli: Remote,
+    task_id: Annotated[str, typer.Argument(metavar="TASK", help="Task id, such as t17.")],
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+) -> None:
+    """List a task's recorded steps, effects, waits and signals, in order.
+
+    An effect that has only begun has an unknown outcome, unless its handler is still running it."""
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        entries = await client.journal.read(task_id, stale=allowed)
+    if cli.out.is_json:
+        shown = [_entry_json(entry) for entry in entries]
+        cli.out.json({"task_id": task_id, "entries": shown, **age_json(allowed)})
+    else:
+        cli.out.table(_ROW, [_entry_row(entry) for entry in entries], "the journal is empty")
+    show_age(allowed)
+
+
+def _entry_json(entry: JournalEntry) -> dict[str, Any]:
+    kind, state = _words(entry)
+    return {
+        "number": entry.number,
+        "kind": kind,
+        "state": state,
+        "key": entry.key,
+        "signal": entry.signal,
+        **bytes_json("outcome", entry.outcome),
+        "attempt": entry.attempt,
+        "worker": entry.worker,
+        "fencing_token": entry.fencing_token,
+        "written_unix_ms": entry.written_unix_ms,
+    }
+
+
+def _entry_row(entry: JournalEntry) -> tuple[object, ...]:
+    words, outcome = _described(entry)
+    return (
+        entry.number,
+        *words,
+        entry.key,
+        entry.signal,
+        entry.attempt,
+        entry.worker,
+        moment(entry.written_unix_ms),
+        gist(outcome),
+    )
+
+
+def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
+    """Return kind and state, and the outcome. The SDK records failures as steps with a hint."""
+    if entry.hint.startswith("drop;"):
+        return ("note", "done"), ""
+    if entry.hint.startswith("failed;"):
+        with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
+            return (entry.hint.split(";")[2], "failed"), summary_of(json.loads(entry.outcome))
+    return _words(entry), bytes_cell(entry.outcome)
+
+
+def _words(entry: JournalEntry) -> tuple[str, str]:
+    """Return kind and state in words. A newer cluster may have others."""
+    return _WORDS.get(entry.state, ("unknown", "unknown"))

@@ -1,0 +1,249 @@
+"""`coord task`: the tasks, from their submission to their end."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from coord.cli.amounts import AMOUNT
+from coord.cli.exits import USAGE, CommandError
+from coord.cli.output import note
+from coord.cli.remote import Remote, group, remote
+from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.follow import follow
+from coord.cli.tasks.journal import journal
+from coord.cli.tasks.submit import submit
+from coord.cli.tasks.views import (
+    ROW,
+    STATES,
+    explanation_facts,
+    explanation_json,
+    state_name,
+    task_facts,
+    task_json,
+    task_row,
+)
+from coord.cli.tasks.wait import LONGEST_WAIT_MS, report_ends, wait_for
+from coord.cli.values import json_argument, payload_argument
+from coord.client import TaskState
+from coord.terminal.options import whole
+from coord.terminal.text import counted
+
+app = group("task", "Tasks: submit, inspect, follow, wait for, cancel and retry.")
+
+TaskId = Annotated[str, typer.Argument(metavar="TASK", help="Task id, such as t17.")]
+Queue = Annotated[str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")]
+
+
+remote(app, "submit")(submit)
+remote(app, "follow")(follow)
+
+
+@remote(app, "wait")
+async def wait_command(
+    cli: Remote,
+    task_ids: Annotated[list[str], typer.Argument(metavar="TASK...", help="Task ids.")],
+    wait_ms: Annotated[
+        int | None,
+        whole(
+            "--wait-ms",
+            low=1,
+            high=LONGEST_WAIT_MS,
+            help="Maximum time to wait.",
+            show_default="no limit",
+        ),
+    ] = None,
+) -> None:
+    """Wait until all of the given tasks have finished.
+
+    Exit with 0 if all completed, or with 1 if any is dead, cancelled or not finished in time."""
+    async with cli.client() as client:
+        tasks = await wait_for(cli, client, list(dict.fromkeys(task_ids)), wait_ms)
+    report_ends(cli, tasks, wait_ms)
+
+
+@remote(app, "get")
+async def get(
+    cli: Remote,
+    task_id: TaskId,
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+) -> None:
+    """Show one task."""
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        task = await client.tasks.get(task_id, stale=allowed)
+    if cli.out.is_json:
+        cli.out.json({**task_json(task), **age_json(allowed)})
+    else:
+        cli.out.facts(task_facts(task))
+    show_age(allowed)
+
+
+@remote(app, "list")
+async def list_tasks(
+    cli: Remote,
+    queue: Queue = "",
+    state: Annotated[
+        list[str] | None,
+        typer.Option(metavar="STATE", help=f"Filter by state; repeatable: {', '.join(STATES)}."),
+    ] = None,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 100,
+    after: Annotated[str, typer.Option(metavar="TASK", help="Show only tasks after this id.")] = "",
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+) -> None:
+    """List tasks in order of submission."""
+    for name in state or ():
+        if name not in STATES:
+            raise CommandError(f"--state must be one of {', '.join(STATES)}, not {name!r}", USAGE)
+    states = [TaskState[name.upper()] for name in state or ()]
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        tasks = await client.tasks.list(
+            queue=queue, states=states, limit=limit, after=after, stale=allowed
+        )
+    if cli.out.is_json:
+        cli.out.json({"tasks": [task_json(task) for task in tasks], **age_json(allowed)})
+    else:
+        nothing = "no matching tasks" if queue or states or after else "no tasks"
+        cli.out.table(ROW, [task_row(task) for task in tasks], nothing)
+    if len(tasks) == limit:
+        note(f"showing the first {limit:,}; use --after {tasks[-1].task_id} to see more")
+    show_age(allowed)
+
+
+@remote(app, "cancel")
+async def cancel(
+    cli: Remote,
+    task_id: TaskId,
+    reason: Annotated[
+        str, typer.Option(metavar="TEXT", help="Reason to record with the task.")
+    ] = "",
+) -> None:
+    """Cancel an unfinished task."""
+    async with cli.client() as client:
+        state = await client.tasks.cancel(task_id, reason=reason)
+    report_state(cli, task_id, str(state))
+
+
+@remote(app, "signal")
+async def signal(
+    cli: Remote,
+    task_id: TaskId,
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Signal name.")],
+    value: Annotated[
+        str,
+        typer.Option(
+            metavar="TEXT|@FILE|-",
+            help="Signal value, as JSON or plain text. @FILE reads a file, and - reads standard "
+            "input.",
+            show_default="null",
+        ),
+    ] = "",
+    signal_id: Annotated[
+        str,
+        typer.Option(
+            "--id",
+            metavar="ID",
+            help="Deduplication id. A second signal with the same id is ignored.",
+        ),
+    ] = "",
+) -> None:
+    """Send a signal to a task whose handler receives it with `ctx.wait`.
+
+    If the handler is not waiting yet, the signal is buffered."""
+    async with cli.client() as client:
+        woken = await client.tasks.signal(
+            task_id, name, json_argument(value, "--value") or b"null", signal_id=signal_id
+        )
+    if cli.out.is_json:
+        cli.out.json({"task_id": task_id, "signal": name, "woken": woken})
+    else:
+        cli.out.line(f"{task_id} {'resumes' if woken else 'has the signal'}")
+
+
+@remote(app, "retry")
+async def retry(cli: Remote, task_id: TaskId) -> None:
+    """Requeue a dead or cancelled task with fresh attempts."""
+    async with cli.client() as client:
+        state = await client.tasks.retry(task_id)
+    report_state(cli, task_id, state_name(state))
+
+
+@remote(app, "fork")
+async def fork(
+    cli: Remote,
+    task_id: TaskId,
+    after: Annotated[
+        int,
+        whole(
+            "--after",
+            high=AMOUNT,
+            help="Keep the journal up to this entry, as numbered by 'coord task journal'.",
+        ),
+    ],
+    payload: Annotated[
+        str | None,
+        typer.Option(metavar="TEXT|@FILE|-", help="Replace the payload.", show_default="unchanged"),
+    ] = None,
+    idempotency_key: Annotated[
+        str, typer.Option(metavar="KEY", help="Repeating the fork with this key changes nothing.")
+    ] = "",
+) -> None:
+    """Submit a copy of a task that keeps the start of its journal, and print its id.
+
+    The steps and effects recorded there are not repeated."""
+    data = None if payload is None else payload_argument(payload)
+    async with cli.client() as client:
+        task = await client.tasks.fork(
+            task_id, after=after, payload=data, idempotency_key=idempotency_key
+        )
+    if cli.out.is_json:
+        cli.out.json({"task_id": task.task_id, "existed": task.existed})
+    else:
+        cli.out.line(task.task_id)
+
+
+@remote(app, "redrive")
+async def redrive(
+    cli: Remote,
+    queue: Annotated[str, typer.Argument(metavar="QUEUE")],
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 1_000,
+) -> None:
+    """Requeue the dead tasks of a queue with fresh attempts. This never resumes a workflow."""
+    async with cli.client() as client:
+        count = await client.tasks.redrive(queue, limit=limit)
+    if cli.out.is_json:
+        cli.out.json({"queue": queue, "redriven": count})
+    else:
+        cli.out.line(f"{counted(count, 'task')} requeued in {queue}")
+
+
+@remote(app, "explain")
+async def explain(cli: Remote, task_id: TaskId) -> None:
+    """Explain why a task is not running, or why it is dead and what you can do about it."""
+    async with cli.client() as client:
+        found = await client.tasks.explain(task_id)
+        dead = found.state in {TaskState.DEAD, TaskState.CANCELLED}
+        task = await client.tasks.get(task_id, omit_payload=True) if dead else None
+    if cli.out.is_json:
+        cli.out.json(explanation_json(task_id, found, task))
+    else:
+        cli.out.line(found.summary)
+        cli.out.facts(explanation_facts(found, task))
+
+
+remote(app, "journal")(journal)
+
+
+def report_state(cli: Remote, task_id: str, state: str) -> None:
+    if cli.out.is_json:
+        cli.out.json({"task_id": task_id, "state": state})
+    else:
+        cli.out.line(f"{task_id} {state}")

@@ -1,0 +1,311 @@
+"""`coord workflow`: workflows, from their files to their results."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+from typing import Annotated, Any
+
+import typer
+
+from coord.cli.amounts import AMOUNT
+from coord.cli.exits import USAGE, CommandError
+from coord.cli.output import bytes_cell, note
+from coord.cli.remote import Remote, group, remote
+from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.wait import LONGEST_WAIT_MS
+from coord.cli.values import json_argument
+from coord.cli.workflows.control import COMMANDS
+from coord.cli.workflows.definitions import app as definitions
+from coord.cli.workflows.facts import facts_argument, search_argument
+from coord.cli.workflows.files import definition_argument, validate
+from coord.cli.workflows.functions import any_definition, is_function
+from coord.cli.workflows.graph import graph
+from coord.cli.workflows.options import AttributesOption, WhereOption, WorkflowId
+from coord.cli.workflows.views import (
+    EVENT_ROW,
+    NODE_ROW,
+    PENDING_ROW,
+    check_completed,
+    event_json,
+    event_row,
+    node_row,
+    pending_json,
+    pending_row,
+    result_json,
+    whole_json,
+    workflow_facts,
+    workflow_json,
+    workflow_table,
+)
+from coord.cli.workflows.watch import watch
+from coord.client import Workflow, WorkflowState
+from coord.terminal.options import whole
+
+STATES = tuple(str(state) for state in WorkflowState if state)
+
+app = group("workflow", "Workflows: start, inspect, watch, approve and control.")
+
+
+@remote(app, "start")
+async def start(
+    cli: Remote,
+    definition: Annotated[
+        str,
+        typer.Argument(
+            metavar="FILE",
+            help="A YAML or JSON file, FILE.py:FUNCTION for a Python workflow, or the name of a "
+            "stored definition.",
+        ),
+    ],
+    workflow_id: Annotated[
+        str,
+        typer.Option(
+            "--id",
+            metavar="ID",
+            help="Workflow id. Repeating the same start with this id has no effect.",
+            show_default="generated",
+        ),
+    ] = "",
+    given: Annotated[
+        str,
+        typer.Option(
+            "--input",
+            metavar="JSON|@FILE|-",
+            help="Workflow input, as JSON or plain text. @FILE reads a file, and - reads standard "
+            "input.",
+            show_default="nothing",
+        ),
+    ] = "",
+    attribute: AttributesOption = None,
+    retention_ms: Annotated[
+        int,
+        whole(
+            "--retention-ms",
+            high=LONGEST_WAIT_MS,
+            help="How long to keep the finished workflow. 0 means one day.",
+        ),
+    ] = 0,
+    wait: Annotated[
+        bool,
+        typer.Option(
+            "--wait", help="Wait for the workflow to finish; exit with 1 if it does not complete."
+        ),
+    ] = False,
+) -> None:
+    """Start a workflow and print its id, or its result with --wait."""
+    in_python = is_function(definition)
+    found: Any = any_definition(definition) if in_python else definition_argument(definition)
+    data = json_argument(given, "--input")
+    try:
+        data = found.checked_input(data) if in_python else data
+    except (TypeError, ValueError) as error:
+        raise CommandError(f"--input is not valid for {definition}: {error}", USAGE) from None
+    attributes = facts_argument(attribute or (), "--attribute")
+    async with cli.client() as client:
+        if in_python:
+            await found.define_limits(client)
+        started = await client.workflows.start(
+            found, data, workflow_id=workflow_id, attributes=attributes, retention_ms=retention_ms
+        )
+        if wait:
+            name = started.workflow_id
+            note(f"{name} started; follow it with 'coord workflow watch {name}'")
+            await client.workflows.wait(name)
+            _report_end(cli, await client.workflows.get(name))
+            return
+    if cli.out.is_json:
+        cli.out.json({"id": started.workflow_id, "existed": started.existed})
+    else:
+        cli.out.line(started.workflow_id)
+
+
+def _report_end(cli: Remote, workflow: Workflow) -> None:
+    """Print the result. Raise an error if the workflow did not complete."""
+    if cli.out.is_json:
+        cli.out.json(whole_json(workflow))
+    check_completed(workflow)
+    if not cli.out.is_json:
+        cli.out.line(str(workflow_facts(workflow)["result"]))
+
+
+@remote(app, "get")
+async def get(
+    cli: Remote, workflow_id: WorkflowId, stale: HoweverOld = False, max_stale_ms: AtMost = None
+) -> None:
+    """Show a workflow and its nodes."""
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        workflow = await client.workflows.get(workflow_id, stale=allowed)
+    if cli.out.is_json:
+        cli.out.json({**whole_json(workflow), **age_json(allowed)})
+    else:
+        cli.out.facts(workflow_facts(workflow))
+        cli.out.line("")
+        cli.out.table(NODE_ROW, [node_row(node) for node in (*workflow.nodes, *workflow.handlers)])
+    show_age(allowed)
+
+
+@remote(app, "list")
+async def list_workflows(
+    cli: Remote,
+    name: Annotated[str, typer.Option(metavar="NAME", help="Filter by definition name.")] = "",
+    state: Annotated[
+        str, typer.Option(metavar="STATE", help=f"Filter by state: {', '.join(STATES)}.")
+    ] = "",
+    where: WhereOption = None,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 100,
+    before: Annotated[
+        int,
+        whole(
+            "--before",
+            high=AMOUNT,
+            metavar="REVISION",
+            help="Show only workflows started before this revision.",
+            show_default=False,
+        ),
+    ] = 0,
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+) -> None:
+    """List workflows, newest first."""
+    if state and state not in STATES:
+        raise CommandError(f"--state must be one of {', '.join(STATES)}, not {state!r}", USAGE)
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        found = await client.workflows.list(
+            name,
+            WorkflowState[state.upper()] if state else WorkflowState.UNKNOWN,
+            attributes=search_argument(where or (), "--where"),
+            limit=limit,
+            before=before,
+            stale=allowed,
+        )
+    if cli.out.is_json:
+        cli.out.json({"workflows": [workflow_json(one) for one in found], **age_json(allowed)})
+    else:
+        nothing = "no matching workflows" if name or state or where or before else "no workflows"
+        cli.out.table(*workflow_table(found), nothing)
+    if len(found) == limit:
+        note(
+            f"showing the first {limit:,}; use --before {found[-1].create_revision} to see older "
+            "ones"
+        )
+    show_age(allowed)
+
+
+@remote(app, "approvals")
+async def approvals(
+    cli: Remote,
+    name: Annotated[str, typer.Option(metavar="NAME", help="Filter by definition name.")] = "",
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 100,
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+) -> None:
+    """List pending decisions: open approvals, and dead tasks with on_exhausted: ask."""
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        found = await client.workflows.approvals(name, limit=limit, stale=allowed)
+    if cli.out.is_json:
+        cli.out.json({"approvals": [pending_json(one) for one in found], **age_json(allowed)})
+    else:
+        cli.out.table(PENDING_ROW, [pending_row(one) for one in found], "no pending decisions")
+    if len(found) == limit:
+        note(f"showing the first {limit:,}; raise --limit or filter with --name")
+    show_age(allowed)
+
+
+@remote(app, "results")
+async def results(
+    cli: Remote,
+    workflow_id: WorkflowId,
+    node: Annotated[
+        str, typer.Argument(metavar="[NODE]", help="Node name.", show_default="the last one")
+    ] = "",
+    first: Annotated[
+        int, whole("--first", high=AMOUNT, help="Index of the first result, counting from 0.")
+    ] = 0,
+    limit: Annotated[
+        int | None,
+        whole("--limit", low=1, high=AMOUNT, help="Maximum number of results.", show_default="all"),
+    ] = None,
+) -> None:
+    """Print a node's results so far, one per line.
+
+    A map has one line for each of its tasks. The line is empty if the task has no result."""
+    shown = cli.out.json_list("results") if cli.out.is_json else None
+    number = first
+    async with cli.client() as client:
+        found = client.workflows.each_result(workflow_id, node, first=first, limit=limit)
+        async with aclosing(found):
+            async for one in found:
+                if shown is None:
+                    cli.out.line(bytes_cell(one or b""))
+                else:
+                    shown.add(result_json(number, one))
+                number += 1
+    if shown is not None:
+        shown.end()
+    elif number == first:
+        note(f"{node or 'the output of this workflow'} has no results; name another node")
+
+
+@remote(app, "history")
+async def history(
+    cli: Remote,
+    workflow_id: WorkflowId,
+    after: Annotated[
+        int, whole("--after", high=AMOUNT, help="Show only events after this number.")
+    ] = 0,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
+    ] = 10_000,
+) -> None:
+    """Show a workflow's events, oldest first."""
+    async with cli.client() as client:
+        events = await client.workflows.history(workflow_id, after=after, limit=limit)
+    if cli.out.is_json:
+        cli.out.json({"events": [event_json(event) for event in events]})
+    else:
+        cli.out.table(EVENT_ROW, [event_row(event) for event in events], "no events")
+
+
+@remote(app, "explain")
+async def explain(cli: Remote, workflow_id: WorkflowId) -> None:
+    """Explain what a workflow's nodes are waiting for."""
+    async with cli.client() as client:
+        found = await client.workflows.explain(workflow_id)
+    if cli.out.is_json:
+        nodes = [
+            {
+                "node": one.node,
+                "state": str(one.state),
+                "reason": one.reason,
+                "waits_for": list(one.waits_for),
+            }
+            for one in found.nodes
+        ]
+        cli.out.json(
+            {
+                "id": workflow_id,
+                "state": str(found.state),
+                "summary": found.summary,
+                "nodes": nodes,
+            }
+        )
+        return
+    cli.out.line(found.summary)
+    for one in found.nodes:
+        names = f": {', '.join(one.waits_for)}" if one.waits_for else ""
+        cli.out.line(f"  {one.node}: {one.reason}{names}")
+
+
+app.add_typer(definitions)
+remote(app, "validate")(validate)
+remote(app, "watch")(watch)
+remote(app, "graph")(graph)
+for command_name, command in COMMANDS.items():
+    remote(app, command_name)(command)

@@ -1,0 +1,1 @@
+"""Encoding of tasks, their journals and waits."""

@@ -1,0 +1,90 @@
+"""Journals: requests to commands, replies to responses."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from google.protobuf.message import Message
+
+from coord.codec.lookup import Lookup
+from coord.codec.row import Counted, Kind, KindRow
+from coord.codec.scheduling import charges_in
+from coord.codec.tasks.commands import item_error
+from coord.codec.tasks.journal_entries import entry_message
+from coord.core.base.limits import LIMITS
+from coord.core.journal.commands import ForkTask, JournalItem, JournalWritten, WriteJournal
+from coord.core.journal.queries import entry_of
+from coord.core.tasks.commands import Submitted
+from coord.core.tasks.records import serial_of
+from coord.core.tasks.refusals import task_not_found
+from coord.pb import journal_pb2 as pb
+
+_MAX_OUTCOMES_BYTES: Final = 2_097_152  # in one response; the first one always fits
+
+
+class JournalKind(Kind):
+    """The commands about journals."""
+
+    WRITE_JOURNAL = 100
+    FORK_TASK = 172
+
+
+def _write(m: pb.WriteJournalRequest) -> WriteJournal:
+    item_of = JournalItem
+    return WriteJournal(
+        [
+            item_of(
+                item.task_id,
+                item.fencing_token,
+                item.key,
+                item.state,
+                item.outcome,
+                item.repeatable,
+                charges_in(item.charges) if item.HasField("charges") else None,
+            )
+            for item in m.items
+        ]
+    )
+
+
+def _written(command: WriteJournal, reply: JournalWritten, lookup: Lookup) -> Message:
+    message = pb.WriteJournalResponse()
+    add, room = message.results.add, _MAX_OUTCOMES_BYTES
+    for item, (number, known, rejected) in zip(command.items, reply.items, strict=True):
+        if rejected is not None:
+            add(error=item_error(rejected))
+        elif not known:
+            add()
+        else:
+            entry = entry_of(lookup.state, serial_of(item.task_id), number)
+            if entry is None:  # the request was repeated long after it
+                add(error=item_error(task_not_found(item.task_id)))
+                continue
+            fits = len(entry.outcome) <= room or room == _MAX_OUTCOMES_BYTES
+            add(known=entry_message(number, entry, omit_outcome=not fits))
+            room -= len(entry.outcome) if fits else 0
+    return message
+
+
+def _fork(m: pb.ForkTaskRequest) -> ForkTask:
+    payload = m.payload if m.HasField("payload") else None
+    return ForkTask(m.task_id, m.after, payload, m.idempotency_key)
+
+
+def _forked(command: ForkTask, reply: Submitted, lookup: Lookup) -> Message:
+    ((task_id, revision, existed),) = reply.tasks
+    return pb.ForkTaskResponse(task_id=task_id, revision=revision, existed=existed)
+
+
+ROWS: Final = (
+    KindRow(JournalKind.FORK_TASK, pb.ForkTaskRequest, ForkTask, _fork, _forked, level=8),
+    KindRow(
+        JournalKind.WRITE_JOURNAL,
+        pb.WriteJournalRequest,
+        WriteJournal,
+        _write,
+        _written,
+        level=4,
+        counted=(Counted("items", LIMITS.max_batch_items),),
+    ),
+)

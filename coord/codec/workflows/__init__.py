@@ -1,0 +1,1 @@
+"""Encoding of workflows and their definitions."""

@@ -1,0 +1,1 @@
+"""The Raft replica. It performs no I/O, so the simulator runs it unchanged."""

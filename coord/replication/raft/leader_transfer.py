@@ -1,0 +1,106 @@
+"""Leadership transfer (Raft dissertation section 3.10).
+
+Writes stop, their callers get their outcomes, and the target catches up. It is then told to stand
+for election at once. The transfer is complete when this node follows the target."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+
+from coord.replication.port import NotLeaderError, ReplicationError, Role
+from coord.replication.raft.replica_context import ReplicaContext
+
+TransferDone = Callable[[str | None], None]
+"""A callback that gets the id of the new leader, or None after a timeout."""
+
+
+@dataclass(slots=True)
+class _Pending:
+    target: str
+    deadline: float
+    done: TransferDone
+    told: bool = False
+
+
+class LeadershipTransfer:
+    """The leadership transfers of a leader, one at a time."""
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+        self._electorate = context.electorate
+        self._engine = context.engine
+        self._journal = context.journal
+        self._outbox = context.outbox
+        self._now = context.now
+        self._bound_s = context.settings.transfer_s
+        self._pending: _Pending | None = None
+
+    @property
+    def under_way(self) -> bool:
+        return self._pending is not None
+
+    def begin(self, target: str | None, able: Collection[str], done: TransferDone) -> str:
+        """Begin a transfer. Return the id of the target, which is a voter among `able`.
+
+        Raises NotLeaderError, or ReplicationError if no node can take over or a transfer is under
+        way."""
+        if self._engine.role is not Role.LEADER:
+            raise NotLeaderError(self._engine.leader_id)
+        if self._pending is not None:
+            raise ReplicationError("a leadership transfer is already in progress")
+        voters = self._electorate.voting_peers
+        matches = {peer: self._engine.match_index(peer) for peer in voters if peer in able}
+        chosen = target or pick_target(matches)
+        if chosen is None or chosen not in matches:
+            raise ReplicationError(
+                f"cannot transfer leadership to {target or 'any node'} right now"
+            )
+        self._pending = _Pending(chosen, self._now() + self._bound_s, done)
+        self.advance()
+        return chosen
+
+    def others_keep_more(self) -> bool:
+        """Return whether a majority without this node has stored what its own disk did not take.
+
+        Otherwise a transfer would not help: writes would stop under another leader as well, and so
+        would reads until that leader's first entry is committed."""
+        last = self._journal.last_index
+        voters = self._electorate.voting_peers
+        keep = [peer for peer in voters if self._engine.match_index(peer) == last]
+        enough = len(keep) >= self._electorate.quorum
+        return enough and self._journal.synced_index < last and self._pending is None
+
+    def advance(self) -> None:
+        """Tell the target to take over once it has the whole log. Give up if that takes too
+        long."""
+        pending = self._pending
+        if pending is None or self._engine.role is not Role.LEADER:
+            return
+        last = self._journal.last_index
+        caught_up = self._engine.match_index(pending.target) == last and self._is_settled(last)
+        if self._now() >= pending.deadline:
+            self._pending = None
+            pending.done(None)
+        elif caught_up and not pending.told:
+            self._context.account.current().lease.give_up()
+            pending.told = self._outbox.transmit(pending.target, self._outbox.make("timeout_now"))
+
+    def _is_settled(self, last_index: int) -> bool:
+        """Return whether all callers have their outcomes: a leader that follows cannot tell them.
+        One that is unable to write would wait in vain."""
+        blocked = self._context.write_block_reason is not None
+        return blocked or self._engine.applied_index == last_index
+
+    def leader_is(self, leader_id: str | None) -> None:
+        """Complete the transfer if another node leads now."""
+        pending = self._pending
+        if pending is not None and leader_id not in (None, self._electorate.self_id):
+            self._pending = None
+            pending.done(leader_id)
+
+
+def pick_target(matches: dict[str, int]) -> str | None:
+    """Return the peer with the highest match index. Among equals, the lowest id wins."""
+    candidates = sorted((-match, peer) for peer, match in matches.items())
+    return candidates[0][1] if candidates else None

@@ -1,0 +1,210 @@
+"""The leader role: proposals, reads, membership changes, log replication and leadership
+transfers."""
+
+from __future__ import annotations
+
+import contextlib
+
+from coord.replication.port import (
+    MembershipChange,
+    NotLeaderError,
+    ReplicationError,
+    Role,
+    WriteBlock,
+    WriteBlockedError,
+)
+from coord.replication.raft.answers import Answers
+from coord.replication.raft.appends import Appends
+from coord.replication.raft.join_protocol import AdmissionProtocol
+from coord.replication.raft.leader_transfer import LeadershipTransfer, TransferDone
+from coord.replication.raft.proposals import Proposals
+from coord.replication.raft.read_index import ReadDone, ReadIndex
+from coord.replication.raft.reading import Reading
+from coord.replication.raft.reconfiguration import Reconfiguration
+from coord.replication.raft.replica_context import ReplicaContext
+from coord.replication.raft.sending import Sending
+from coord.replication.raft.snapshot_exchange import SnapshotExchange
+from coord.replication.raft.staleness import StalenessBound
+
+
+class Leading:
+    """The leader role of a replica. On a node that does not lead, requests raise NotLeaderError."""
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        admission: AdmissionProtocol,
+        reconfiguration: Reconfiguration,
+        snapshots: SnapshotExchange,
+        staleness: StalenessBound,
+    ) -> None:
+        self._context = context
+        self._engine = context.engine
+        self._journal = context.journal
+        self._electorate = context.electorate
+        self._account = context.account
+        self._admission = admission
+        self._reconfiguration = reconfiguration
+        self._snapshots = snapshots
+        self._staleness = staleness
+        self.reads = ReadIndex(context.electorate.is_majority)
+        self.proposals = Proposals(context.settings)
+        self.appends = Appends(context, self.reads)
+        self._transfer = LeadershipTransfer(context)
+        self._reading = Reading(context, self.reads)
+        self._sending = Sending(context, self.appends, self._transfer)
+        self._answers = Answers(
+            context,
+            self.reads,
+            self._reading,
+            self._sending,
+            self._transfer,
+            snapshots,
+            staleness,
+        )
+        self.handlers = self._answers.handlers
+
+    # Requests of callers
+
+    def propose(self, data: bytes) -> tuple[int, int]:
+        """Append an entry. Return its index and term; `flush` sends it.
+
+        Raises NotLeaderError, BusyError, WriteBlockedError, or ValueError if the entry is too
+        large."""
+        self._check_writable()
+        self.proposals.check_room(len(data))
+        index, term = self._engine.propose(data)
+        self.proposals.taken(index, len(data))
+        return index, term
+
+    def change_members(self, change: MembershipChange) -> tuple[int, int]:
+        """Append a membership change, as `propose` appends an entry. Its result is the tuple of
+        members.
+
+        Raises NotLeaderError, WriteBlockedError, MembershipRefusedError."""
+        self._check_writable()
+        return self._reconfiguration.change(change)
+
+    def read(self, done: ReadDone) -> None:
+        """Ask for a linearizable read. Unless it is done at once, `flush` begins it.
+
+        Raises NotLeaderError, or WriteBlockedError if no read is possible until a disk has room."""
+        if self._engine.role is not Role.LEADER:
+            raise NotLeaderError(self._engine.leader_id)
+        if self.reads_wait_for_room:
+            raise WriteBlockedError(WriteBlock.DISK_FULL)
+        self._reading.ask(done)
+
+    def transfer(self, target: str | None, done: TransferDone) -> str:
+        """Begin a leadership transfer. Return the id of the target.
+
+        Raises NotLeaderError, or ReplicationError if no node can take over or a transfer is under
+        way."""
+        context, progress = self._context, self._account.while_leading()
+        full = progress.full if progress is not None else set()
+        applicants, behind = self._admission.applicants(context.now()), context.levels.behind()
+        able = context.connected.difference(applicants, full, behind)
+        return self._transfer.begin(target, able, done)
+
+    def flush(self) -> None:
+        """Send the proposed entries, and begin a round for the waiting reads."""
+        self._reading.begin()
+        self._sending.backlog()
+        self._reading.ask_all_if_late()
+
+    @property
+    def waits(self) -> bool:
+        """True if this leader waits for a majority.
+
+        `flush` must then be called every few ms, so that further followers are asked if those that
+        were asked take long."""
+        behind = self._engine.commit_index < self._journal.last_index
+        reading = self.reads.under_way or self.reads.wants_round
+        return self._engine.role is Role.LEADER and (behind or reading)
+
+    @property
+    def is_idle(self) -> bool:
+        """True if nothing is under way, and all connected followers have been told everything."""
+        if self.waits or self._transfer.under_way:
+            return False
+        flow, last = self._account.current().flow, self._journal.last_index
+        return all(
+            self._engine.match_index(peer_id) == last == flow(peer_id).last_commit_sent
+            for peer_id in self._context.connected
+        )
+
+    @property
+    def reads_wait_for_room(self) -> bool:
+        """True if a majority has no room on disk for the leader's first entry, which has to be
+        committed before any read."""
+        return self._reading.wait_for_room
+
+    @property
+    def write_block_reason(self) -> str | None:
+        """The reason why no write is accepted, or None.
+
+        Either the disk of this node is full, or the disks of so many followers are that the rest is
+        no majority. Without the second check, callers would only notice that their writes take
+        long."""
+        own, progress = self._context.write_block_reason, self._account.while_leading()
+        if own is not None or progress is None or not progress.full:
+            return own
+        able = self._context.connected.difference(progress.full)
+        return None if self._electorate.is_majority(able) else WriteBlock.DISK_FULL
+
+    def _check_writable(self) -> None:
+        if self._engine.role is not Role.LEADER:
+            raise NotLeaderError(self._engine.leader_id)
+        if (reason := self.write_block_reason) is not None:
+            raise WriteBlockedError(reason)
+        if self._transfer.under_way:
+            raise WriteBlockedError(WriteBlock.LEADERSHIP_TRANSFER)
+
+    # Events
+
+    def before_heartbeats(self) -> None:
+        """Begin a round of bounded staleness, which the heartbeats of this tick can confirm."""
+        progress, commit_index = self._account.current(), self._engine.commit_index
+        if commit_index >= self._engine.own_term_index:  # the same condition as for reads
+            progress.staleness.begin(commit_index, self._staleness, progress.last_sent())
+
+    def tick(self, now: float) -> None:
+        """Do the periodic work of a leader."""
+        progress = self._account.current()
+        self._sending.tick(progress, now)
+        self._reading.begin()
+        self._snapshots.tick_senders(progress, now)
+        self._abdicate_if_blocked()
+        self._transfer.advance()
+
+    def synced(self) -> None:
+        """Note that more of the log is durable here: the leader's own copy counts now."""
+        if self._engine.role is Role.LEADER:
+            self._engine.commit()
+        self._reading.begin()
+        self._transfer.advance()
+
+    def disconnected(self, peer_id: str) -> None:
+        """Note that the connection to this peer has ended while this node leads."""
+        progress = self._account.current()
+        progress.disconnected(peer_id)
+        self._account.choose_quorum(progress)
+
+    def role_changed(self, leader_id: str | None, *, stopped_leading: bool) -> None:
+        """See `RoleListener.role_changed`."""
+        if stopped_leading:
+            self._context.election.voted(self._context.now())
+            self.reads.fail_all()
+            self.proposals.clear()
+            self._account.stop_leading()
+        self._transfer.leader_is(leader_id)
+
+    def _abdicate_if_blocked(self) -> None:
+        """Transfer leadership if this leader cannot write and another one could."""
+        if self._context.write_block_reason is not None and self._transfer.others_keep_more():
+            with contextlib.suppress(ReplicationError):  # no node can take over
+                self.transfer(None, _ignore)
+
+
+def _ignore(leader_id: str | None) -> None:
+    """Do nothing: no caller asked for the transfer."""

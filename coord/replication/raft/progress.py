@@ -1,0 +1,119 @@
+"""The leader's knowledge about its followers, for one term."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+
+from coord.replication.engine.pysyncobj import HardenedEngine
+from coord.replication.membership import Electorate
+from coord.replication.port import Role
+from coord.replication.raft.leader_lease import LeaderLease
+from coord.replication.raft.message_filter import PeerFlow
+from coord.replication.raft.snapshots import SnapshotSender
+from coord.replication.raft.staleness import StalenessRounds
+from coord.replication.raft.thrifty import ThriftyReplication
+from coord.replication.settings import ReplicaSettings
+
+
+@dataclass(slots=True)
+class LeaderProgress:
+    """The progress of all followers in one term of a leader. It is also created for the first
+    messages of a term that was just won."""
+
+    term: int
+    staleness: StalenessRounds
+    thrifty: ThriftyReplication
+    lease: LeaderLease
+    began_at: float  # on the clock of `real_now`
+    boots: dict[str, int] = field(default_factory=dict)  # the latest run heard of each peer
+    flows: dict[str, PeerFlow] = field(default_factory=dict)
+    heard_at: dict[str, float] = field(default_factory=dict)
+    full: set[str] = field(default_factory=set)  # peers that reported a full disk
+    sent_at: dict[str, float] = field(default_factory=dict)
+    snapshots: dict[str, SnapshotSender] = field(default_factory=dict)
+    wants_snapshot: set[str] = field(default_factory=set)
+
+    def flow(self, peer_id: str) -> PeerFlow:
+        return self.flows.get(peer_id) or self.flows.setdefault(peer_id, PeerFlow())
+
+    def last_sent(self) -> dict[str, int]:
+        """Return the number of the last append to each peer that was sent one."""
+        return {peer_id: flow.last_sent for peer_id, flow in self.flows.items()}
+
+    def disconnected(self, peer_id: str) -> None:
+        """Forget what was in flight to the peer. Snapshot transfers go on when it is back."""
+        self.flow(peer_id).lost()
+        self.snapshots.pop(peer_id, None)
+
+
+class LeaderAccount:
+    """The `LeaderProgress` of the engine's present term. `connected` has the peers that messages
+    can be sent to."""
+
+    def __init__(
+        self,
+        electorate: Electorate,
+        engine: HardenedEngine,
+        connected: Collection[str],
+        settings: ReplicaSettings,
+        real_now: Callable[[], float],
+    ) -> None:
+        self._real_now = real_now
+        self._electorate = electorate
+        self._engine = engine
+        self._connected = connected
+        self._settings = settings
+        self._present = self._new(-1)
+
+    def current(self) -> LeaderProgress:
+        """Return the progress of the present term. A new term gets a new one."""
+        if self._present.term != self._engine.term:
+            self._present = self._new(self._engine.term)
+            self.choose_quorum(self._present)
+        return self._present
+
+    def while_leading(self) -> LeaderProgress | None:
+        """Return the progress of the present term, or None if this node does not lead."""
+        return self.current() if self._engine.role is Role.LEADER else None
+
+    def awaits_first_answer(self, peer_id: str) -> bool:
+        """Return whether the term is so new that a connected peer may not have answered yet."""
+        progress = self.current()
+        is_new = self._real_now() - progress.began_at <= self._settings.election.max_s
+        return is_new and peer_id in self._connected and peer_id not in progress.heard_at
+
+    def may_send_to(self, peer_id: str) -> bool:
+        """Return whether more may be in flight to the peer."""
+        progress = self.current()
+        return (
+            progress.flow(peer_id).in_flight_bytes < self._settings.max_in_flight_bytes
+            and peer_id not in progress.snapshots
+        )
+
+    def choose_quorum(self, progress: LeaderProgress) -> None:
+        """Choose the thrifty quorum anew, among the reachable voters whose disks have room."""
+        full, voters = progress.full, self._electorate.voting_peers
+        able = [p for p in voters if p in self._connected and p not in full and self.may_send_to(p)]
+        progress.thrifty.choose(able)
+
+    def note_run(self, peer_id: str, boot_id: int) -> None:
+        """Note the run of a peer.
+
+        A peer in a new run may have come back without data (repaired or replaced). What it
+        acknowledged before must not count for new commits, and must not keep the leader from
+        sending it the log again."""
+        boots = self.current().boots
+        if boots.setdefault(peer_id, boot_id) != boot_id:
+            boots[peer_id] = boot_id
+            self._engine.forget_match(peer_id)
+
+    def stop_leading(self) -> None:
+        """End the snapshot transfers of the term in which this node led."""
+        self._present.snapshots.clear()
+
+    def _new(self, term: int) -> LeaderProgress:
+        enough = self._electorate.is_majority
+        thrifty = ThriftyReplication(enough, self._settings.thrifty_delay_s)
+        lease = LeaderLease(enough, self._settings.election.promise_s, self._real_now)
+        return LeaderProgress(term, StalenessRounds(enough), thrifty, lease, self._real_now())

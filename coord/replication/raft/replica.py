@@ -1,0 +1,276 @@
+"""A Raft replica without I/O: the engine and the roles around it.
+
+Inputs are method calls (time passing, messages, connections, durability, proposals). Outputs are
+calls of `ReplicaPorts`. The asyncio node and the simulator drive the same object.
+
+The rule of durability: a message that promises something about this node's log or vote (an append
+acknowledgement, a vote, a vote request) waits in the outbox until everything written before is
+durable. The appends of a leader do not wait, but its own copy counts only up to what it has synced.
+
+After an exception out of any method, the replica must not be used again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from random import Random
+
+from coord.replication.messages import Message, StampGuard, check_message, is_members
+from coord.replication.peers.plausibility import PlausibilityCheck
+from coord.replication.peers.runs import OwnRun
+from coord.replication.port import Member, MembershipChange, Role, StateMachine
+from coord.replication.raft.engine_owner import EngineOwner
+from coord.replication.raft.following import Following
+from coord.replication.raft.join_protocol import AdmissionProtocol
+from coord.replication.raft.known_peers import KnownPeers
+from coord.replication.raft.leading import Leading
+from coord.replication.raft.levels import Levels
+from coord.replication.raft.reconfiguration import Reconfiguration
+from coord.replication.raft.replica_context import ReplicaContext
+from coord.replication.raft.replica_ports import Boot, ReplicaPorts
+from coord.replication.raft.role_changes import RoleChanges
+from coord.replication.raft.snapshot_exchange import SnapshotExchange
+from coord.replication.raft.snapshots import SnapshotWorker
+from coord.replication.raft.staleness import StalenessBound
+from coord.replication.raft.state_check import StateCheck
+from coord.replication.raft.voting import Voting
+from coord.replication.settings import ReplicaSettings
+from coord.wal import Standing
+
+
+class Replica:
+    """A replica of one node.
+
+    `members` is the list in the configuration, including this node. It names the founders of a new
+    cluster, and later only provides their addresses; from then on, the membership in the log and in
+    snapshots counts. `levels` has the feature levels of the nodes' builds, and is maintained by
+    whoever makes the connections."""
+
+    def __init__(
+        self,
+        self_id: str,
+        members: Sequence[Member],
+        settings: ReplicaSettings,
+        boot: Boot,
+        machine: StateMachine,
+        ports: ReplicaPorts,
+        worker: SnapshotWorker,
+        rng: Random,
+        levels: Levels | None = None,
+    ) -> None:
+        owner = EngineOwner(ports, machine)
+        context = ReplicaContext(self_id, members, settings, boot, ports, owner, rng, levels)
+        self.context = context
+        self.engine, self.journal = context.engine, context.journal
+        self.electorate, self.account = context.electorate, context.account
+        self.admission = context.admission
+        self.known_peers = KnownPeers(context)
+        self._stamps = StampGuard({peer: number for peer, (number, _) in boot.peer_runs.items()})
+        self._plausibility = PlausibilityCheck(
+            context.journal,
+            context.outbox,
+            self._stamps,
+            context.electorate,
+            context.admission,
+            ports.wall_ms,
+        )
+        nonce = rng.getrandbits(62) if boot.admission.standing is not Standing.VOTES else 0
+        self._admission = AdmissionProtocol(context, self.known_peers, nonce)
+        self._voting = Voting(context)
+        self.reconfiguration = Reconfiguration(context, self.known_peers, self._admission)
+        self._changes = RoleChanges(context, self.reconfiguration)
+        self.staleness = StalenessBound(context.outbox, ports.real_now)
+        self.state_check = StateCheck(
+            context.electorate,
+            settings.state_check_s,
+            machine.begin_digest,
+            context.outbox,
+            ports.now,
+        )
+        self.snapshots = SnapshotExchange(
+            context,
+            machine,
+            worker,
+            boot.snapshot,
+            self.state_check.state_replaced,
+            self._changes.settle,
+        )
+        self.leading = Leading(
+            context, self._admission, self.reconfiguration, self.snapshots, self.staleness
+        )
+        self._following = Following(
+            context, self._admission, self.snapshots, self.staleness, self.state_check
+        )
+        self._changes.listeners = (self.snapshots, self.leading)
+        owner.serve(
+            context.journal,
+            context.account,
+            self.leading.appends,
+            self.leading.proposals,
+            self._following,
+            self._voting,
+            self.reconfiguration,
+            self.state_check,
+        )
+        self._handlers: dict[str, Callable[[str, Message], None]] = {
+            **self._following.handlers,
+            **self.leading.handlers,
+            **self._voting.handlers,
+            **self._admission.handlers,
+            **self.reconfiguration.handlers,
+            **self.state_check.handlers,
+        }
+        # Bound once, because these run for every message or request.
+        self.settle = self._changes.settle
+        self.propose = self.leading.propose
+        self.flush = self.leading.flush
+        self.read = self.leading.read
+        self.transfer = self.leading.transfer
+
+    # Inputs
+
+    def tick(self) -> None:
+        """Do the periodic work. To be called about every 50 ms, or as `is_idle` says."""
+        now = self.context.now()
+        self._admission.tick()
+        if self.admission.votes:
+            self._voting.tick()
+        if self.engine.role is Role.LEADER:
+            self.leading.before_heartbeats()
+        self.engine.tick()
+        if self.engine.role is Role.LEADER:
+            self.leading.tick(now)
+        self.snapshots.take_if_due()
+        self.known_peers.tick()
+        leads = self.engine.role is Role.LEADER
+        self.state_check.tick(self.engine.applied_index, self.journal.last_index if leads else None)
+        self.settle()
+
+    def apply(self) -> None:
+        """Go on applying committed entries."""
+        self.engine.apply_committed()
+        self.settle()
+
+    def receive(self, peer_id: str, raw: object) -> None:
+        """Take a message of a peer.
+
+        Raises InvalidMessageError if the message is malformed, or has numbers that cannot be right.
+        It has had no effect in that case, and its connection should be closed."""
+        message = check_message(raw)
+        if peer_id not in self.known_peers.addresses:
+            return
+        self._plausibility.check(peer_id, message)
+        if not self._stamps.is_fresh(peer_id, message):
+            self._answer_late(peer_id, message)
+            return
+        if self.admission.votes or self._takes(message["type"]):
+            self._handlers[message["type"]](peer_id, message)
+            self.settle()
+
+    def connected(self, peer_id: str) -> None:
+        """Note that messages can be sent to this peer from now on."""
+        if peer_id in self.known_peers.addresses:
+            self.context.connected.add(peer_id)
+            self.engine.connected(peer_id)
+            self._admission.ask(peer_id)
+            self.reconfiguration.tell(peer_id)
+
+    def disconnected(self, peer_id: str) -> None:
+        """Note that the connection to this peer has ended. Messages in flight may be lost."""
+        if peer_id not in self.context.connected:
+            return
+        self.context.connected.discard(peer_id)
+        self.engine.disconnected(peer_id)
+        if self.engine.role is Role.LEADER:
+            self.leading.disconnected(peer_id)
+        elif self.engine.leader_id == peer_id:
+            self.engine.forget_leader()
+            self.context.election.lost_leader(self.context.now())
+        self.settle()
+
+    def refused(self, peer_id: str, fields: object) -> None:
+        """Take the answer of a peer that does not know this node and names the members."""
+        if is_members(fields) and fields["index"] <= self._plausibility.index_limit():
+            self.reconfiguration.refused(peer_id, fields)
+
+    def synced(self, sequence: int) -> None:
+        """Note that all write operations up to `sequence` are durable."""
+        self.journal.mark_synced(sequence)
+        self.context.outbox.release(sequence)
+        self._admission.advance()
+        self.leading.synced()
+        self.settle()
+
+    def vote_stored(self, sequence: int) -> None:
+        """Note that the vote written as `sequence` is durable. It may overtake writes that wait for
+        room on the disk."""
+        self.journal.mark_vote_stored(sequence)
+        self.context.outbox.release_votes()
+
+    def block_writes(self, reason: str | None) -> None:
+        """Note why this node's own disk takes no writes, or None if it takes them again."""
+        self.context.write_block_reason = reason
+
+    def change_members(self, change: MembershipChange) -> tuple[int, int]:
+        """See `Leading.change_members`. `flush` sends it."""
+        appended = self.leading.change_members(change)
+        self.settle()
+        return appended
+
+    def step_background(self) -> float:
+        """Do a slice of the work that is not urgent: a snapshot or a digest.
+
+        Return how long to rest before the next slice, as a multiple of the time that this one took,
+        or 0 if there is nothing more to do."""
+        if self.snapshots.step():
+            return self.snapshots.rest
+        return self.state_check.rest if self.state_check.step() else 0.0
+
+    # Properties
+
+    @property
+    def role(self) -> Role:
+        """The Raft role; LEARNER unless this node may vote."""
+        return self.context.role
+
+    @property
+    def is_idle(self) -> bool:
+        """True if a tick for each `idle_heartbeat_s` is enough, until the next input."""
+        context = self.context
+        if self.engine.applied_index < self.journal.last_index or not self.admission.votes:
+            return False
+        if self.engine.role is Role.LEADER:
+            return self.leading.is_idle
+        return context.election.silence_s(context.now()) < 2 * context.settings.idle_heartbeat_s
+
+    @property
+    def owes_acknowledgement(self) -> bool:
+        """True if the leader waits for an answer of this node, which waits for its disk."""
+        return self.context.outbox.holds_promises
+
+    def age_ms(self) -> int | None:
+        """Return the maximum age of the applied state, or None if nothing is known about it yet."""
+        return self.staleness.age_ms(self.engine.applied_index)
+
+    @property
+    def own_run(self) -> OwnRun:
+        """The present run of this node, without its id."""
+        return OwnRun(self.context.outbox.boot_id, is_new=not self.admission.follows)
+
+    # Messages that are not accepted
+
+    def _takes(self, kind: str) -> bool:
+        """Return whether a node that does not vote yet accepts this message type."""
+        if kind in self._admission.handlers or kind in self.reconfiguration.handlers:
+            return True
+        return self.admission.follows and kind not in self._voting.handlers
+
+    def _answer_late(self, peer_id: str, message: Message) -> None:
+        """Tell a peer from which number it has to count its runs.
+
+        A node that lost its data counts its runs from its wall clock, which may be wrong. Without
+        this answer, its messages would be ignored."""
+        known = self._stamps.boot_of(peer_id)
+        if message["type"] == "introduce" and message["boot"] < known:
+            outbox = self.context.outbox
+            outbox.transmit(peer_id, outbox.make("behind", known=known))

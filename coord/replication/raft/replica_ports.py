@@ -1,0 +1,76 @@
+"""The initial data of a replica, and its interface to the world around it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from coord.replication.messages import Message
+from coord.replication.storage.writes import Entry, WriteOp
+from coord.wal import Admission, PeerRun, SnapshotMeta
+
+VOTES_ALREADY = Admission()
+
+
+class ReplicaPorts(Protocol):
+    """The interface of a replica to the world around it."""
+
+    def now(self) -> float:
+        """Return the seconds of a clock that never goes back."""
+        ...
+
+    def real_now(self) -> float:
+        """Return the seconds of a clock that never goes back and, unlike `now`, always goes on
+        while this node is stopped."""
+        ...
+
+    def wall_ms(self) -> int:
+        """Return the wall-clock time. It is only recorded in snapshots."""
+        ...
+
+    def send(self, peer_id: str, message: Message) -> bool:
+        """Queue a message. Return False if it was not taken."""
+        ...
+
+    def write(self, sequence: int, operation: WriteOp) -> None:
+        """Make an operation durable, in order. `Replica.synced(sequence)` reports it."""
+        ...
+
+    def applied(self, index: int, term: int, result: object) -> None:
+        """Note that an entry was applied, with this result."""
+        ...
+
+    def applied_by_snapshot(self, index: int) -> None:
+        """Note that all entries up to `index` were applied at once, without results."""
+        ...
+
+    def changed(self) -> None:
+        """Note that role, term or leader has changed."""
+        ...
+
+    def peers_changed(self, addresses: Mapping[str, str]) -> None:
+        """Talk to these nodes (id -> peer address) from now on, and to no others."""
+        ...
+
+    def failed(self, error: BaseException) -> None:
+        """Stop the replica. This is called outside of any call into it."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Boot:
+    """The initial data of a replica.
+
+    `boot_id` grows with each run of the node. The state machine has already been restored from
+    `snapshot`. `peer_runs` has the last run seen of each peer."""
+
+    boot_id: int
+    entries: Sequence[Entry]
+    reset: bool
+    commit_index: int
+    term: int
+    voted_for: str | None
+    snapshot: SnapshotMeta | None
+    admission: Admission = VOTES_ALREADY
+    peer_runs: Mapping[str, PeerRun] = field(default_factory=dict)

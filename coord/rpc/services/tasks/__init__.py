@@ -1,0 +1,1 @@
+"""The services for tasks, their journals, waits and output."""

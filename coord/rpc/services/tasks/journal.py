@@ -1,0 +1,106 @@
+"""coord.v1.Journal: what the handlers of tasks have done."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from coord.codec.tasks.journal import JournalKind
+from coord.codec.tasks.journal_entries import entry_message
+from coord.core.base.access import RIGHTS_LEVEL, Thing
+from coord.core.base.limits import LIMITS
+from coord.core.base.paging import page_limit
+from coord.core.journal.commands import JournalWritten, WriteJournal
+from coord.core.journal.handlers import ENDS, check_ender
+from coord.core.journal.queries import entry_step, journal_of, read_journal
+from coord.core.tasks.records import serial_of
+from coord.pb import journal_pb2 as pb
+from coord.rpc.call import Call, Method, asks_stale
+from coord.rpc.needs import queues_of, reads
+from coord.rpc.paging import MAX_PAGE_BYTES, page_of
+from coord.rpc.services.context import Backend, accepted, checked
+from coord.rpc.status import refusal
+
+_PATH = "/coord.v1.Journal/"
+_KIND = JournalKind.WRITE_JOURNAL
+_MAX_ENTRY_BYTES = LIMITS.max_payload_bytes + LIMITS.max_journal_key_bytes + 1_024
+
+
+_QUEUE = queues_of(pb.ReadJournalRequest, lambda request: (request.task_id,))
+
+
+class JournalService:
+    """The journals of tasks."""
+
+    name = "coord.v1.Journal"
+
+    def __init__(self, backend: Backend) -> None:
+        self._backend = backend
+
+    def methods(self) -> Iterable[Method]:
+        """Yield the methods of this service."""
+        yield Method(f"{_PATH}Write", self.write, needs=None, writes=True)
+        yield from self._backend.table(_PATH, {"Fork": JournalKind.FORK_TASK})
+        yield Method(
+            f"{_PATH}Read",
+            self.read,
+            needs=reads(Thing.QUEUE, _QUEUE),
+            local_if=asks_stale,
+            answer_bytes=lambda _: MAX_PAGE_BYTES + _MAX_ENTRY_BYTES,
+        )
+
+    async def write(self, call: Call) -> bytes:
+        """Make entries, and return those that were there already."""
+        backend = self._backend
+        command, request_id = backend.decode(_KIND, call)
+        assert isinstance(command, WriteJournal)
+        if backend.state.level < RIGHTS_LEVEL and not backend.is_repeat(request_id):
+            await self._refuse_foreign_effects(call, command)
+        reply = accepted(await backend.submit(_KIND, call, command, request_id))
+        assert isinstance(reply, JournalWritten)
+        if any(item.known for item in reply.items):
+            await call.room(MAX_PAGE_BYTES, applied=True)
+        return backend.respond(call, _KIND, command, reply)
+
+    async def _refuse_foreign_effects(self, call: Call, command: WriteJournal) -> None:
+        """Raise CallError if a request ends an effect of another user. Below `RIGHTS_LEVEL` the
+        state machine would accept it, so the whole request stays out of the log."""
+        backend = self._backend
+        ends = [(serial_of(item.task_id), item) for item in command.items if item.state in ENDS]
+        if not ends or not backend.rules.hold:
+            return
+        backend.authorize(call, command)
+        state = await backend.newest()  # a new leader may not have applied the claim yet
+        caller = backend.rules.caller(call)
+        for serial, item in ends:
+            task = state.tasks.get(serial)
+            if caller is not None and task is not None and task.queue[0] == call.namespace:
+                refused = check_ender(caller, state.task_tables, task, item)
+                if refused is not None:
+                    raise refusal(refused)
+
+    async def read(self, call: Call) -> bytes:
+        """Return a page of a journal, in order."""
+        request = call.parse(pb.ReadJournalRequest)
+        backend = self._backend
+        state = await backend.read(call, answer_bytes=MAX_PAGE_BYTES + _MAX_ENTRY_BYTES)
+        serial = checked(
+            read_journal(
+                state,
+                request.task_id,
+                request.fencing_token,
+                call.namespace,
+                backend.rules.caller(call),
+            )
+        ).serial
+
+        def show(number: int) -> pb.JournalEntry:
+            entry = journal_of(backend.state).entries[serial, number]
+            return entry_message(number, entry, omit_outcome=request.omit_outcomes)
+
+        page = await page_of(
+            lambda count, behind: entry_step(backend.state, serial, count, behind),
+            show,
+            page_limit(state.limits, request.limit),
+            request.after_number,
+        )
+        return backend.show(pb.ReadJournalResponse(entries=page.items, more=page.more))

@@ -1,0 +1,1 @@
+"""Parses YAML and JSON into documents that keep their source positions."""
