@@ -15,6 +15,7 @@ from coord.codec.row import Kind, KindRow
 from coord.codec.tasks import commands as tasks
 from coord.codec.tasks import journal, waits
 from coord.codec.workflows import commands as workflows
+from coord.core.base.digests import DERIVED_LEVEL
 from coord.core.domain import Domain
 from coord.core.domains import DOMAINS
 
@@ -44,10 +45,16 @@ def table_of(
     """The rows by their numbers. KindError unless each number, and each command of these domains of
     the core, is in exactly one row."""
     rows = sorted([row for of_domain in domain_rows for row in of_domain], key=_number_of)
-    commands = {command for domain in domains for command in domain.commands}
+    specs = {spec.command: spec for domain in domains for spec in domain.commands}
+    commands = set(specs)
     missing = commands - {row.command for row in rows}
     unknown = {row.command for row in rows} - commands
-    for names, said in ((missing, "no row in the codec"), (unknown, "no domain in the core")):
+    old = {row.command for row in rows if row.level < DERIVED_LEVEL} & commands
+    for names, said in (
+        (missing, "no row in the codec"),
+        (unknown, "no domain in the core"),
+        ({one for one in old if specs[one].legacy_digest is None}, "no level and no legacy digest"),
+    ):
         if names:
             raise KindError(f"{said}: {', '.join(sorted(one.__name__ for one in names))}")
     for row, following in pairwise(rows):

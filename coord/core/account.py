@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from coord.core.domain import Registry
 from coord.core.domains import REGISTRY
+from coord.core.registry import Registry
 from coord.core.state import State
 
 

@@ -14,8 +14,8 @@ from typing import Final
 
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.batch import Command
-from coord.core.domain import Registry
 from coord.core.domains import REGISTRY
+from coord.core.registry import Registry
 from coord.core.state import State
 
 _REQUEST_US: Final = 30
@@ -30,6 +30,6 @@ def cost_us(
     namespace: str = DEFAULT_NAMESPACE,
 ) -> int:
     """Return the estimated time in microseconds to apply one command of `size` bytes."""
-    of_its_own = registry.costs.get(type(command))
+    of_its_own = registry.commands[type(command)].cost
     fixed = _REQUEST_US + size // _BYTES_A_US
     return fixed if of_its_own is None else fixed + of_its_own(state, namespace, command)

@@ -10,10 +10,11 @@ from coord.core.base.refusal import Rejected
 from coord.core.children.domain import CHILDREN
 from coord.core.cluster.domain import CLUSTER
 from coord.core.deployments.domain import DEPLOYMENTS
-from coord.core.domain import Domain, Registry
+from coord.core.domain import Domain
 from coord.core.journal.domain import JOURNAL
 from coord.core.kv.domain import KV
-from coord.core.locks.domain import LOCKS
+from coord.core.locks.commands import LOCKS
+from coord.core.registry import Registry
 from coord.core.scheduling.domain import SCHEDULING
 from coord.core.sessions.domain import SESSIONS
 from coord.core.tasks.domain import TASKS

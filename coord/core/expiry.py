@@ -11,7 +11,7 @@ overdue, whatever a request names is brought up to date before that request is h
 from __future__ import annotations
 
 from coord.core.base.context import Context
-from coord.core.domain import Bound
+from coord.core.registry import Bound
 
 
 def expire_due(ctx: Context, bound: Bound) -> None:

@@ -8,6 +8,7 @@ command changes nothing. An exception that leaves `apply` is a bug, and the node
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Any
 
 from coord.core.auth.guard import Guard
 from coord.core.base.levels import HIGHEST_LEVEL
@@ -16,9 +17,10 @@ from coord.core.base.refusal import Rejected, session_not_found
 from coord.core.base.sentences import Wording
 from coord.core.batch import Applied, Batch, Command, Reply, Request
 from coord.core.digest import Digester, digest
-from coord.core.domain import Domain, Registry
+from coord.core.domain import CommandSpec, Domain
 from coord.core.domains import DOMAINS, REGISTRY
 from coord.core.expiry import expire_due, follow, go_on, has_chores
+from coord.core.registry import Registry
 from coord.core.sessions.dedupe import find_reply, keep_reply
 from coord.core.sessions.liveness import touch
 from coord.core.snapshot import GivenNamedRow, StateView, restore
@@ -108,17 +110,19 @@ class Machine:
     def _handle(self, request: Request) -> Reply:
         command, request_id, ctx = request.command, request.request_id, self._ctx
         registry, level = self._registry, ctx.level
+        spec, tables = self._bound.commands[type(command)]
         if level < HIGHEST_LEVEL:
             registry.trim(command, level)
-        refused = registry.bounds[type(command)](command, level) or validate_request_id(request_id)
+        refused = spec.validate(command, level) or validate_request_id(request_id)
         if refused is not None:
             return refused
         namespace = ctx.namespace = request.namespace
-        session_id = 0 if request_id is None else request_id.session_id
-        if not ctx.expiries_left:
-            self._settle(command, session_id)
+        session_id = ctx.session_id = 0 if request_id is None else request_id.session_id
+        if not ctx.expiries_left and spec.settle is not None:
+            spec.settle(ctx, tables, command)
+            follow(ctx, self._bound)
         if request_id is None or not session_id:
-            return self._dispatch(command, 0)
+            return self._dispatch(spec, tables, command)
         sessions = self.state.session_tables
         session = sessions.sessions.get(session_id)
         if session is None or session.expires_at_ms <= ctx.now_ms or session.namespace != namespace:
@@ -127,39 +131,25 @@ class Machine:
         touch(ctx, session)
         sequence = request_id.sequence
         if not sequence:
-            return self._dispatch(command, session_id)
+            return self._dispatch(spec, tables, command)
         digest_of = registry.digest_of
         reply = find_reply(ctx, sessions, session, request_id, command, digest_of)
         if reply is None:
-            reply = self._dispatch(command, session_id)
+            reply = self._dispatch(spec, tables, command)
             # The command may have closed its own session.
             if sessions.sessions.get(session_id) is session:
                 keep_reply(ctx, sessions, session, sequence, reply, command, digest_of)
         return reply
 
-    def _settle(self, command: Command, session_id: int) -> None:
-        """Bring up to date what a request names, before its handler sees it."""
-        found = self._bound.settle.get(type(command))
-        if found is not None:
-            settle, tables = found
-            settle(self.state.ctx, tables, command, session_id)
-            follow(self._ctx, self._bound)
-
-    def _dispatch(self, command: Command, session_id: int) -> Reply:
+    def _dispatch(self, spec: CommandSpec, tables: Any, command: Command) -> Reply:
         """Apply a command, if the rules allow it or none hold."""
-        ctx, bound, kind = self._ctx, self._bound, type(command)
+        ctx = self._ctx
         guard = self._guard if ctx.rules is not None else None
         refused = None if guard is None else guard.check(command)
         if refused is not None:
             return refused
-        found = bound.handlers.get(kind)
-        if found is not None:
-            handler, tables = found
-            reply = handler(ctx, tables, command)
-        else:
-            session_handler, tables = bound.session_handlers[kind]
-            reply = session_handler(ctx, tables, command, session_id)
-        follow(ctx, bound)
+        reply = spec.handler(ctx, tables, command)
+        follow(ctx, self._bound)
         if guard is not None:
             guard.record(command, reply)
         return reply if ctx.level >= 2 else before_level_2(reply, self._registry.wording)

@@ -13,8 +13,8 @@ from typing import Any, Final
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.table import Budget, GivenRow, Row, SnapshotFormatError, View
-from coord.core.domain import Registry
 from coord.core.domains import REGISTRY
+from coord.core.registry import Registry
 from coord.core.sharing import Sharing
 from coord.core.state import State
 

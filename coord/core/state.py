@@ -17,8 +17,7 @@ from coord.core.base.names import Name
 from coord.core.base.request import Event
 from coord.core.base.table import Table
 from coord.core.kv.store import KvStore
-from coord.core.locks.records import Lock, Waiter
-from coord.core.locks.tables import LockTables
+from coord.core.locks.state import Lock, LockTables, Waiter
 from coord.core.sessions.records import KeptReply, NonceKey, Session
 from coord.core.sessions.tables import SessionTables
 from coord.core.tasks.records import Queue, Redrive, Task, Tombstone

@@ -23,7 +23,7 @@ def validate(command: Command, level: int = HIGHEST_LEVEL) -> Rejected | None:
     The message names the field and the allowed values. This function is for services, which may be
     stricter than apply. Apply itself calls the checks of its domains, at the current feature
     level."""
-    return REGISTRY.bounds[type(command)](command, level)
+    return REGISTRY.commands[type(command)].validate(command, level)
 
 
 def validate_request_id(request_id: RequestId | None) -> Rejected | None:

@@ -68,16 +68,16 @@ class StateQuota:
 
     def check(self, state: State, members: Collection[Member], command: Command) -> Rejected | None:
         """Return the refusal of a command if the state has no room for it, or None."""
-        of, grows = type(command), REGISTRY.grows
-        if of not in grows and of not in REGISTRY.refused_last:
+        spec = REGISTRY.commands[type(command)]
+        if spec.grows is None and not spec.refused_last:
             return None
         if self._unseen_left and quota_bytes(state.settings) == self._set_bytes:
             self._unseen_left -= 1
             return None
-        if not self.alarm(state, members) or (of in grows and not grows[of](command)):
+        if not self.alarm(state, members) or (spec.grows is not None and not spec.grows(command)):
             return None
         size, limit = state_size(state), self.limit_bytes(state, members)[0]
-        if of in REGISTRY.refused_last and size < limit + limit // 10:
+        if spec.refused_last and size < limit + limit // 10:
             return None
         return _exceeded(size, limit)
 

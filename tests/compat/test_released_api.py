@@ -40,7 +40,7 @@ HARMLESS = {
             )
         ),
         *(
-            f"agentnode.handler.context:{context}.once: {problem}"
+            f"agentnode.context:{context}.once: {problem}"
             for context in ("TaskContext", "AsyncTaskContext")
             for problem in ("name is not argument 1", "act is not argument 2")
         ),

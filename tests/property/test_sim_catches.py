@@ -25,8 +25,8 @@ from coord.core.journal import handlers as journal
 from coord.core.journal.commands import EntryState
 from coord.core.journal.records import Entry, Journal
 from coord.core.journal.tables import JournalTables
-from coord.core.locks import handlers as locks
-from coord.core.locks.tables import LockTables
+from coord.core.locks import commands as locks
+from coord.core.locks.state import LockTables
 from coord.core.scheduling import admission, limits
 from coord.core.scheduling.limits import Limit
 from coord.core.scheduling.tables import SchedulingTables

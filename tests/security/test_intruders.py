@@ -80,7 +80,9 @@ def beyond_status(known: Known) -> Cases:
 def test_every_command_and_method_has_a_case() -> None:
     tried = {path_of(method) for method, _ in all_cases(SAMPLE)}
     assert {f"/{path}" for path, _ in served()} == tried | NO_RIGHT_NEEDED | STREAMS
-    untried = {kind for kind, access in REGISTRY.access.items() if f"/{access.action}" not in tried}
+    untried = {
+        kind for kind, spec in REGISTRY.commands.items() if f"/{spec.access.action}" not in tried
+    }
     assert {kind.__name__ for kind in untried} == NO_METHOD
 
 

@@ -18,13 +18,14 @@ from coord.codec.lookup import Lookup
 from coord.codec.row import Kind, KindRow
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.context import Context
+from coord.core.base.digests import plain_digest
 from coord.core.base.invariants import invariant
-from coord.core.base.mixing import mix_plain
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import GivenRow, Row, Table
-from coord.core.domain import Domain, Registry, Steps
+from coord.core.domain import CommandSpec, Domain, Steps
 from coord.core.domains import DOMAINS
+from coord.core.registry import Registry
 from coord.core.state import State
 
 EXPIRY: Final = 100  # timers; ident: name
@@ -96,7 +97,7 @@ def expire(ctx: Context, counters: Counters, name: str) -> None:
     ctx.emit(CounterEvent.EXPIRED, name)
 
 
-def settle(ctx: Context, counters: Counters, command: Count, session_id: int) -> None:
+def settle(ctx: Context, counters: Counters, command: Count) -> None:
     known = counters.get(command.name)
     if known is not None and 0 < known.expires_at_ms <= ctx.now_ms:
         ctx.timers.disarm(EXPIRY, command.name)
@@ -139,18 +140,23 @@ def decode_row(row: GivenRow) -> tuple[str, Counter]:
 
 COUNTERS: Final = Domain(
     "counters",
-    handlers={Count: count},
-    access={Count: Access("count", (Need(Verb.WRITE, Thing.CLUSTER),))},
-    bounds={Count: within},
-    digests={Count: lambda crc, command: mix_plain(crc, (command.name, command.by))},
-    settle={Count: settle},
+    commands=(
+        CommandSpec(
+            Count,
+            count,
+            access=Access("count", (Need(Verb.WRITE, Thing.CLUSTER),)),
+            validate=within,
+            settle=settle,
+            cost=lambda state, namespace, command: COUNT_US,
+            legacy_digest=plain_digest("name", "by"),
+        ),
+    ),
     due={EXPIRY: expire},
     rebuild=rebuild,
     check=check,
     tables=lambda limits, parts: Table("counters", encode, decode_row, place=1_000),
     size=lambda counters: len(counters) * COUNTER_BYTES,
     replies={900: ReplyKind(Counted)},
-    costs={Count: lambda state, namespace, command: COUNT_US},
     steps=Steps(mark, check_step),
 )
 WITH_COUNTERS: Final = (*DOMAINS, COUNTERS)

@@ -16,7 +16,7 @@ from coord.core.auth.commands import (
     RevokeToken,
     UseJoinToken,
 )
-from coord.core.base.mixing import Mix, mix_plain
+from coord.core.base.digests import Mix, mix_plain
 
 
 def _put_user(crc: int, m: PutUser) -> int:

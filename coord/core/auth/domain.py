@@ -45,14 +45,14 @@ from coord.core.auth.tokens import (
     use_join_token,
 )
 from coord.core.base.replies import ReplyKind
-from coord.core.domain import Domain
+from coord.core.domain import domain_of_tables
 
 
 def _size(tables: AuthTables) -> int:
     return tables.size
 
 
-AUTH: Final = Domain(
+AUTH: Final = domain_of_tables(
     "auth",
     tables=make_tables,
     handlers={

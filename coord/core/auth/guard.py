@@ -14,7 +14,7 @@ from coord.core.base.access import RIGHTS_LEVEL, Access
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected, session_not_found, unauthenticated
 from coord.core.batch import Command, Reply, Request
-from coord.core.domain import Registry
+from coord.core.registry import Registry
 from coord.core.state import State
 
 _BY_THE_RULES = frozenset({Reason.UNAUTHENTICATED, Reason.PERMISSION_DENIED})
@@ -39,9 +39,9 @@ class Guard:
         self._state = state
         self._ctx = state.ctx
         self._sessions = state.sessions
-        self._access = registry.access
+        self._access = {kind: spec.access for kind, spec in registry.commands.items()}
         self._may_be_audited = frozenset(
-            [kind for kind, access in registry.access.items() if access.may_be_audited]
+            [kind for kind, access in self._access.items() if access.may_be_audited]
         )
         self._principal: Principal = ANONYMOUS
 

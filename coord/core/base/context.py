@@ -62,6 +62,7 @@ class Context:
         "retentions",
         "revision",
         "rules",
+        "session_id",
         "steps_left",
         "timers",
         "wall_ms",
@@ -78,6 +79,7 @@ class Context:
         self.wall_timers = Timers()  # Unix time: not-before of tasks
         self.retentions: list[Timers] = []  # cluster time: those of `coord.core.domain.Retention`
         self.namespace = DEFAULT_NAMESPACE  # of the current request
+        self.session_id = 0  # of the current request; 0 if it names none
         # Of the current request. None: no rules hold for it.
         self.caller: Caller | None = None
         self.rules: Rules | None = None  # None: no rules hold

@@ -39,7 +39,7 @@ new level. The level never goes down.
               journal keeps its payload; signals reach child workflows; histories record retries;
               a waiting claim is refused for its caller before its session;
               the verbs start and use; only workers of its queue end an effect; operators cannot
-              get around an approval that names roles
+              get around an approval that names roles; digests of requests follow from their fields
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 beside it, because old logs are replayed with it.

@@ -10,7 +10,7 @@ from coord.core.base.context import Context
 from coord.core.children.checks import check
 from coord.core.children.jobs import follow, go_on, has_jobs
 from coord.core.children.tables import ChildTables, make_tables, tables_size
-from coord.core.domain import Chore, Domain, Follow
+from coord.core.domain import Chore, Follow, domain_of_tables
 
 
 def _rebuild(ctx: Context, tables: ChildTables) -> None:
@@ -23,7 +23,7 @@ def _jobs(tables: ChildTables) -> Sized:
     return tables.family.jobs
 
 
-CHILDREN: Final = Domain(
+CHILDREN: Final = domain_of_tables(
     "children",
     tables=make_tables,
     handlers={},

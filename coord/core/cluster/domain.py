@@ -11,9 +11,9 @@ from coord.core.cluster.commands import LevelRaised, RaiseLevel, SetQuota
 from coord.core.cluster.digests import DIGESTS
 from coord.core.cluster.levels import raise_level
 from coord.core.cluster.settings import check, make_tables, rebuild, set_quota, tables_size
-from coord.core.domain import Domain
+from coord.core.domain import domain_of_tables
 
-CLUSTER: Final = Domain(
+CLUSTER: Final = domain_of_tables(
     "cluster",
     tables=make_tables,
     handlers={RaiseLevel: raise_level, SetQuota: set_quota},

@@ -8,15 +8,15 @@ from typing import Final
 from coord.core.base.access import Access, Need, Thing, Verb
 from coord.core.base.bounds import check_range, invalid, validate_name
 from coord.core.base.context import Context
+from coord.core.base.digests import mix_plain
 from coord.core.base.invariants import invariant
-from coord.core.base.mixing import mix_plain
 from coord.core.base.refusal import Rejected
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.deployments.moving import go_on, has_moves, move_runs
 from coord.core.deployments.refusals import SENTENCES
 from coord.core.deployments.shares import WHOLE, set_deployment
 from coord.core.deployments.tables import DeploymentTables, make_tables, tables_size
-from coord.core.domain import Chore, Domain
+from coord.core.domain import Chore, domain_of_tables
 from coord.core.scheduling.versions import VERSIONS_LEVEL, Versions, version_in
 from coord.core.state import State
 from coord.core.workflows.states import TERMINAL
@@ -82,7 +82,7 @@ def _check(state: State) -> None:
     invariant(routed == sorted([one.name for one in known if one.share]), "shares", routed)
 
 
-DEPLOYMENTS: Final = Domain(
+DEPLOYMENTS: Final = domain_of_tables(
     "deployments",
     tables=make_tables,
     handlers={SetDeployment: set_deployment, MoveRuns: move_runs},

@@ -7,7 +7,7 @@ from typing import Any, Final
 from coord.core.base.refusal import Reason
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.domain import Chore, Domain, Steps, Trim, always
+from coord.core.domain import Chore, Steps, Trim, always, domain_of_tables
 from coord.core.journal.access import ACCESS
 from coord.core.journal.bounds import BOUNDS
 from coord.core.journal.checks import check, check_step, mark
@@ -44,7 +44,7 @@ def _items_size(reply: JournalWritten) -> int:
     return ITEM_BYTES * len(reply.items)
 
 
-JOURNAL: Final = Domain(
+JOURNAL: Final = domain_of_tables(
     "journal",
     tables=make_tables,
     handlers={WriteJournal: write_journal, ForkTask: fork_task},

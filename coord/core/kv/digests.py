@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 from zlib import crc32
 
-from coord.core.base.mixing import Mix, mix_bytes, mix_plain, started
+from coord.core.base.digests import Mix, mix_bytes, mix_plain
 from coord.core.kv.commands import KvCompact, KvCompare, KvDelete, KvOp, KvPut, KvRange, KvTxn
 
 
@@ -70,4 +70,4 @@ DIGESTS: Final[dict[type, Mix]] = {
     KvTxn: _txn,
     KvCompact: _compact,
 }
-_STARTED: Final = started(DIGESTS)
+_STARTED: Final = {kind: (crc32(kind.__name__.encode()), mix) for kind, mix in DIGESTS.items()}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.domain import Chore, Domain, always
+from coord.core.domain import Chore, always, domain_of_tables
 from coord.core.kv.access import ACCESS
 from coord.core.kv.bounds import BOUNDS
 from coord.core.kv.commands import KvCompact, KvDelete, KvPut, KvTxn
@@ -16,7 +16,7 @@ from coord.core.kv.replies import REPLIES
 from coord.core.kv.sentences import EARLIER, SENTENCES
 from coord.core.kv.sizes import tables_size
 
-KV: Final = Domain(
+KV: Final = domain_of_tables(
     "kv",
     tables=make_tables,
     handlers={

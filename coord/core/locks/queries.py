@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.core.base.paging import page_limit
-from coord.core.locks.handlers import waiter_count, waiters_of
-from coord.core.locks.listing import lock_step
-from coord.core.locks.records import Lock
+from coord.core.base.names import DEFAULT_NAMESPACE, end_of
+from coord.core.base.paging import Step, page_limit
+from coord.core.locks.state import Lock, waiter_count, waiters_of
 from coord.core.state import State
 
 
@@ -88,3 +86,21 @@ def held_lock_info(state: State, lock: Lock, now_ms: int) -> LockInfo:
         remaining_ms=max(0, lock.expires_at_ms - max(now_ms, state.now_ms)),
         waiter_count=waiter_count(state.lock_tables, lock.name),
     )
+
+
+def lock_step(
+    state: State, prefix: str, count: int, after: str, namespace: str = DEFAULT_NAMESPACE
+) -> Step:
+    """Return the names of up to `count` held locks that begin with `prefix` and come after
+    `after`."""
+    found: list[Any] = []
+    low = (namespace, max(prefix, after))
+    for _, name in state.locks.keys_between(low, end_of(namespace)):
+        if not name.startswith(prefix):
+            break
+        if after and name <= after:
+            continue
+        if len(found) == count:
+            return Step(tuple(found), found[-1] if found else after, False)
+        found.append(name)
+    return Step(tuple(found), found[-1] if found else after, True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.base.mixing import Mix, mix_plain
+from coord.core.base.digests import Mix, mix_plain
 from coord.core.base.request import labels_of
 from coord.core.scheduling.commands import (
     DeleteLimit,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.domain import Domain, Holding
+from coord.core.domain import Holding, domain_of_tables
 from coord.core.scheduling.access import ACCESS
 from coord.core.scheduling.bounds import BOUNDS
 from coord.core.scheduling.checks import check
@@ -32,7 +32,7 @@ from coord.core.scheduling.sentences import SENTENCES
 from coord.core.scheduling.sizes import tables_size
 from coord.core.scheduling.tables import make_tables
 
-SCHEDULING: Final = Domain(
+SCHEDULING: Final = domain_of_tables(
     "scheduling",
     tables=make_tables,
     handlers={

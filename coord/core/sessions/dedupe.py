@@ -17,6 +17,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from coord.core.base.context import Context
+from coord.core.base.digests import DERIVED_LEVEL, is_legacy
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Command, Reply
@@ -25,7 +26,8 @@ from coord.core.sessions.tables import SessionTables
 
 _DROPPED_AT_ONCE: Final = 128
 
-DigestOf = Callable[[Any], int]
+DigestOf = Callable[[Any, bool], int]
+"""A function that returns the digest of a command, by the legacy rule if the flag is set."""
 
 
 def find_reply(
@@ -65,7 +67,7 @@ def find_reply(
             return None
         return _no_room(ctx, session)
     reply, digest, _ = kept
-    if digest and digest != digest_of(command):
+    if digest and digest != digest_of(command, is_legacy(digest)):
         return _reused(session, sequence)
     return reply
 
@@ -85,7 +87,7 @@ def keep_reply(
         return
     digest, kept = 0, session.replies
     if ctx.level:
-        digest = digest_of(command)
+        digest = digest_of(command, ctx.level < DERIVED_LEVEL)
     elif len(kept) >= ctx.limits.max_replies_per_session:
         session.acked_below = session.replies[0] + 1
         _forget_below(tables, session, session.acked_below)

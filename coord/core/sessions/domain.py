@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.replies import ReplyKind
-from coord.core.domain import Domain
+from coord.core.domain import domain_of_tables
 from coord.core.sessions.access import ACCESS
 from coord.core.sessions.bounds import BOUNDS
 from coord.core.sessions.checks import check
@@ -29,7 +29,7 @@ from coord.core.sessions.kinds import SESSION_TIMER
 from coord.core.sessions.sizes import tables_size
 from coord.core.sessions.tables import make_tables
 
-SESSIONS: Final = Domain(
+SESSIONS: Final = domain_of_tables(
     "sessions",
     tables=make_tables,
     handlers={

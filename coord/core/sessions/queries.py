@@ -7,7 +7,7 @@ from typing import NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import Step, page_limit
 from coord.core.base.request import Labels
-from coord.core.locks.kinds import LOCK
+from coord.core.locks.state import LOCK
 from coord.core.sessions.listing import session_step
 from coord.core.sessions.records import Session
 from coord.core.sessions.tables import held_by

@@ -76,7 +76,7 @@ def _held_task(task_id: str, fencing_token: int) -> Rejected | None:
     return check_range("fencing_token", fencing_token, 0, MAX_TOKEN)
 
 
-_MAY_DIFFER_IN_GANG: Final = frozenset({"payload", "idempotency_key", "labels", "digested"})
+_MAY_DIFFER_IN_GANG: Final = frozenset({"payload", "idempotency_key", "labels"})
 _GANG_FIELDS: Final = tuple(
     [one.name for one in fields(TaskSpec) if one.name not in _MAY_DIFFER_IN_GANG]
 )

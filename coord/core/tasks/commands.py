@@ -42,9 +42,7 @@ class TaskSpec:
     deadline_ms: int = 0
     weight: int = 0
     size: int = 0
-    payload_form: int = field(default=0, compare=False)  # a `PayloadForm`; in no digest
-    # What `coord.core.tasks.digests` makes of it; kept, since a task with a key is hashed twice.
-    digested: bytes | None = field(default=None, init=False, repr=False, compare=False)
+    payload_form: int = field(default=0, compare=False, hash=False)  # a `PayloadForm`
 
 
 class Parent(NamedTuple):
@@ -67,10 +65,12 @@ class SubmitTasks:
 
 @dataclass(slots=True)
 class ClaimTasks:
-    queues: tuple[str, ...]
-    max_tasks: int
-    lease_ttl_ms: int
-    worker: str = ""
+    """Claim ready tasks. A worker may change any field when it repeats a claim."""
+
+    queues: tuple[str, ...] = field(hash=False)
+    max_tasks: int = field(hash=False)
+    lease_ttl_ms: int = field(hash=False)
+    worker: str = field(default="", hash=False)
 
 
 class WaitingClaim(NamedTuple):

@@ -7,7 +7,7 @@ from struct import Struct
 from typing import Final
 from zlib import crc32
 
-from coord.core.base.mixing import Mix, mix_bytes, mix_plain
+from coord.core.base.digests import Mix, digest_of, mix_bytes, mix_plain
 from coord.core.base.request import labels_of
 from coord.core.scheduling.needs import needs_text
 from coord.core.tasks.commands import (
@@ -39,9 +39,9 @@ _SAME_ORDER: Final = (0, None, (), 0)
 _SAME_PLACEMENT: Final = (0, None)
 
 
-def spec_digest(spec: TaskSpec) -> int:
-    """The digest of one submitted task; never 0."""
-    return _spec(_SPEC_START, spec) or 1
+def spec_digest(spec: TaskSpec, legacy: bool = False) -> int:
+    """Return the digest of one submitted task; with `legacy`, by the rule of the older levels."""
+    return digest_of(spec, _spec if legacy else None)
 
 
 def _held(crc: int, task_id: str, token: int) -> int:
@@ -50,9 +50,7 @@ def _held(crc: int, task_id: str, token: int) -> int:
 
 def _spec(crc: int, m: TaskSpec) -> int:
     queue, payload = m.queue.encode(), m.payload
-    rest = m.digested
-    if rest is None:
-        rest = m.digested = _rest_of(m)
+    rest = _rest_of(m)
     crc = crc32(payload, crc32(queue, crc ^ len(queue)) ^ len(payload))
     return crc32(rest, crc) if rest else crc
 
@@ -118,7 +116,7 @@ def _submit(crc: int, m: SubmitTasks) -> int:
     return mix_plain(crc, ("gang",)) if m.gang else crc
 
 
-def _claim(crc: int, _: ClaimTasks) -> int:
+def claim_digest(crc: int, _: ClaimTasks) -> int:
     return crc
 
 
@@ -234,16 +232,13 @@ def _delete_queue(crc: int, m: DeleteQueue) -> int:
     return mix_plain(crc, (m.queue, m.force, m.limit))
 
 
-_SPEC_START: Final = crc32(b"TaskSpec")
-
-
 def _set_namespace_quota(crc: int, m: SetNamespaceQuota) -> int:
     return mix_plain(crc, (m.namespace, m.tasks, m.bytes))
 
 
 DIGESTS: Final[dict[type, Mix]] = {
     SubmitTasks: _submit,
-    ClaimTasks: _claim,
+    ClaimTasks: claim_digest,
     MatchTasks: _match,
     HeartbeatTasks: _heartbeat,
     CompleteTasks: _complete,

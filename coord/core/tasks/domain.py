@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.domain import Chore, Domain, Holding, Retention, Steps, always
+from coord.core.domain import Chore, Holding, Retention, Steps, always, domain_of_tables
 from coord.core.tasks.access import ACCESS
 from coord.core.tasks.attempts import complete, fail, heartbeat, lose_held, release
 from coord.core.tasks.bounds import BOUNDS
@@ -55,7 +55,7 @@ from coord.core.tasks.sizes import tables_size
 from coord.core.tasks.steps import check_step, mark
 from coord.core.tasks.tables import make_tables
 
-TASKS: Final = Domain(
+TASKS: Final = domain_of_tables(
     "tasks",
     tables=make_tables,
     handlers={

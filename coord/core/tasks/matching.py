@@ -8,10 +8,10 @@ gets the same tasks."""
 from __future__ import annotations
 
 from typing import Final, cast
-from zlib import crc32
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Context
+from coord.core.base.digests import digest_of
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, denied, session_not_found, unauthenticated
 from coord.core.scheduling.admission import worker_room
@@ -38,6 +38,7 @@ from coord.core.tasks.claiming import (
     hand_out,
 )
 from coord.core.tasks.commands import Claimed, ClaimTasks, Matched, MatchTasks, WaitingClaim
+from coord.core.tasks.digests import claim_digest
 from coord.core.tasks.halting import halt_at_claim, is_halted
 from coord.core.tasks.kinds import TASK
 from coord.core.tasks.levels import CALLER_FIRST_LEVEL
@@ -46,7 +47,6 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import is_overdue
 from coord.core.tasks.versioning import late_version, pin_late
 
-_CLAIM_DIGEST: Final = crc32(ClaimTasks.__name__.encode())
 MAX_LOOKS: Final = 12_000  # at claims, of one match: some 10 ms
 
 
@@ -143,9 +143,9 @@ def _answer(ctx: Context, tables: TaskTables, guest: _Guest) -> Claimed | Reject
     return guest.reply
 
 
-def _digest_of(_: ClaimTasks) -> int:
-    """As `Registry.digest_of`, which covers no field of a claim."""
-    return _CLAIM_DIGEST
+def _digest_of(claim: ClaimTasks, legacy: bool) -> int:
+    """Return what `Registry.digest_of` does. Neither rule covers a field of a claim."""
+    return digest_of(claim, claim_digest if legacy else None)
 
 
 class _Match:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.digests import DERIVED_LEVEL, is_legacy
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, share_exceeded
 from coord.core.base.shares import beyond_share, may_be_beyond
@@ -62,7 +63,7 @@ def check_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Reje
             queue = tables.queues.get(ctx.name(spec.queue))
             need = wanted[spec.queue] = _Wanted(queue, counts_bytes=counts)
         if spec.idempotency_key:
-            known = _look_up(tables, need.queue, fresh, spec, position)
+            known = _look_up(ctx, tables, need.queue, fresh, spec, position)
             if isinstance(known, Rejected):
                 return known
             if known:
@@ -228,19 +229,24 @@ def drop_surplus(ctx: Context, tables: TaskTables, queue: Queue) -> None:
 
 
 def _look_up(
-    tables: TaskTables, queue: Queue | None, fresh: Digests, spec: TaskSpec, position: int
+    ctx: Context,
+    tables: TaskTables,
+    queue: Queue | None,
+    fresh: Digests,
+    spec: TaskSpec,
+    position: int,
 ) -> Rejected | bool:
     """Return whether the key of a spec names a task already, or one before it in the same submit.
 
     Refuse it if that is another task."""
     at = (spec.queue, spec.idempotency_key)
-    digest = spec_digest(spec)
     serial = 0 if queue is None else queue.known_keys.get(spec.idempotency_key) or 0
     if serial:
         noted = _noted_digest(tables, serial)
-        if not noted or noted == digest:
+        if not noted or noted == spec_digest(spec, is_legacy(noted)):
             return True
         return idempotency_conflict(position, spec.queue, spec.idempotency_key, serial)
+    digest = spec_digest(spec, ctx.level < DERIVED_LEVEL)
     first = fresh.get(at, 0)
     if not first:
         fresh[at] = digest

@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.replies import ReplyKind
-from coord.core.domain import Cost, Domain, Trim
+from coord.core.domain import Cost, Trim, domain_of_tables
 from coord.core.state import State
 from coord.core.waits.access import ACCESS
 from coord.core.waits.bounds import BOUNDS
@@ -44,7 +44,7 @@ def _one_wait_only(command: WaitTask) -> None:
 
 COSTS: Final[Mapping[type, Cost]] = {WaitTask: _cost, SignalTask: _cost}
 
-WAITS: Final = Domain(
+WAITS: Final = domain_of_tables(
     "waits",
     tables=make_tables,
     handlers={WaitTask: wait_task, SignalTask: signal_task},

@@ -19,11 +19,11 @@ class PutDefinition:
     """`source`: the canonical bytes of the definition, of which `digest` is the SHA-256.
     `at_level_7` returns both as a build computes them that does not know the fields of level 8."""
 
-    definition: Definition
-    source: bytes
+    definition: Definition = field(hash=False)  # `digest` stands for it
+    source: bytes = field(hash=False)
     digest: str
     at_level_7: Callable[[], tuple[bytes, str]] | None = field(
-        default=None, compare=False, repr=False
+        default=None, compare=False, repr=False, hash=False
     )
 
 

@@ -12,7 +12,7 @@ from typing import Final
 from coord.core.base.access import Thing, Verb, verb_at
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, denied, limit_exceeded
-from coord.core.locks.handlers import check_held, pass_on
+from coord.core.locks.transitions import check_held, pass_on
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.tasks.access import limits_in

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from coord.core.base.limits import Limits
 from coord.core.base.replies import ReplyKind
-from coord.core.domain import Chore, Domain, Follow, Steps, always
+from coord.core.domain import Chore, Follow, Steps, always, domain_of_tables
 from coord.core.workflows.access import ACCESS
 from coord.core.workflows.approvals import decide
 from coord.core.workflows.bounds import BOUNDS
@@ -72,7 +72,7 @@ def _jobs(tables: FlowTables) -> deque[Job]:
     return tables.jobs
 
 
-WORKFLOWS: Final = Domain(
+WORKFLOWS: Final = domain_of_tables(
     "workflows",
     tables=_make_tables,
     handlers={

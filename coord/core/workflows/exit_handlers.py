@@ -10,7 +10,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
-from coord.core.locks.handlers import check_held, pass_on
+from coord.core.locks.transitions import check_held, pass_on
 from coord.core.tasks.commands import TaskSpec, TaskState
 from coord.core.tasks.commits import Commit
 from coord.core.tasks.flows import TaskPlace

@@ -13,7 +13,7 @@ from typing import Final
 from zlib import crc32
 
 from coord.core.base.context import Context
-from coord.core.base.mixing import mix_bytes, mix_plain
+from coord.core.base.digests import mix_bytes, mix_plain
 from coord.core.base.refusal import Rejected
 from coord.core.workflows.definitions import ArgumentKind, Node
 from coord.core.workflows.graph import NO_NODE, kind_of

@@ -181,7 +181,7 @@ class Backend:
 
     def authorize(self, call: Call, command: Command) -> None:
         """Raise CallError if the caller may not submit a command."""
-        access = REGISTRY.access[type(command)]
+        access = REGISTRY.commands[type(command)].access
         self.rules.check(call, access.needs, command, access.subject)
         if access.rule is not None and (caller := self.rules.caller(call)) is not None:
             refused = access.rule(self.state, caller, call.namespace, command)

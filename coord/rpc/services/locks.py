@@ -20,8 +20,7 @@ from coord.core.base.paging import DEFAULT_LIST_ITEMS, page_limit
 from coord.core.base.refusal import session_not_found
 from coord.core.base.request import EventKind, RequestId
 from coord.core.locks.commands import AcquireLock, LockReply
-from coord.core.locks.listing import lock_step
-from coord.core.locks.queries import get_lock
+from coord.core.locks.queries import get_lock, lock_step
 from coord.core.sessions.liveness import is_open
 from coord.pb import lock_pb2 as pb
 from coord.rpc.call import Call, Method, asks_stale

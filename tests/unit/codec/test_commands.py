@@ -23,7 +23,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.batch import Command
 from coord.core.domains import DOMAINS
 from coord.core.kv.commands import KvRange
-from coord.core.locks.domain import LOCKS
+from coord.core.locks.commands import LOCKS
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands import RedriveQueue
 from coord.pb import etcd_rpc_pb2 as etcd
@@ -53,7 +53,7 @@ WITHOUT_HEADER = {
 
 def test_kinds_cover_every_command_exactly_once() -> None:
     assert set(COMMAND_CLASS) == set(REQUEST_CLASS) == set(CommandKind) == set(SAMPLES)
-    commands = {command for domain in DOMAINS for command in domain.commands}
+    commands = {spec.command for domain in DOMAINS for spec in domain.commands}
     assert set(COMMAND_CLASS.values()) == commands
 
 

@@ -87,7 +87,7 @@ def ask(
 
 def test_without_rules_everybody_may_do_everything() -> None:
     state = Machine().state
-    needs = REGISTRY.access[SetQuota].needs
+    needs = REGISTRY.commands[SetQuota].access.needs
     assert authorize(state, ANONYMOUS, "", needs, SetQuota(0)) is None
     assert not guarded(state)
 
@@ -96,7 +96,7 @@ def checks(machine: Machine) -> list[Callable[[], object]]:
     """The check of a write: by a user who may write everything, and by one with 64 rules."""
     narrow = tuple([Rule("write", "key", Span(b"%02d" % n, b"%02d/" % n)) for n in range(64)])
     ask(machine, INTERNAL, PutRole("narrow", narrow), PutUser("eve", (Binding("narrow", "a"),)))
-    put, needs = KvPut(b"a/63", b""), REGISTRY.access[KvPut].needs
+    put, needs = KvPut(b"a/63", b""), REGISTRY.commands[KvPut].access.needs
     both = [
         partial(authorize, machine.state, principal, "", needs, put)
         for principal in (ANN, Principal("user", "eve"))
@@ -141,7 +141,7 @@ def test_every_action_is_a_method() -> None:
         for method in service.methods
     }
     internal = {"bootstrap", "record", "match", "leave the queue of a lock"}
-    assert {access.action for access in REGISTRY.access.values()} - methods == internal
+    assert {spec.access.action for spec in REGISTRY.commands.values()} - methods == internal
 
 
 def test_a_secret_stands_for_its_user_until_it_ends(machine: Machine) -> None:

@@ -13,9 +13,8 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
 from coord.core.checks import check_delta, check_state, mark
 from coord.core.domain import Domain
-from coord.core.locks.commands import AcquireLock
-from coord.core.locks.domain import LOCKS
-from coord.core.locks.kinds import LOCK, LOCK_TIMER, LOCK_WAIT, WAIT_TIMER
+from coord.core.locks.commands import LOCKS, AcquireLock
+from coord.core.locks.state import LOCK, LOCK_TIMER, LOCK_WAIT, WAIT_TIMER
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.sessions.kinds import SESSION_TIMER

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from importlib import import_module
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
 
+import coord.core
 from coord.codec.kinds import COMMAND_CLASS
 from coord.core.base.access import Access
 from coord.core.base.context import Context
@@ -16,9 +18,10 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done
 from coord.core.base.table import Table
-from coord.core.domain import Domain, DomainError, Holding, Registry
+from coord.core.domain import CommandSpec, Domain, Holding
 from coord.core.domains import DOMAINS
-from coord.core.locks.kinds import LOCK_TIMER
+from coord.core.locks.state import LOCK_TIMER
+from coord.core.registry import DomainError, Registry
 from coord.core.tasks.kinds import TASK
 
 
@@ -44,44 +47,20 @@ def no_tables(limits: Limits, parts: Mapping[str, Any]) -> Table[str, int]:
 def counters(**changes: Any) -> Domain:
     members: dict[str, Any] = {
         "tables": no_tables,
-        "handlers": {Count: handle},
-        "access": {Count: Access("count")},
-        "bounds": {Count: lambda command, level: None},
-        "digests": {Count: lambda crc, command: crc},
-        "rebuild": nothing,
+        "commands": (CommandSpec(Count, handle, Access("count"), nothing),),
         "check": nothing,
         "size": len,
     }
     return Domain("counters", **{**members, **changes})
 
 
-def test_a_domain_is_whole() -> None:
-    assert counters().commands == {Count}
-
-
-@pytest.mark.parametrize(
-    ("member", "given", "missing"),
-    [
-        ("access", {}, "no access of Count"),
-        ("bounds", {}, "no bounds of Count"),
-        ("digests", {}, "no digests of Count"),
-        ("handlers", {}, "no handlers of Count"),
-        ("settle", {Done: nothing}, "no handlers of Done"),
-        ("costs", {Done: nothing}, "no handlers of Done"),
-    ],
-)
-def test_what_a_command_lacks_is_told(member: str, given: dict[type, Any], missing: str) -> None:
-    with pytest.raises(DomainError, match=f"domain counters: {missing}"):
-        counters(**{member: given})
-
-
 def test_every_timer_is_looked_after() -> None:
     """A timer that is armed and not due for anybody would stop the node when its time comes."""
-    for name in ("sessions", "locks", "tasks"):
-        kinds = vars(import_module(f"coord.core.{name}.kinds"))
-        timers = {number for one, number in kinds.items() if one.endswith("_TIMER")}
-        (domain,) = (domain for domain in DOMAINS if domain.name == name)
-        assert timers - {kinds.get("RETENTION_TIMER")} == domain.due.keys()
+    core = Path(coord.core.__path__[0])
+    for domain in DOMAINS:
+        source = "".join(path.read_text() for path in (core / domain.name).rglob("*.py"))
+        timers = re.findall(r"^(?!RETENTION)\w+_TIMER: Final = (\d+)", source, re.MULTILINE)
+        assert set(map(int, timers)) == domain.due.keys(), domain.name
 
 
 class Counted(NamedTuple):
@@ -109,13 +88,13 @@ def test_nothing_belongs_to_two_domains(changes: dict[str, Any], said: str) -> N
 
 
 def test_every_table_has_a_name_and_a_place_of_its_own() -> None:
-    twice = replace(counters(), name="again", handlers={}, access={}, bounds={}, digests={})
+    twice = replace(counters(), name="again", commands=())
     with pytest.raises(DomainError, match="a name and a place"):
         Registry((*DOMAINS, counters(), twice)).new_state(LIMITS)
 
 
 def test_every_command_of_the_domains_has_a_number_in_the_log() -> None:
-    commands = {command for domain in DOMAINS for command in domain.commands}
+    commands = {spec.command for domain in DOMAINS for spec in domain.commands}
     assert commands == set(COMMAND_CLASS.values())
 
 

@@ -13,7 +13,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
 from coord.core.locks.commands import AcquireLock
-from coord.core.locks.listing import lock_step
+from coord.core.locks.queries import lock_step
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.sessions.listing import session_step

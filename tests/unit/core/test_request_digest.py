@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 
 from coord.codec.commands import decode
 from coord.codec.kinds import CommandKind
+from coord.core.base.digests import is_legacy
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected
@@ -110,7 +111,7 @@ def field_names(value: Any) -> list[str]:
     """Without what says the same as another field."""
     names = getattr(value, "__dataclass_fields__", ())
     said = {"definition", "source", "at_level_7"} if isinstance(value, PutDefinition) else set()
-    return [name for name in names if name not in {"digested", *said}]
+    return [name for name in names if name not in said]
 
 
 def copied(value: Any) -> Any:
@@ -160,7 +161,7 @@ SENT = [sample[:2] for sample in all_samples() if sample[0] is not CommandKind.M
 def test_every_field_counts(kind: CommandKind, message: Message) -> None:
     command = decode(kind, bytes_of(message))
     digest = digest_of(copied(command))
-    assert 0 < digest < 1 << 32
+    assert not is_legacy(digest)
     assert digest == digest_of(copied(command))
     fields_seen = 0
     for part, name, whole in changed(command):

@@ -57,7 +57,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "any-later-token-frees-a-lock",
-        "coord/core/locks/handlers.py",
+        "coord/core/locks/transitions.py",
         "lock.token != token",
         "lock.token > token",
         _SCENARIOS,
@@ -92,14 +92,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "last-waiter-gets-the-lock-first",
-        "coord/core/locks/handlers.py",
+        "coord/core/locks/transitions.py",
         "first = next(waiters_of(tables, name), None)",
         "first = next(reversed(list(waiters_of(tables, name))), None)",
         _SCENARIOS,
     ),
     mutant(
         "lock-passed-on-with-the-same-token",
-        "coord/core/locks/handlers.py",
+        "coord/core/locks/transitions.py",
         "lock.token = ctx.next_revision()",
         "ctx.next_revision()",
         _SCENARIOS,
@@ -164,7 +164,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "overdue-taken-for-valid",
         "coord/core/machine.py",
-        "if not ctx.expiries_left:",
+        "if not ctx.expiries_left and spec.settle is not None:",
         "if False:",
         _BACKLOG,
     ),
@@ -177,7 +177,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "snapshot-without-the-waiters",
-        "coord/core/locks/tables.py",
+        "coord/core/locks/state.py",
         "return [self.locks, self.waiters]",
         "return [self.locks]",
         _MACHINE,
