@@ -41,8 +41,8 @@ from coord.core.tasks.commands import (
     FailTasks,
     SetQueue,
     SubmitTasks,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import PutDefinition, StartWorkflow
 from coord.core.workflows.definitions import Approval, Definition, Node
 

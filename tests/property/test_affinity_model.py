@@ -33,10 +33,10 @@ from coord.core.tasks.commands import (
     FailTasks,
     SetQueue,
     SubmitTasks,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows
 from tests.support.effort import seeds
 

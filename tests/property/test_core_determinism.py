@@ -43,8 +43,8 @@ from coord.core.tasks.commands import (
     ReleaseTasks,
     RetryTask,
     SubmitTasks,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 from tests.support.core_time import FOREVER_MS

@@ -61,11 +61,11 @@ from coord.core.tasks.commands import (
     SubmitTasks,
     Submitted,
     TaskChanged,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.queries import claimable
 from coord.core.tasks.records import serial_of, task_id_of
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine
 from tests.support.core_model import Model
 from tests.support.core_model_current import CurrentModel

@@ -28,8 +28,8 @@ from coord.core.tasks.commands import (
     FailTasks,
     RetryTask,
     SubmitTasks,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import WaitTask
 from coord.core.workflows.commands import (
     ControlNode,

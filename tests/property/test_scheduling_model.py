@@ -49,10 +49,10 @@ from coord.core.tasks.commands import (
     SetQueue,
     SubmitTasks,
     TakeLimit,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.records import Task, serial_of, task_id_of
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_view
 from tests.support.effort import examples
 from tests.support.scheduling_model import (

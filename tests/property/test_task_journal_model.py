@@ -28,9 +28,9 @@ from coord.core.tasks.commands import (
     FailItem,
     FailTasks,
     SubmitTasks,
-    TaskSpec,
 )
 from coord.core.tasks.records import LastAttempt, Task
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows
 from tests.support.effort import examples
 from tests.support.task_journals import STATES, Holder, JournalModel, ModelEntry

@@ -17,14 +17,8 @@ from coord.core.journal.queries import journal_of
 from coord.core.journal.records import signal_in
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    FailItem,
-    FailTasks,
-    SubmitTasks,
-    TaskSpec,
-    TaskState,
-)
+from coord.core.tasks.commands import ClaimTasks, FailItem, FailTasks, SubmitTasks, TaskState
+from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import Signalled, SignalTask, Waited, WaitTask
 from tests.support.effort import examples
 

@@ -74,9 +74,9 @@ from coord.core.tasks.commands import (
     SetQueue,
     SubmitTasks,
     TakeLimit,
-    TaskSpec,
     WaitingClaim,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.spending import Charges
 from coord.core.waits.commands import SignalTask, WaitTask
 from coord.core.workflows.commands import ForkWorkflow, StartWorkflow, UpgradeWorkflow

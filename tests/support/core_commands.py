@@ -51,8 +51,8 @@ from coord.core.tasks.commands import (
     SetQueue,
     SubmitTasks,
     TakeLimit,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
 from tests.support.core_workflows import commit_of, parent_of
 

@@ -46,14 +46,7 @@ from coord.core.scheduling.events import SchedulingEvent
 from coord.core.sessions.commands import CloseSession, KeepAlive, SessionOpened
 from coord.core.sessions.queries import list_sessions
 from coord.core.tasks import explain
-from coord.core.tasks.commands import (
-    Claimed,
-    ItemOutcome,
-    ItemOutcomes,
-    Submitted,
-    TaskSpec,
-    TaskState,
-)
+from coord.core.tasks.commands import Claimed, ItemOutcome, ItemOutcomes, Submitted, TaskState
 from coord.core.tasks.queries import (
     QueueInfo,
     TaskPage,
@@ -62,6 +55,7 @@ from coord.core.tasks.queries import (
     list_queues,
     list_tasks,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.events import WorkflowEvent
 from tests.support.core_commands import BUILDERS, Args, arguments_of, listed, open_session
 from tests.support.core_identity import (

@@ -25,10 +25,10 @@ from coord.core.tasks.commands import (
     CompleteTasks,
     SetQueue,
     SubmitTasks,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows
 
 FEW = replace(LIMITS, max_expiries_per_batch=10, max_redriven_at_once=4)

@@ -19,14 +19,9 @@ from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    SubmitTasks,
-    TaskSpec,
-)
+from coord.core.tasks.commands import ClaimTasks, CompleteItem, CompleteTasks, SubmitTasks
 from coord.core.tasks.queries import check_held
+from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import WaitTask
 from coord.pb import output_pb2 as pb
 from coord.pb.common_pb2 import ItemError

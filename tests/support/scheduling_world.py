@@ -23,10 +23,10 @@ from coord.core.tasks.commands import (
     MatchTasks,
     SubmitTasks,
     Submitted,
-    TaskSpec,
     WaitingClaim,
 )
 from coord.core.tasks.records import serial_of
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows
 
 

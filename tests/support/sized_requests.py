@@ -41,8 +41,8 @@ from coord.core.tasks.commands import (
     ReleaseTasks,
     SetQueue,
     SubmitTasks,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
 
 SMALL = 3

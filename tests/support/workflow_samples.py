@@ -7,8 +7,9 @@ from google.protobuf.message import Message
 from coord.codec.kinds import CommandKind as K
 from coord.codec.workflows.nodes import canonical
 from coord.core.batch import Command
-from coord.core.tasks.commands import CompleteItem, CompleteTasks, TaskSpec
+from coord.core.tasks.commands import CompleteItem, CompleteTasks
 from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,

@@ -7,8 +7,8 @@ import json
 from coord.codec.workflows.parts import part_of
 from coord.core.base.limits import LIMITS
 from coord.core.state import State
-from coord.core.tasks.commands import PayloadForm
 from coord.core.tasks.records import Task
+from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.cleanup import is_handler
 from coord.core.workflows.inputs import as_first_handed_out
 from coord.core.workflows.queries import flow_tables

@@ -15,7 +15,7 @@ from coord.core.journal.commands import EntryState, ForkTask
 from coord.core.journal.entries import add_entry
 from coord.core.journal.records import Entry, signal_in
 from coord.core.journal.tables import JournalTables
-from coord.core.tasks.commands import SubmitTasks, Submitted, TaskSpec
+from coord.core.tasks.commands import SubmitTasks, Submitted
 from coord.core.tasks.expiry import settle_task
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.handlers import submit
@@ -23,6 +23,7 @@ from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.refusals import task_not_found
 from coord.core.tasks.retention import has_payload
+from coord.core.tasks.spec import TaskSpec
 
 FORK: Final = "task_fork"
 SOURCE_LABEL: Final = "forked_from"

@@ -50,11 +50,10 @@ from coord.core.tasks.commands import (
     SetQueue,
     SubmitTasks,
     TakeLimit,
-    TaskSpec,
 )
 from coord.core.tasks.queue_retries import MAX_RETRIES_PER_MINUTE
 from coord.core.tasks.records import RetentionPolicy
-from coord.core.tasks.spec_bounds import check_spec
+from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.tasks.spending import MAX_NAMES, Charges
 from coord.core.workflows.checking import check_commit
 

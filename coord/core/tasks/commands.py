@@ -9,40 +9,9 @@ from typing import NamedTuple
 from coord.core.base.principal import ANONYMOUS, Principal
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
-from coord.core.scheduling.needs import Needs
 from coord.core.tasks.commits import Commit
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.spending import Charges
-
-
-@dataclass(slots=True)
-class TaskSpec:
-    """What a submitter asks for. Zero in a number field means "the default" where there is one."""
-
-    queue: str
-    payload: bytes
-    priority: int = 0
-    idempotency_key: str = ""
-    type: str = ""
-    delay_ms: int = 0
-    not_before_unix_ms: int = 0
-    max_attempts: int = 0
-    backoff_initial_ms: int = 0
-    backoff_max_ms: int = 0
-    backoff_multiplier_permille: int = 0
-    attempt_timeout_ms: int = 0
-    progress_timeout_ms: int = 0
-    total_timeout_ms: int = 0
-    retention_ms: int = 0
-    labels: dict[str, str] = field(default_factory=dict)
-    max_lost_leases: int = 0
-    needs: Needs | None = None
-    schedule_to_start_timeout_ms: int = 0
-    retry_jitter_permille: int = 0
-    on_exhausted: int = 0  # an `OnExhausted`
-    deadline_ms: int = 0
-    weight: int = 0
-    size: int = 0
-    payload_form: int = field(default=0, compare=False, hash=False)  # a `PayloadForm`
 
 
 class Parent(NamedTuple):
@@ -240,24 +209,6 @@ class DeleteQueue:
     queue: str
     force: bool
     limit: int
-
-
-class PayloadForm(IntEnum):
-    """How the payload holds the arguments of a function: see coord.v1.PayloadForm."""
-
-    UNSPECIFIED = 0
-    SINGLE = 1
-    NAMED = 2
-    NONE = 3
-
-
-class OnExhausted(IntEnum):
-    """The fate of a task whose attempts are used up. Numbers are those of
-    coord.v1.OnExhausted."""
-
-    DEAD = 0
-    PAUSE = 1
-    ASK = 2  # dead; its workflow waits until somebody decides; from level 6 on
 
 
 class ErrorClass(IntEnum):

@@ -28,9 +28,9 @@ from coord.core.tasks.commands import (
     SetQueue,
     SubmitTasks,
     TakeLimit,
-    TaskSpec,
 )
 from coord.core.tasks.commits import Commit, CommittedItem
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definition_rows import node_row
 
 _pack_numbers: Final = Struct("<x12q").pack

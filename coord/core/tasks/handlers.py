@@ -22,7 +22,6 @@ from coord.core.tasks.commands import (
     SubmitTasks,
     Submitted,
     TaskChanged,
-    TaskSpec,
 )
 from coord.core.tasks.family import Link
 from coord.core.tasks.keys import gates_for
@@ -48,6 +47,7 @@ from coord.core.tasks.refusals import (
     task_not_found,
 )
 from coord.core.tasks.retrying import note_resumed
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import CANCELLED, DEAD, READY
 from coord.core.tasks.strategies import enter_by_strategy, replaced_by_each
 from coord.core.tasks.tables import TaskTables

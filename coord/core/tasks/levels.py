@@ -12,16 +12,9 @@ from typing import Any, Final
 from coord.core.domain import Trim
 from coord.core.scheduling.needs import ORDERED
 from coord.core.scheduling.versions import VERSIONS_LEVEL
-from coord.core.tasks.commands import (
-    CompleteTasks,
-    FailTasks,
-    OnExhausted,
-    ReleaseTasks,
-    SetQueue,
-    SubmitTasks,
-    TaskSpec,
-)
+from coord.core.tasks.commands import CompleteTasks, FailTasks, ReleaseTasks, SetQueue, SubmitTasks
 from coord.core.tasks.family import CHILDREN_LEVEL
+from coord.core.tasks.spec import OnExhausted, TaskSpec
 
 SCHEDULING_LEVEL: Final = 3
 PLACEMENT_LEVEL: Final = 4

@@ -13,13 +13,14 @@ from coord.core.state import State
 from coord.core.tasks.attempts import check_holder, not_held
 from coord.core.tasks.blocked import blocked_count
 from coord.core.tasks.causes import error_text
-from coord.core.tasks.commands import TaskSpec, TaskState
+from coord.core.tasks.commands import TaskState
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.listing import task_step
 from coord.core.tasks.quota import full_by, kept_tasks
 from coord.core.tasks.records import NO_HINTS, Queue, Task, serial_of, task_id_of
 from coord.core.tasks.refusals import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.retention import is_compact, kept_ms
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.transitions import oldest_ready_since_ms
 
 

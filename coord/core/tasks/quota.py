@@ -18,7 +18,7 @@ from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.feasibility import Feasibility, refuse_gang
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.needs import Needs
-from coord.core.tasks.commands import SubmitTasks, TaskSpec
+from coord.core.tasks.commands import SubmitTasks
 from coord.core.tasks.digests import spec_digest
 from coord.core.tasks.namespaces import check_room, counts_bytes
 from coord.core.tasks.records import Queue, RetentionPolicy
@@ -30,6 +30,7 @@ from coord.core.tasks.refusals import (
 )
 from coord.core.tasks.retention import drop_early
 from coord.core.tasks.sizes import spec_size
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.tables import TaskTables
 
 _DROPPED_AT_ONCE: Final = 4

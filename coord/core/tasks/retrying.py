@@ -14,9 +14,9 @@ from zlib import crc32
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.scheduling import rates
-from coord.core.tasks.commands import OnExhausted
 from coord.core.tasks.queue_retries import QueueRetries
 from coord.core.tasks.records import Queue, Task
+from coord.core.tasks.spec import OnExhausted
 from coord.core.tasks.states import DEAD
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import finish, requeue

@@ -14,8 +14,9 @@ from coord.core.base.names import Name
 from coord.core.batch import Command
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.state import State
-from coord.core.tasks.commands import CompleteTasks, TaskSpec
+from coord.core.tasks.commands import CompleteTasks
 from coord.core.tasks.records import FlowPlace, serial_of
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import StartWorkflow
 from coord.core.workflows.graph import DONE, SUCCESS, needed_of
 from coord.core.workflows.lookup import find_definition, find_workflow

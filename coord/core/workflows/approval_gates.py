@@ -13,7 +13,7 @@ from typing import Final
 from coord.core.base.context import Caller
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.state import State
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.approvals import requesters_of
 from coord.core.workflows.commands import ControlNode, ForkWorkflow, NodeControl, UpgradeWorkflow
 from coord.core.workflows.conditions import facts_in

@@ -16,9 +16,9 @@ from coord.core.locks.transitions import check_held, pass_on
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.tasks.access import limits_in
-from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.commits import Commit, CommittedItem
 from coord.core.tasks.records import FlowPlace, Task
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.cleanup import CLEANUP_LEVEL, without_cleanup
 from coord.core.workflows.definitions import (
     Argument,

@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
-from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.records import task_id_of
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.computed import task_of_node
 from coord.core.workflows.effects import Trace, trace_of
 from coord.core.workflows.history import note

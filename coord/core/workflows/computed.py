@@ -16,7 +16,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
 from coord.core.scheduling.needs import Needs
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definitions import Argument, ArgumentKind
 from coord.core.workflows.facts import fact_of
 from coord.core.workflows.json_values import MISSING, Reader

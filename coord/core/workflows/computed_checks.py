@@ -10,7 +10,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.bounds import check_needs
 from coord.core.scheduling.needs import Needs
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.computed import (
     AFFINITY,
     CONCURRENCY,

@@ -9,7 +9,7 @@ from typing import Any, Final
 from coord.core.base.request import labels_in_row, labels_of
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.needs import decode_needs, encode_needs
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definitions import (
     NO_CLEANUP,
     Approval,

@@ -7,7 +7,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.spec import TaskSpec
 
 FactValue = str | int | float | bool
 

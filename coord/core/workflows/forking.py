@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from coord.core.base.access import Verb
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.tasks.commands import PayloadForm, TaskSpec
+from coord.core.tasks.spec import PayloadForm, TaskSpec
 from coord.core.workflows.approvals import requesters_of
 from coord.core.workflows.commands import ForkWorkflow, WorkflowStarted
 from coord.core.workflows.definitions import Child, Node, Wait

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 from zlib import crc32
 
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.conditions import facts_in
 from coord.core.workflows.definitions import (
     ArgumentKind,

@@ -6,7 +6,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.commits import drop_items
 from coord.core.workflows.computed import SLEEP, options_of, task_of_node, values_of_node

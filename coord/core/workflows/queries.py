@@ -10,8 +10,8 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import Rejected
 from coord.core.state import State
-from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.records import Task
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.attributes import Ranges, has_all, is_within
 from coord.core.workflows.definitions import Approval, Edge, Node, Wait
 from coord.core.workflows.graph import GONE, NO_NODE

@@ -12,7 +12,7 @@ from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import version_in
-from coord.core.tasks.commands import TaskSpec
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.versioning import pinned_needs, version_of_parent
 from coord.core.workflows.commands import StartWorkflow
 from coord.core.workflows.guarding import around

@@ -29,8 +29,8 @@ from coord.core.tasks.commands import (
     SubmitTasks,
     Submitted,
     TaskChanged,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.pb import common_pb2, lock_pb2, session_pb2, task_pb2
 from coord.pb import etcd_kv_pb2 as kv_pb
 from coord.pb import etcd_rpc_pb2 as etcd

@@ -31,8 +31,8 @@ from coord.core.tasks.commands import (
     ReleaseTasks,
     RetryTask,
     SubmitTasks,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.pb import lock_pb2
 from tests.support.codec_samples import SAMPLES
 

@@ -12,8 +12,9 @@ from coord.core.scheduling.affinity import nearest, point_of
 from coord.core.scheduling.commands import SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Term, needs_text
 from coord.core.sessions.commands import CloseSession
-from coord.core.tasks.commands import SubmitTasks, TaskSpec
+from coord.core.tasks.commands import SubmitTasks
 from coord.core.tasks.explain_worker import WorkerExplanation, explain_worker
+from coord.core.tasks.spec import TaskSpec
 from tests.support.scheduling_world import SchedulingWorld, needs
 
 GOLDEN_POINTS = [0x2801_942B, 0x571F_AF16, 0xE848_78F6, 0x0000_0001]

@@ -49,15 +49,9 @@ from coord.core.domains import REGISTRY, text_of
 from coord.core.kv.commands import KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
-from coord.core.tasks.commands import (
-    Claimed,
-    ClaimTasks,
-    MatchTasks,
-    SubmitTasks,
-    TaskSpec,
-    WaitingClaim,
-)
+from coord.core.tasks.commands import Claimed, ClaimTasks, MatchTasks, SubmitTasks, WaitingClaim
 from coord.core.tasks.levels import CALLER_FIRST_LEVEL
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_identity import hash_of
 
 MAX_CALL_US = 5.0

@@ -28,9 +28,9 @@ from coord.core.tasks.commands import (
     ReleaseItem,
     ReleaseTasks,
     SubmitTasks,
-    TaskSpec,
     TaskState,
 )
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine
 
 START_MS = 1_000

@@ -31,8 +31,8 @@ from coord.core.tasks.commands import (
     SetQueue,
     SubmitTasks,
     TakeLimit,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.spending import MAX_NAMES, Charges
 from tests.support.core_rows import read_rows
 

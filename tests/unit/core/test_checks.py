@@ -24,11 +24,11 @@ from coord.core.tasks.commands import (
     CompleteItem,
     CompleteTasks,
     SubmitTasks,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.domain import TASKS
 from coord.core.tasks.kinds import TASK, TASK_TIMER
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine
 
 Q, R, L, M = map(in_default, "qrLM")

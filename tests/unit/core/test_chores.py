@@ -25,9 +25,9 @@ from coord.core.tasks.commands import (
     SubmitTasks,
     Submitted,
     TaskChanged,
-    TaskSpec,
     TaskState,
 )
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 

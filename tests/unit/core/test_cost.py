@@ -27,8 +27,8 @@ from coord.core.tasks.commands import (
     PauseQueue,
     RedriveQueue,
     SubmitTasks,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from coord.runtime.proposer import ProposerLimits
 from tests.support.core_machine import new_machine
 

@@ -17,8 +17,8 @@ from coord.core.tasks.commands import (
     SetQueue,
     SubmitTasks,
     Submitted,
-    TaskSpec,
 )
+from coord.core.tasks.spec import TaskSpec
 from tests.support.scheduling_world import SchedulingWorld, needs
 
 

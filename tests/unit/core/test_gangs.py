@@ -9,10 +9,11 @@ import pytest
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.scheduling.commands import DrainWorker, PauseLimit, SetLimit
 from coord.core.scheduling.needs import Needs
-from coord.core.tasks.commands import CancelTask, FailItem, FailTasks, SubmitTasks, TaskSpec
+from coord.core.tasks.commands import CancelTask, FailItem, FailTasks, SubmitTasks
 from coord.core.tasks.explain import Explanation, explain_task
 from coord.core.tasks.explain_worker import WorkerExplanation, explain_worker
 from coord.core.tasks.records import serial_of
+from coord.core.tasks.spec import TaskSpec
 from coord.core.validate import validate
 from tests.support.scheduling_world import SchedulingWorld, needs
 

@@ -23,11 +23,11 @@ from coord.core.tasks.commands import (
     RetryTask,
     SubmitTasks,
     Submitted,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.explain import Explanation, explain_task
 from coord.core.tasks.queries import TaskInfo, get_task
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows
 
 TTL_MS = 1_000

@@ -19,9 +19,9 @@ from coord.core.tasks.commands import (
     ReleaseTasks,
     SetQueue,
     SubmitTasks,
-    TaskSpec,
 )
 from coord.core.tasks.queries import get_task, list_queues
+from coord.core.tasks.spec import TaskSpec
 from tests.support.ordered_queue import FEW, OrderedQueue
 
 FIFO, DEADLINE, COST = OrderPolicy

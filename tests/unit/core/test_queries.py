@@ -18,10 +18,10 @@ from coord.core.tasks.commands import (
     FailItem,
     FailTasks,
     SubmitTasks,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.queries import TaskPage, list_tasks
+from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import WaitTask
 
 QUEUES = ("a", "b")

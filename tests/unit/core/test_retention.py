@@ -22,11 +22,11 @@ from coord.core.tasks.commands import (
     DeleteQueue,
     QueueDeleted,
     SubmitTasks,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.queries import list_queues
 from coord.core.tasks.retention import RESULT_MS
+from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows
 
 FEW = Limits(max_expiries_per_batch=5)

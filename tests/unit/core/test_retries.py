@@ -25,11 +25,9 @@ from coord.core.tasks.commands import (
     ErrorClass,
     FailItem,
     FailTasks,
-    OnExhausted,
     RedriveQueue,
     SetQueue,
     SubmitTasks,
-    TaskSpec,
     TaskState,
 )
 from coord.core.tasks.digests import spec_digest
@@ -37,6 +35,7 @@ from coord.core.tasks.levels import TRIMS
 from coord.core.tasks.queries import get_task
 from coord.core.tasks.records import encode_task
 from coord.core.tasks.retrying import MAX_OVERLOADS
+from coord.core.tasks.spec import OnExhausted, TaskSpec
 
 MINUTE_MS = 60_000
 TOO_LONG_MS = LIMITS.max_duration_ms + 1

@@ -16,7 +16,8 @@ from coord.core.domains import REGISTRY
 from coord.core.journal.commands import EntryState, JournalItem, WriteJournal
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, SubmitTasks, TaskSpec
+from coord.core.tasks.commands import ClaimTasks, SubmitTasks
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows import approval_gates
 from coord.core.workflows.definitions import Cleanup
 from tests.support.core_identity import IDENTITY, hash_of

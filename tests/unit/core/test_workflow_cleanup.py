@@ -17,16 +17,10 @@ from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    FailItem,
-    FailTasks,
-    TaskSpec,
-)
+from coord.core.tasks.commands import ClaimTasks, CompleteItem, CompleteTasks, FailItem, FailTasks
 from coord.core.tasks.commits import Commit, CommittedItem
 from coord.core.tasks.records import serial_of
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import PutDefinition, StartWorkflow
 from coord.core.workflows.definitions import NO_CLEANUP, Cleanup, Definition, MapOver
 from coord.core.workflows.queries import flow_tables

@@ -6,7 +6,8 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import CancelTask, ClaimTasks, SubmitTasks, TaskSpec, TaskState
+from coord.core.tasks.commands import CancelTask, ClaimTasks, SubmitTasks, TaskState
+from coord.core.tasks.spec import TaskSpec
 from coord.runtime.lease_watch import Ending, LeaseWatch, Lost
 from tests.support.core_rows import read_view
 from tests.support.core_scenario import CoreScenario

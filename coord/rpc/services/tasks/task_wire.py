@@ -10,9 +10,9 @@ from coord.codec.tasks.commands import show_gang
 from coord.codec.workflows.parts import show_place
 from coord.core.base.limits import LIMITS
 from coord.core.children.queries import Relatives
-from coord.core.tasks.commands import TaskSpec
 from coord.core.tasks.queries import QueueInfo, TaskInfo
 from coord.core.tasks.records import serial_of
+from coord.core.tasks.spec import TaskSpec
 from coord.pb import task_pb2 as pb
 
 # The fields of a task have the same names in the core as in the messages.

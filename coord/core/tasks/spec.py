@@ -1,7 +1,9 @@
-"""Bounds of what a task is to do."""
+"""The options of a task as it is submitted, and their validation."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass, field
+from enum import IntEnum
 from typing import Final
 
 from coord.core.base.bounds import (
@@ -15,7 +17,57 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.bounds import check_needs
-from coord.core.tasks.commands import OnExhausted, PayloadForm, TaskSpec
+from coord.core.scheduling.needs import Needs
+
+
+class PayloadForm(IntEnum):
+    """How the payload holds the arguments of a function: see coord.v1.PayloadForm."""
+
+    UNSPECIFIED = 0
+    SINGLE = 1
+    NAMED = 2
+    NONE = 3
+
+
+class OnExhausted(IntEnum):
+    """The fate of a task whose attempts are used up. Numbers are those of
+    coord.v1.OnExhausted."""
+
+    DEAD = 0
+    PAUSE = 1
+    ASK = 2  # dead; its workflow waits until somebody decides; from level 6 on
+
+
+@dataclass(slots=True)
+class TaskSpec:
+    """What a submitter asks for. Zero in a number field means "the default" where there is one."""
+
+    queue: str
+    payload: bytes
+    priority: int = 0
+    idempotency_key: str = ""
+    type: str = ""
+    delay_ms: int = 0
+    not_before_unix_ms: int = 0
+    max_attempts: int = 0
+    backoff_initial_ms: int = 0
+    backoff_max_ms: int = 0
+    backoff_multiplier_permille: int = 0
+    attempt_timeout_ms: int = 0
+    progress_timeout_ms: int = 0
+    total_timeout_ms: int = 0
+    retention_ms: int = 0
+    labels: dict[str, str] = field(default_factory=dict)
+    max_lost_leases: int = 0
+    needs: Needs | None = None
+    schedule_to_start_timeout_ms: int = 0
+    retry_jitter_permille: int = 0
+    on_exhausted: int = 0  # an `OnExhausted`
+    deadline_ms: int = 0
+    weight: int = 0
+    size: int = 0
+    payload_form: int = field(default=0, compare=False, hash=False)  # a `PayloadForm`
+
 
 _MAX_UNIX_MS: Final = (1 << 53) - 1
 _ON_EXHAUSTED: Final = frozenset(int(one) for one in OnExhausted)
@@ -92,8 +144,8 @@ def check_spec(spec: TaskSpec) -> Rejected | None:
 
 
 def _hints(spec: TaskSpec) -> Rejected | None:
-    for field, most in _HINT_BOUNDS:
-        refused = check_range(field, getattr(spec, field), 0, most)
+    for name, most in _HINT_BOUNDS:
+        refused = check_range(name, getattr(spec, name), 0, most)
         if refused is not None:
             return refused
     return None
@@ -120,10 +172,10 @@ def _numbers_within(spec: TaskSpec) -> bool:
 
 def _spec_numbers(spec: TaskSpec) -> Rejected | None:
     bounds = () if _numbers_within(spec) else _SPEC_BOUNDS
-    for field, low, high in bounds:
-        value: int = getattr(spec, field)
+    for name, low, high in bounds:
+        value: int = getattr(spec, name)
         if not low <= value <= high:
-            return out_of_range(field, value, low, high)
+            return out_of_range(name, value, low, high)
     permille = spec.backoff_multiplier_permille
     if permille and not 1_000 <= permille <= 100_000:
         return out_of_range(
