@@ -44,9 +44,9 @@ from coord.rpc.services.scheduling import SchedulingService
 from coord.rpc.services.sessions import SessionService
 from coord.rpc.services.tasks.journal import JournalService
 from coord.rpc.services.tasks.output import OutputService
-from coord.rpc.services.tasks.tasks import TaskService
+from coord.rpc.services.tasks.service import TaskService
 from coord.rpc.services.tasks.waits import WaitService
-from coord.rpc.services.workflows.workflows import WorkflowService
+from coord.rpc.services.workflows.service import WorkflowService
 from coord.rpc.streams.callers import StreamCallers
 from coord.rpc.streams.calls import CallStreams
 from coord.rpc.streams.output import OutputStreams

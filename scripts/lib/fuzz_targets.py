@@ -17,7 +17,7 @@ from coord.codec.kinds import ROWS
 from coord.codec.principal import principal_in
 from coord.codec.snapshot import decode_snapshot
 from coord.codec.validate import validate
-from coord.codec.workflows.nodes import definition_in
+from coord.codec.workflows.definitions import definition_in
 from coord.core.base.table import SnapshotFormatError
 from coord.core.machine import Machine
 from coord.core.workflows.checking import check_definition

@@ -13,7 +13,7 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from ruamel.yaml import YAML
 
-from coord.codec.workflows.nodes import definition_in
+from coord.codec.workflows.definitions import definition_in
 from coord.core.workflows.checking import check_definition
 from coord.workflow.builder import NodeBuilder, WorkflowBuilder
 from coord.workflow.bundle import Bundle

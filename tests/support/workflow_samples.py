@@ -5,7 +5,7 @@ from __future__ import annotations
 from google.protobuf.message import Message
 
 from coord.codec.kinds import CommandKind as K
-from coord.codec.workflows.nodes import canonical
+from coord.codec.workflows.definitions import canonical
 from coord.core.batch import Command
 from coord.core.tasks.commands import CompleteItem, CompleteTasks
 from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal

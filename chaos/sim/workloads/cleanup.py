@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from chaos.sim.workloads.scheduling import QUEUE
-from coord.codec.workflows.nodes import canonical
+from coord.codec.workflows.definitions import canonical
 from coord.core.workflows.queries import EventInfo, NodeInfo, WorkflowInfo
 from coord.core.workflows.states import TERMINAL, NodeState, WorkflowState
 from coord.pb import task_spec_pb2

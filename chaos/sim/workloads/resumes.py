@@ -17,7 +17,7 @@ from chaos.sim.plan import SimPlan
 from chaos.sim.workloads.scheduling import QUEUE
 from coord.codec.row import Kind
 from coord.codec.workflows.commands import WorkflowKind
-from coord.codec.workflows.nodes import canonical
+from coord.codec.workflows.definitions import canonical
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.workflows.queries import EventInfo, WorkflowInfo, flow_tables, node_results

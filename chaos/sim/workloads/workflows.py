@@ -24,7 +24,7 @@ from chaos.sim.workloads.scheduling import KEYS, QUEUE
 from coord.codec.kinds import KIND_LEVEL
 from coord.codec.row import Kind
 from coord.codec.workflows.commands import WorkflowKind
-from coord.codec.workflows.nodes import canonical
+from coord.codec.workflows.definitions import canonical
 from coord.core.base.refusal import Rejected
 from coord.core.state import State
 from coord.core.workflows.cleanup import CLEANUP_LEVEL

@@ -14,8 +14,8 @@ from coord.codec.principal import principal_in, principal_text
 from coord.codec.row import MAX_PARTS, Counted, Kind, KindRow
 from coord.codec.tasks.journal_entries import MAX_HANDOVERS_BYTES, handover_message
 from coord.codec.tasks.specs import parent_in, spec_in
-from coord.codec.workflows.nodes import commit_in
-from coord.codec.workflows.parts import part_of
+from coord.codec.workflows.definitions import commit_in
+from coord.codec.workflows.inputs import part_of
 from coord.core.base.limits import LIMITS
 from coord.core.base.principal import ANONYMOUS, Principal
 from coord.core.base.refusal import Rejected

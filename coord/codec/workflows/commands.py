@@ -11,7 +11,7 @@ from coord.codec.deployments import app_version_in
 from coord.codec.lookup import Lookup, header_only
 from coord.codec.row import MAX_PARTS, Kind, KindRow
 from coord.codec.tasks.specs import parent_in
-from coord.codec.workflows.nodes import (
+from coord.codec.workflows.definitions import (
     canonical,
     canonical_at_level_7,
     definition_in,

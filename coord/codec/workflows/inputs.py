@@ -1,12 +1,32 @@
-"""The input of a workflow in a workflow, put together from its parts.
+"""What the tasks of a workflow work on, as a worker receives it and as a user inspects it.
 
-The state machine only keeps these, and never writes JSON. So it is done here, whenever a worker is
-handed a task that needs the input."""
+The state machine stores only the parts of an input. It neither reads nor writes JSON, and it stores
+no error messages. So inputs, and the payloads of the handlers `on_failure` and `on_exit`, are
+composed here whenever a task is claimed or shown."""
 
 from __future__ import annotations
 
-from coord.core.workflows.records import Part, Parts
+import base64
+import json
+from typing import Final, NoReturn
+
+from coord.codec.workflows.definitions import put_argument
+from coord.core.base.limits import LIMITS
+from coord.core.state import State
+from coord.core.tasks.flows import TaskPlace
+from coord.core.tasks.records import Task
+from coord.core.tasks.spec import PayloadForm
+from coord.core.workflows.cleanup import is_handler
+from coord.core.workflows.inputs import as_first_handed_out, input_of_task, results_handed_out
+from coord.core.workflows.items import items_wanted
+from coord.core.workflows.queries import flow_tables, workflow_info
+from coord.core.workflows.records import FlowNode, Part, Parts, Workflow
+from coord.core.workflows.tables import FlowTables
+from coord.pb import workflow_pb2 as pb
 from coord.workflow.arguments import field_of, grouped, joined, json_list
+
+_RESULTS_A_NODE: Final = 8  # to look at a node takes as long as to read so many results
+_JSON_BYTES_A_RESULT: Final = 100  # to parse so many bytes takes as long as to read a result
 
 
 def composed(parts: Parts) -> bytes:
@@ -20,3 +40,123 @@ def composed(parts: Parts) -> bytes:
 def _value(part: Part) -> bytes:
     data = part.value if isinstance(part.value, bytes) else composed(part.value)
     return (field_of(data, part.field) if part.field else data) or b"null"
+
+
+def _handler_payload(state: State, workflow: Workflow) -> bytes:
+    """Return how a workflow has ended, as a JSON object."""
+    info = workflow_info(state, workflow, bare=True)
+    texts = {
+        "id": info.id,
+        "name": info.name,
+        "state": info.state.name.lower(),
+        "error": info.error,
+    }
+    data = composed(workflow.parts) if workflow.parts else workflow.input
+    if data and not _is_json(data):
+        texts["input_base64"], data = base64.b64encode(data).decode(), b""
+    fields = [(name, json.dumps(text).encode()) for name, text in texts.items()]
+    return joined([*fields, ("input", data)])
+
+
+def _is_json(data: bytes) -> bool:
+    try:
+        json.loads(data.decode(), parse_constant=_refuse_constant)
+    except (ValueError, RecursionError):
+        return False
+    return True
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not JSON")
+
+
+def show_place(place: TaskPlace, message: pb.WorkflowPart) -> None:
+    """Say where a task stands in its workflow."""
+    message.workflow_id, message.node = place.workflow_id, place.node
+    message.iteration, message.compensates = place.iteration, place.compensates
+    if place.is_handler:
+        message.is_handler = True
+    if place.first is not None:
+        message.index = place.first
+
+
+def part_of(
+    state: State, task: Task, message: pb.WorkflowPart, node: FlowNode | None = None
+) -> tuple[bytes, int]:
+    """Write the place of a task and all that it works on to a message. Return its payload, and how
+    much work this was, in results that were read: one takes some 2 us."""
+    show_place(state.task_tables.flows.place_of(task), message)
+    assert task.flow is not None
+    tables: FlowTables = state.parts["workflows"]
+    workflow = tables.workflows[task.flow.workflow]
+    if message.is_handler:
+        message.is_value = True
+        payload = _handler_payload(state, workflow)
+        return payload, len(payload) // _JSON_BYTES_A_RESULT
+    if task.flow.unit >= 0:
+        message.limits_around.extend([name for name, _ in workflow.limits])
+        message.items_wanted = items_wanted(tables, workflow, task.flow.node)
+    found = input_of_task(tables, task, state.level, node)
+    message.items.extend(found.items)
+    graph, work = tables.graph(workflow), 0
+    handed_out = results_handed_out(tables, workflow, found.before)
+    for (place, count, is_list), results in zip(found.before, handed_out, strict=True):
+        given = message.inputs.add(node=graph.nodes[place].name, count=count)
+        given.left_out, given.is_list = results is None, is_list
+        work += _RESULTS_A_NODE + len(results or ())
+        for index, result in results or ():
+            given.results.add(index=index, result=result)
+    for one in found.arguments:
+        put_argument(one, message.arguments.add())
+    message.is_value, payload, whole = found.is_value, found.payload, found.of_workflow
+    if found.parts and found.arguments:
+        whole = composed(found.parts)
+    elif found.parts:
+        payload = composed(found.parts)
+    message.workflow_input = whole
+    return payload, work
+
+
+def input_shown(state: State, task: Task) -> bytes:
+    """Return what a task of a workflow works on. A note stands for what is too large. Empty if it
+    has no input, or if that can no longer be reconstructed."""
+    return bounded(_task_input(state, task))
+
+
+def bounded(data: bytes) -> bytes:
+    """Return an input that was put together from parts, or a note if that exceeds a payload."""
+    return data if len(data) <= LIMITS.max_payload_bytes else b'"(too large to show)"'
+
+
+def _task_input(state: State, task: Task) -> bytes:
+    node = as_first_handed_out(flow_tables(state), task)
+    if (node is None and not is_handler(task)) or task.options.payload_form == PayloadForm.NONE:
+        return b""
+    part = pb.WorkflowPart()
+    payload, _ = part_of(state, task, part, node)
+    if part.items:
+        payload = json_list(part.items)
+    given = {one.node: _results(one) for one in part.inputs}
+    if not part.arguments:
+        return joined([("", one) for one in given.values()]) if given else payload
+
+    def value_of(one: pb.Argument) -> bytes:
+        if one.HasField("node"):
+            data, field = given[one.node], one.field
+        elif one.HasField("input"):
+            data, field = part.workflow_input, one.input
+        else:
+            data, field = payload if one.HasField("item") else one.value, ""
+        return (field_of(data, field) if field else data) or b"null"
+
+    found = grouped([(one.name, one.in_list, value_of(one)) for one in part.arguments])
+    return joined(
+        [(name, one if isinstance(one, bytes) else json_list(one)) for name, one in found]
+    )
+
+
+def _results(given: pb.NodeInput) -> bytes:
+    if given.left_out:
+        return json.dumps(f"(results of node {given.node}: too large to show)").encode()
+    results = [one.result for one in given.results]
+    return json_list(results) if given.is_list else b"".join(results)

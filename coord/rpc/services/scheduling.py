@@ -18,7 +18,7 @@ from coord.rpc.call import Call, Handler, Method, asks_stale
 from coord.rpc.needs import named, reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, checked
-from coord.rpc.services.scheduling_wire import blockers, key_info, limit_info, worker_info
+from coord.rpc.services.scheduling_messages import blockers, key_info, limit_info, worker_info
 from coord.rpc.services.tasks.limit_waits import TakingLimits
 
 _PATH = "/coord.v1.Scheduling/"

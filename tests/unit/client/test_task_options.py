@@ -21,7 +21,7 @@ from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.tasks import commands as core
 from coord.pb import scheduling_pb2
 from coord.pb import task_pb2 as pb
-from coord.rpc.services.tasks import task_wire
+from coord.rpc.services.tasks import messages as task_wire
 from tests.support.cli import Cli
 
 ALL: dict[str, Any] = {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.codec.snapshot import decode_snapshot
-from coord.codec.workflows.nodes import canonical, definition_in
+from coord.codec.workflows.definitions import canonical, definition_in
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coord.codec.workflows.nodes import canonical, definition_in
+from coord.codec.workflows.definitions import canonical, definition_in
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Batch, Request

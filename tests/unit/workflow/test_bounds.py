@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from coord.client.types import TaskOptions
-from coord.codec.workflows.nodes import definition_in
+from coord.codec.workflows.definitions import definition_in
 from coord.core.base.limits import LIMITS
 from coord.core.workflows.checking import check_definition
 from coord.workflow import checks, conditions, forms

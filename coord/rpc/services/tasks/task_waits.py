@@ -20,7 +20,7 @@ from coord.core.tasks.queries import TaskInfo, get_task, is_finished
 from coord.pb import task_pb2 as pb
 from coord.rpc.call import Call, Handler
 from coord.rpc.services.context import Backend
-from coord.rpc.services.tasks.task_wire import task_info
+from coord.rpc.services.tasks.messages import task_info
 from coord.runtime import errors
 from coord.runtime.watches import Subject, Watch, subject
 

@@ -14,7 +14,7 @@ from coord.core.workflows.states import NOT_ENDED, TERMINAL
 from coord.pb import workflow_pb2 as pb
 from coord.rpc.call import Call, Handler
 from coord.rpc.services.context import Backend, checked
-from coord.rpc.services.workflows.wire import MAX_WORKFLOW_BYTES, workflow_response
+from coord.rpc.services.workflows.messages import MAX_WORKFLOW_BYTES, workflow_response
 from coord.runtime.watches import Subject, subject
 
 _ENDED = frozenset(int(state) for state in TERMINAL)

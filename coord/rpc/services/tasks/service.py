@@ -8,7 +8,7 @@ from operator import attrgetter
 from google.protobuf.message import Message
 
 from coord.codec.tasks.commands import TaskKind
-from coord.codec.tasks.inputs import input_shown
+from coord.codec.workflows.inputs import input_shown
 from coord.core.base.access import Spans, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
@@ -24,10 +24,10 @@ from coord.rpc.call import Call, Handler, Method, asks_stale
 from coord.rpc.needs import named, queues_of, reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, accepted, checked
-from coord.rpc.services.scheduling_wire import blockers
+from coord.rpc.services.scheduling_messages import blockers
 from coord.rpc.services.tasks.claims import Claiming
+from coord.rpc.services.tasks.messages import MAX_TASK_BYTES, queue_info, show_relatives, task_info
 from coord.rpc.services.tasks.task_waits import TaskWaits
-from coord.rpc.services.tasks.task_wire import MAX_TASK_BYTES, queue_info, show_relatives, task_info
 from coord.runtime import errors
 
 _PATH = "/coord.v1.Tasks/"

@@ -1,4 +1,4 @@
-"""Definitions and commits of workflows: the messages and the core's forms."""
+"""The conversion of workflow definitions, and of the nodes, facts and items that a commit adds."""
 
 from __future__ import annotations
 

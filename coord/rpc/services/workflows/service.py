@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from coord.codec.errors import CodecError
 from coord.codec.workflows.commands import WorkflowKind
-from coord.codec.workflows.nodes import facts_in, value_in
+from coord.codec.workflows.definitions import facts_in, value_in
 from coord.core.auth.authorize import valid_grants
 from coord.core.base.access import Need, Needs, Span, Spans, Thing, Verb
 from coord.core.base.limits import LIMITS
@@ -29,9 +29,7 @@ from coord.pb import workflow_pb2 as pb
 from coord.rpc.call import Call, Handler, Method, asks_stale
 from coord.rpc.needs import named, reads
 from coord.rpc.services.context import Backend, accepted, checked
-from coord.rpc.services.workflows.schemas import WorkflowSchemas
-from coord.rpc.services.workflows.waits import WorkflowWaits
-from coord.rpc.services.workflows.wire import (
+from coord.rpc.services.workflows.messages import (
     MAX_WORKFLOW_BYTES,
     definition_message,
     event_message,
@@ -43,6 +41,8 @@ from coord.rpc.services.workflows.wire import (
     workflow_message,
     workflow_response,
 )
+from coord.rpc.services.workflows.schemas import WorkflowSchemas
+from coord.rpc.services.workflows.waits import WorkflowWaits
 from coord.runtime import errors
 
 _PATH: Final = "/coord.v1.Workflows/"

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from coord.codec.scheduling import needs_message
 from coord.codec.tasks.commands import show_gang
-from coord.codec.workflows.parts import show_place
+from coord.codec.workflows.inputs import show_place
 from coord.core.base.limits import LIMITS
 from coord.core.children.queries import Relatives
 from coord.core.tasks.queries import QueueInfo, TaskInfo

@@ -7,9 +7,8 @@ from typing import Any, Final, TypeVar
 
 from google.protobuf.message import Message
 
-from coord.codec.tasks.inputs import bounded
-from coord.codec.workflows.inputs import composed
-from coord.codec.workflows.nodes import put_facts
+from coord.codec.workflows.definitions import put_facts
+from coord.codec.workflows.inputs import bounded, composed
 from coord.core.base.limits import LIMITS
 from coord.core.state import State
 from coord.core.workflows.attention import stuck_reason
