@@ -25,7 +25,8 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.journal.commands import EntryState, JournalItem, WriteJournal
+from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.journal.state import EntryState
 from coord.core.kv.commands import KvCompact, KvPut
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from coord.core.base.names import Name
 from coord.core.scheduling.commands import SetLimit, SetWorker
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks.records import Task
 

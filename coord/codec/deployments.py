@@ -9,8 +9,7 @@ from google.protobuf.message import Message
 from coord.codec.lookup import Lookup, header_only
 from coord.codec.row import Kind, KindRow
 from coord.core.base.request import Done
-from coord.core.deployments.commands import MoveRuns, SetDeployment
-from coord.core.deployments.shares import WHOLE
+from coord.core.deployments.commands import WHOLE, MoveRuns, SetDeployment
 from coord.core.scheduling.versions import VERSIONS_LEVEL, AppVersion
 from coord.pb import deployment_pb2 as pb
 

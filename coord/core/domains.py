@@ -9,13 +9,13 @@ from coord.core.auth.domain import AUTH
 from coord.core.base.refusal import Rejected
 from coord.core.children.domain import CHILDREN
 from coord.core.cluster.domain import CLUSTER
-from coord.core.deployments.domain import DEPLOYMENTS
+from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
-from coord.core.journal.domain import JOURNAL
+from coord.core.journal.commands import JOURNAL
 from coord.core.kv.domain import KV
 from coord.core.locks.commands import LOCKS
 from coord.core.registry import Registry
-from coord.core.scheduling.domain import SCHEDULING
+from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.domain import SESSIONS
 from coord.core.tasks.domain import TASKS
 from coord.core.waits.domain import WAITS

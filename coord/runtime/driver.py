@@ -13,7 +13,7 @@ from coord.codec.envelope import BatchCache
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.request import Event, EventKind
-from coord.core.scheduling.events import SchedulingEvent
+from coord.core.scheduling.state import SchedulingEvent
 from coord.replication.port import NotLeaderError
 from coord.runtime.claim_queue import ClaimQueue
 from coord.runtime.cluster_clock import ClusterClock

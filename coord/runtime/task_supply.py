@@ -25,10 +25,10 @@ from coord.core.scheduling.admission import (
 from coord.core.scheduling.backlog import Backlog
 from coord.core.scheduling.gangs import holding_gang, is_held_back, open_gangs
 from coord.core.scheduling.lanes import ClassKey, Place, SchedulingClass
-from coord.core.scheduling.limits import Moment
+from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import Demands
 from coord.core.scheduling.policies import FIRST_COME
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks.matching import largest_of
 from coord.core.tasks.records import Queue

@@ -23,7 +23,7 @@ from coord.core.machine import Machine
 from coord.core.scheduling.affinity import point_of
 from coord.core.scheduling.commands import DrainWorker, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
-from coord.core.scheduling.ordering import OrderPolicy
+from coord.core.scheduling.policies import OrderPolicy
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands import (
     ClaimTasks,

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from coord.core.scheduling.ordering import OrderPolicy
+from coord.core.scheduling.policies import OrderPolicy
 from coord.core.tasks.commands import (
     CancelTask,
     FailItem,

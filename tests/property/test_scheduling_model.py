@@ -23,16 +23,17 @@ from coord.core.batch import Batch, Command, Request
 from coord.core.checks import check_delta, check_state, mark
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
-from coord.core.scheduling import breakers, lanes
+from coord.core.scheduling import lanes
 from coord.core.scheduling.commands import (
     DeleteLimit,
     DrainWorker,
     PauseLimit,
     SetLimit,
     SetWorker,
+    limit_in,
 )
-from coord.core.scheduling.handlers import limit_in
-from coord.core.scheduling.limits import are_alike
+from coord.core.scheduling.limits import breakers
+from coord.core.scheduling.limits.limits import are_alike
 from coord.core.scheduling.needs import Demands, Needs, Op, Strategy, Term
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands import (

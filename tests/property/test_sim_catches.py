@@ -21,15 +21,14 @@ from coord.core.base.context import Context
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import Name
 from coord.core.batch import Applied, Batch
-from coord.core.journal import handlers as journal
-from coord.core.journal.commands import EntryState
-from coord.core.journal.records import Entry, Journal
-from coord.core.journal.tables import JournalTables
+from coord.core.journal import commands as journal
+from coord.core.journal.state import Entry, EntryState, Journal, JournalTables
 from coord.core.locks import commands as locks
 from coord.core.locks.state import LockTables
-from coord.core.scheduling import admission, limits
-from coord.core.scheduling.limits import Limit
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling import admission
+from coord.core.scheduling.limits import limits
+from coord.core.scheduling.limits.limits import Limit
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.tasks import matching
 from coord.core.waits import handlers as waits
 from coord.core.workflows import compensation, evaluation, opening, outcomes, signals, transitions

@@ -17,8 +17,9 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.checks import check_delta, check_state, mark
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.journal.commands import EntryState, JournalItem, WriteJournal, Written
+from coord.core.journal.commands import JournalItem, WriteJournal, Written
 from coord.core.journal.queries import handover, journal_of
+from coord.core.journal.state import EntryState
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands import (

@@ -14,7 +14,7 @@ from coord.core.batch import Batch, Request
 from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.journal.queries import journal_of
-from coord.core.journal.records import signal_in
+from coord.core.journal.state import signal_in
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands import ClaimTasks, FailItem, FailTasks, SubmitTasks, TaskState

@@ -12,7 +12,7 @@ from typing import Any, Final
 import pytest
 
 from coord.core.domains import REGISTRY
-from coord.core.journal import handlers as journal_handlers
+from coord.core.journal import commands as journal_handlers
 from coord.pb import output_pb2, stream_pb2, work_pb2
 from tests.security.test_every_method import served
 from tests.support.intruders import (

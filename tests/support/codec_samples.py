@@ -27,7 +27,8 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Command
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
-from coord.core.journal.commands import ForkTask, JournalItem, WriteJournal
+from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.journal.forking import ForkTask
 from coord.core.kv.commands import (
     CompareResult,
     CompareTarget,

@@ -6,11 +6,8 @@ from dataclasses import fields
 from typing import Any
 
 from coord.core.cluster.commands import RaiseLevel, SetQuota
-from coord.core.journal.commands import (
-    EntryState,
-    JournalItem,
-    WriteJournal,
-)
+from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.journal.state import EntryState
 from coord.core.kv.commands import (
     CompareResult,
     CompareTarget,
@@ -22,13 +19,13 @@ from coord.core.kv.commands import (
 )
 from coord.core.locks.commands import AcquireLock, CancelLockWait, RefreshLock, ReleaseLock
 from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
-from coord.core.scheduling.breakers import Result
 from coord.core.scheduling.commands import (
     DeleteLimit,
     PauseLimit,
     SetLimit,
     SetWorker,
 )
+from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import Demands, Needs, Op, Strategy, Term
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands import (

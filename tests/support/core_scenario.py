@@ -31,18 +31,15 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Event, EventKind, RequestId
 from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.checks import check_delta, check_state, mark
-from coord.core.journal.commands import (
-    EntryState,
-    JournalWritten,
-    Written,
-)
+from coord.core.journal.commands import JournalWritten, Written
 from coord.core.journal.queries import handover, journal_of
+from coord.core.journal.state import EntryState
 from coord.core.locks.queries import get_lock, list_locks
 from coord.core.machine import Machine
 from coord.core.scheduling.commands import (
     DrainWorker,
 )
-from coord.core.scheduling.events import SchedulingEvent
+from coord.core.scheduling.state import SchedulingEvent
 from coord.core.sessions.commands import CloseSession, KeepAlive, SessionOpened
 from coord.core.sessions.queries import list_sessions
 from coord.core.tasks import explain

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import grpc
 from google.protobuf.message_factory import GetMessageClass
 
-from coord.core.journal.commands import EntryState
+from coord.core.journal.state import EntryState
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured, method_of, secured_node
 

@@ -17,7 +17,7 @@ from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetWorker
 from coord.core.scheduling.needs import Needs
-from coord.core.scheduling.ordering import OrderPolicy
+from coord.core.scheduling.policies import OrderPolicy
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands import (
     ClaimTasks,

@@ -12,7 +12,8 @@ from coord.core.base.access import ALL_NAMES
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.core.batch import Command
-from coord.core.journal.commands import EntryState, JournalItem, WriteJournal
+from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.journal.state import EntryState
 from coord.core.kv.commands import (
     CompareResult,
     CompareTarget,

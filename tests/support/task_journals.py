@@ -8,8 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from coord.core.journal.commands import EntryState, JournalItem
-from coord.core.journal.sizes import ENTRY_BYTES
+from coord.core.journal.commands import JournalItem
+from coord.core.journal.state import ENTRY_BYTES, EntryState
 
 STATES = STEP, BEGUN, DONE, NOT_DONE = list(EntryState)[:4]  # waits have a model of their own
 

@@ -14,7 +14,7 @@ from typing import Any, Final
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
 from coord.core.children.tables import ChildTables
-from coord.core.journal.records import Signals
+from coord.core.journal.state import Signals
 from coord.core.state import State
 from coord.core.tasks.commands import TaskState
 from coord.core.tasks.family import CHILDREN_LEVEL, TASK_SIGNAL, WORKFLOW_SIGNAL

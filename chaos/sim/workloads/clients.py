@@ -33,7 +33,8 @@ from coord.codec.tasks.journal import JournalKind
 from coord.codec.tasks.waits import WaitKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
-from coord.core.journal.commands import EntryState, JournalWritten
+from coord.core.journal.commands import JournalWritten
+from coord.core.journal.state import EntryState
 from coord.core.kv.commands import KvTxnReply
 from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionOpened

@@ -22,9 +22,9 @@ from coord.codec.kinds import KIND_LEVEL
 from coord.codec.tasks.journal import JournalKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.journal.commands import EntryState, Written
+from coord.core.journal.commands import Written
 from coord.core.journal.queries import journal_of, read_journal
-from coord.core.journal.records import Entry
+from coord.core.journal.state import Entry, EntryState
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
 from coord.pb import journal_pb2 as pb

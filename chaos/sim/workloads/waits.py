@@ -19,9 +19,8 @@ from chaos.sim.workloads.sizes import Sizes
 from coord.codec.kinds import KIND_LEVEL
 from coord.codec.tasks.waits import WaitKind
 from coord.core.base.limits import LIMITS
-from coord.core.journal.commands import EntryState
 from coord.core.journal.queries import journal_of
-from coord.core.journal.records import signal_in
+from coord.core.journal.state import EntryState, signal_in
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
 from coord.pb import wait_pb2 as pb

@@ -22,7 +22,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done, RequestId
 from coord.core.domains import shown_metadata, text_of
 from coord.core.scheduling.needs import Needs
-from coord.core.scheduling.ordering import MAX_SPEEDS
+from coord.core.scheduling.policies import MAX_SPEEDS
 from coord.core.state import State
 from coord.core.tasks.claiming import HandedOut
 from coord.core.tasks.commands import (

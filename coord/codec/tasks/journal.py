@@ -12,7 +12,8 @@ from coord.codec.scheduling import charges_in
 from coord.codec.tasks.commands import item_error
 from coord.codec.tasks.journal_entries import entry_message
 from coord.core.base.limits import LIMITS
-from coord.core.journal.commands import ForkTask, JournalItem, JournalWritten, WriteJournal
+from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
+from coord.core.journal.forking import ForkTask
 from coord.core.journal.queries import entry_of
 from coord.core.tasks.commands import Submitted
 from coord.core.tasks.records import serial_of

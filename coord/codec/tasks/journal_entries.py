@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from coord.core.journal.commands import EntryState
 from coord.core.journal.queries import MAX_TAIL_BYTES, handover, journal_of
-from coord.core.journal.records import Entry, signal_in
+from coord.core.journal.state import Entry, EntryState, signal_in
 from coord.core.state import State
 from coord.core.tasks.records import LastAttempt, Task
 from coord.pb import journal_pb2 as pb

@@ -6,10 +6,7 @@ wait forever. There is at most one unread signal for each child, however often t
 from __future__ import annotations
 
 from coord.core.base.context import Context
-from coord.core.journal.commands import EntryState
-from coord.core.journal.entries import add_entry
-from coord.core.journal.records import Entry, signal_outcome
-from coord.core.journal.tables import JournalTables
+from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry, signal_outcome
 from coord.core.tasks.states import COMPLETED, SUSPENDED
 from coord.core.tasks.suspension import resume
 

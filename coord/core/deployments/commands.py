@@ -1,8 +1,37 @@
-"""The commands of operators about versions."""
+"""The deployment domain and its commands, by which operators route and move runs between the
+versions of `coord.core.scheduling.versions`."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
+
+from coord.core.base.access import Access, Need, Thing, Verb
+from coord.core.base.bounds import check_range, invalid, validate_name
+from coord.core.base.context import Context
+from coord.core.base.refusal import Reason, Rejected, limit_exceeded, refuse
+from coord.core.base.request import Done
+from coord.core.base.sentences import Values
+from coord.core.deployments.moving import continue_moves, gang_of, has_moves
+from coord.core.deployments.state import (
+    DeploymentTables,
+    Move,
+    check,
+    make_tables,
+    rebuild,
+    tables_size,
+)
+from coord.core.domain import Chore, CommandSpec, Domain
+from coord.core.scheduling.versions import Version, version_in
+from coord.core.state import State
+from coord.core.tasks.refusals import task_not_found
+from coord.core.workflows.lookup import workflow_here
+from coord.core.workflows.versioning import version_of
+
+WHOLE: Final = 100  # percent
+_MAX_MOVES: Final = 1_000
+_MOVE_US: Final = 5_000  # the first part of a move
+_MANAGES_QUEUES: Final = (Need(Verb.MANAGE, Thing.QUEUE),)
 
 
 @dataclass(slots=True)
@@ -14,6 +43,57 @@ class SetDeployment:
     share: int | None
 
 
+def _version(command: SetDeployment) -> str:
+    return command.version
+
+
+def _validate_set(command: SetDeployment, level: int) -> Rejected | None:
+    share = command.share or 0
+    return validate_name("version", command.version) or check_range("share", share, 0, WHOLE)
+
+
+def _set_deployment(
+    ctx: Context, tables: DeploymentTables, command: SetDeployment
+) -> Rejected | Done:
+    """Give a version its share. One other version of its application takes the rest: the one with
+    the largest share, or else the one with workers that was set or deployed last."""
+    versions, share = tables.versions, command.share
+    version = versions.known.get(ctx.name(command.version))
+    if version is None:
+        return _version_not_found(command.version)
+    others = [
+        one
+        for one in versions.of_namespace(ctx.namespace)
+        if one is not version and one.overlaps(version)
+    ]
+
+    def rank(one: Version) -> tuple[int, bool, int, int]:
+        has_workers = versions.use_of(*one.name).workers > 0
+        return (one.share, has_workers, one.set_revision, one.create_revision)
+
+    shares = {} if share is None else {version.name: share}
+    if share is not None and share < WHOLE:
+        if not others:
+            return _no_other_version(command.version)
+        shares[max(others, key=rank).name] = WHOLE - share
+    revision = ctx.next_revision()
+    for one in (version, *others):
+        versions.known.edit(one.name)
+        one.share, one.started = shares.get(one.name, 0), 0
+        if one.share:
+            one.set_revision = revision
+    versions.index_shares(ctx.namespace)
+    return Done(revision)
+
+
+SET: Final = CommandSpec(
+    SetDeployment,
+    _set_deployment,
+    access=Access("coord.v1.Deployments/Set", _MANAGES_QUEUES, _version),
+    validate=_validate_set,
+)
+
+
 @dataclass(slots=True)
 class MoveRuns:
     """Pin what is pinned to `source` to `target`, or to none if that is empty. A workflow or a task
@@ -23,3 +103,130 @@ class MoveRuns:
     target: str
     workflow_id: str = ""
     task_id: str = ""
+
+
+def _source(command: MoveRuns) -> str:
+    return command.source
+
+
+def _validate_move(command: MoveRuns, level: int) -> Rejected | None:
+    if command.workflow_id and command.task_id:
+        return invalid("task_id", "specify a workflow or a task, not both")
+    if command.source and command.source == command.target:
+        return invalid("target", "the source and the target are the same version")
+    return (
+        validate_name("source", command.source)
+        or validate_name("target", command.target, empty_allowed=True)
+        or validate_name("workflow_id", command.workflow_id, empty_allowed=True)
+        or validate_name("task_id", command.task_id, empty_allowed=True)
+    )
+
+
+def _move_cost(state: State, namespace: str, command: MoveRuns) -> int:
+    return _MOVE_US
+
+
+def _move_runs(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | Done:
+    """Start a move. The revision in the reply names it until it has finished."""
+    versions, source, target = tables.versions, command.source, command.target
+    if target and ctx.name(target) not in versions.known:
+        return _version_not_found(target)
+    root = _root(ctx, tables, command)
+    if isinstance(root, Rejected):
+        return root
+    has_work = source in versions.uses.get(ctx.namespace, ())
+    if not root and not has_work and ctx.name(source) not in versions.known:
+        return _version_not_found(source)
+    if len(tables.moves) >= _MAX_MOVES:
+        return limit_exceeded("unfinished_moves_between_versions", _MAX_MOVES)
+    revision = ctx.next_revision()
+    tables.moves.insert(revision, Move(ctx.namespace, source, target, root, root))
+    ctx.expiries_left -= continue_moves(ctx, tables, ctx.expiries_left // 2)
+    return Done(revision)
+
+
+def _root(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | int:
+    """Return the serial of the only run that is to move; 0 if all are."""
+    if command.workflow_id:
+        workflow = workflow_here(ctx, tables.flows, command.workflow_id)
+        if isinstance(workflow, Rejected):
+            return workflow
+        serial, actual = workflow.serial, version_of(tables.flows, workflow)
+    elif command.task_id:
+        task = tables.tasks.task_here(ctx, command.task_id)
+        if task is None:
+            return task_not_found(command.task_id)
+        serial, actual = gang_of(task) or task.serial, version_in(task.needs)
+    else:
+        return 0
+    if actual != command.source:
+        return _other_version_of_run(command.workflow_id or command.task_id, actual, command.source)
+    return serial
+
+
+MOVE: Final = CommandSpec(
+    MoveRuns,
+    _move_runs,
+    access=Access("coord.v1.Deployments/Move", _MANAGES_QUEUES, _source),
+    validate=_validate_move,
+    cost=_move_cost,
+)
+
+
+# ---- refusals and their messages
+
+_OTHER_VERSION: Final = "other_version"
+_VERSION_OF_RUN: Final = "version_of_run"
+
+
+def _version_not_found(version: str) -> Rejected:
+    """Return the refusal of a version that no worker or submitter has declared."""
+    return refuse(Reason.VERSION_NOT_FOUND, ("version", version))
+
+
+def _not_found(values: Values) -> str:
+    return (
+        f"unknown version {values['version']!a}: start a worker with that version first; `coord "
+        "deployment list` shows the known versions"
+    )
+
+
+def _no_other_version(version: str) -> Rejected:
+    """Return the refusal of a share whose remainder no version could take."""
+    return refuse(
+        Reason.INVALID_ARGUMENT, ("field", "share"), ("of", _OTHER_VERSION), ("version", version)
+    )
+
+
+def _no_other(values: Values) -> str:
+    return (
+        f"no other version handles the tasks of version {values['version']!a}, so the remaining "
+        "runs would be stuck: start workers with the other version first"
+    )
+
+
+def _other_version_of_run(run: str, actual: str, source: str) -> Rejected:
+    """Return the refusal to move a run off a version to which it is not pinned."""
+    named = (("field", "source"), ("of", _VERSION_OF_RUN), ("run", run), ("version", source))
+    return refuse(Reason.INVALID_ARGUMENT, ("actual", actual), *named)
+
+
+def _other_of_run(values: Values) -> str:
+    actual = f"version {values['actual']!a}" if values["actual"] else "no version"
+    return f"{values['run']!a} is pinned to {actual}, not to {values['version']!a}"
+
+
+DEPLOYMENTS: Final = Domain(
+    "deployments",
+    tables=make_tables,
+    commands=(SET, MOVE),
+    rebuild=rebuild,
+    check=check,
+    size=tables_size,
+    sentences={
+        Reason.VERSION_NOT_FOUND: _not_found,
+        (Reason.INVALID_ARGUMENT, _OTHER_VERSION): _no_other,
+        (Reason.INVALID_ARGUMENT, _VERSION_OF_RUN): _other_of_run,
+    },
+    chore=Chore(7, has_moves, continue_moves),
+)

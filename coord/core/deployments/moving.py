@@ -10,61 +10,16 @@ from heapq import merge
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.base.request import Done
-from coord.core.deployments.commands import MoveRuns
-from coord.core.deployments.refusals import other_version_of_run, version_not_found
-from coord.core.deployments.tables import DeploymentTables, Move
+from coord.core.deployments.state import DeploymentTables, Move
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.records import Task
-from coord.core.tasks.refusals import task_not_found
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.versioning import repin
-from coord.core.workflows.lookup import workflow_here
 from coord.core.workflows.states import WorkflowState
-from coord.core.workflows.versioning import set_version, version_of
+from coord.core.workflows.versioning import set_version
 
-MAX_MOVES: Final = 1_000
 _ROWS_A_STEP: Final = 16  # that are looked at and left alone
 _MAX_ANCESTORS: Final = 64  # between a run and a descendant that moves with it
-
-
-def move_runs(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | Done:
-    """Start a move. The revision in the reply names it until it has finished."""
-    versions, source, target = tables.versions, command.source, command.target
-    if target and ctx.name(target) not in versions.known:
-        return version_not_found(target)
-    root = _root(ctx, tables, command)
-    if isinstance(root, Rejected):
-        return root
-    has_work = source in versions.uses.get(ctx.namespace, ())
-    if not root and not has_work and ctx.name(source) not in versions.known:
-        return version_not_found(source)
-    if len(tables.moves) >= MAX_MOVES:
-        return limit_exceeded("unfinished_moves_between_versions", MAX_MOVES)
-    revision = ctx.next_revision()
-    tables.moves.insert(revision, Move(ctx.namespace, source, target, root, root))
-    ctx.expiries_left -= go_on(ctx, tables, ctx.expiries_left // 2)
-    return Done(revision)
-
-
-def _root(ctx: Context, tables: DeploymentTables, command: MoveRuns) -> Rejected | int:
-    """Return the serial of the only run that is to move; 0 if all are."""
-    if command.workflow_id:
-        workflow = workflow_here(ctx, tables.flows, command.workflow_id)
-        if isinstance(workflow, Rejected):
-            return workflow
-        serial, actual = workflow.serial, version_of(tables.flows, workflow)
-    elif command.task_id:
-        task = tables.tasks.task_here(ctx, command.task_id)
-        if task is None:
-            return task_not_found(command.task_id)
-        serial, actual = _gang_of(task) or task.serial, version_in(task.needs)
-    else:
-        return 0
-    if actual != command.source:
-        return other_version_of_run(command.workflow_id or command.task_id, actual, command.source)
-    return serial
 
 
 def has_moves(tables: DeploymentTables) -> bool:
@@ -72,7 +27,7 @@ def has_moves(tables: DeploymentTables) -> bool:
     return len(tables.moves) > 0
 
 
-def go_on(ctx: Context, tables: DeploymentTables, max_steps: int) -> int:
+def continue_moves(ctx: Context, tables: DeploymentTables, max_steps: int) -> int:
     """Continue the oldest moves, and return the number of steps."""
     done = 0
     while len(tables.moves) and done < max_steps:
@@ -98,14 +53,15 @@ def _continue(ctx: Context, tables: DeploymentTables, revision: int, max_steps: 
     return max(1, rows // _ROWS_A_STEP)
 
 
-def _gang_of(task: Task | None) -> int:
+def gang_of(task: Task | None) -> int:
+    """Return the serial of the first task in the gang of a task; 0 if it has no gang."""
     demands = task and task.needs and task.needs.demands
     return demands.gang if demands else 0
 
 
 def _continues_gang(task: Task | None) -> bool:
     """A gang moves within one entry: otherwise its halves could start separately."""
-    return task is not None and 0 < _gang_of(task) < task.serial
+    return task is not None and 0 < gang_of(task) < task.serial
 
 
 def _visit_task(ctx: Context, tables: DeploymentTables, move: Move, task: Task) -> bool:
@@ -113,7 +69,7 @@ def _visit_task(ctx: Context, tables: DeploymentTables, move: Move, task: Task) 
     if version_in(task.needs) != move.source or task.queue[0] != move.namespace:
         return False
     fits = not move.target or tables.versions.handles(move.target, task.queue, task.type)
-    leader = _gang_of(task) or task.serial
+    leader = gang_of(task) or task.serial
     if fits and task.state is not COMPLETED and _is_in_run(tables, move, leader):
         repin(ctx, tables.tasks, tables.tasks.tasks.edit(task.serial), move.target)
     return True

@@ -6,7 +6,7 @@ from heapq import nsmallest
 from itertools import islice
 from typing import Final, NamedTuple
 
-from coord.core.deployments.tables import DeploymentTables
+from coord.core.deployments.state import DeploymentTables
 from coord.core.scheduling.versions import MAX_VERSIONS
 from coord.core.state import State
 

@@ -1,27 +1,85 @@
-"""The commands of journals, and their replies."""
+"""The journal domain, and the command that records a task's steps and effects.
+
+The holder of a task writes entries under its fencing token, each key once, so a restarted handler
+reuses what is recorded and continues from there. An effect is written twice: that it has begun,
+before it can happen, and how it ended. If the worker is lost in between, the journal shows that the
+outcome is unknown."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from enum import IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from coord.core.base.refusal import Rejected
+from coord.core.base.access import RIGHTS_LEVEL, Access, Thing, Verb
+from coord.core.base.bounds import (
+    MAX_TOKEN,
+    check_bytes,
+    check_items,
+    check_range,
+    check_utf8_size,
+    invalid,
+    validate_name,
+)
+from coord.core.base.context import Caller, Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
+from coord.core.base.replies import ReplyKind
+from coord.core.base.sizes import ITEM_BYTES
+from coord.core.domain import (
+    Chore,
+    CommandSpec,
+    Domain,
+    Steps,
+    Trim,
+)
+from coord.core.journal import legacy
+from coord.core.journal.forking import FORK, SENTENCES
+from coord.core.journal.invariants import check, check_step, mark
+from coord.core.journal.state import (
+    ENTRY_US,
+    Entry,
+    EntryState,
+    Journal,
+    JournalTables,
+    add_entry,
+    check_room,
+    entry_size,
+    has_left_journals,
+    make_tables,
+    rebuild,
+    remove_left_journals,
+    tables_size,
+)
+from coord.core.state import State
+from coord.core.tasks.access import HOLDS
+from coord.core.tasks.attempts import check_holder, held_under, note_progress
+from coord.core.tasks.bounds import check_report
+from coord.core.tasks.charging import count_charges
+from coord.core.tasks.commands import ItemOutcome
+from coord.core.tasks.cost import charges_us
+from coord.core.tasks.expiry import settle_task
+from coord.core.tasks.journals import grow_journal
+from coord.core.tasks.levels import CHARGES_LEVEL
+from coord.core.tasks.parents import is_hedged
+from coord.core.tasks.records import Lease, Task, serial_of
+from coord.core.tasks.refusals import task_not_found
 from coord.core.tasks.spending import Charges
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import arm
 
-
-class EntryState(IntEnum):
-    """What an entry says. Numbers are those of coord.v1.JournalState."""
-
-    STEP = 1  # a step has returned this outcome
-    BEGUN = 2  # an effect was begun, and nobody has said how it ended
-    DONE = 3  # an effect has happened, with this outcome
-    NOT_DONE = 4  # an effect certainly did not happen
-    # ---- written by the commands of `coord.core.waits`
-    SIGNAL = 5  # a signal has come, and nobody has taken it; its key is its id
-    TAKEN = 6  # a wait has taken it
-    WAITED = 7  # a wait has ended with this signal
-    TIMED_OUT = 8  # a wait, or a sleep, has ended because its time was over
+_STEP: Final = int(EntryState.STEP)
+_BEGUN: Final = int(EntryState.BEGUN)
+_NOT_DONE: Final = int(EntryState.NOT_DONE)
+ENDS: Final = frozenset({int(EntryState.DONE), _NOT_DONE})
+_BEGINS: Final = frozenset({int(EntryState.STEP), int(EntryState.BEGUN)})
+_WRITTEN: Final = (EntryState.STEP, EntryState.BEGUN, EntryState.DONE, EntryState.NOT_DONE)
+_STATES: Final = frozenset(int(state) for state in _WRITTEN)
+_STATE_NAMES: Final = ", ".join(state.name for state in _WRITTEN)
+_WITH_OUTCOME: Final = frozenset({int(EntryState.STEP), int(EntryState.DONE)})
+_HEDGED_EFFECT: Final = (
+    "a hedged task cannot use ctx.once, because its second copy would repeat the effect: remove"
+    " hedge_after_ms, or move the effect to the parent"
+)
 
 
 @dataclass(slots=True)
@@ -40,18 +98,9 @@ class JournalItem:
 
 @dataclass(slots=True)
 class WriteJournal:
+    """Write entries. Each item succeeds or fails independently."""
+
     items: list[JournalItem]
-
-
-@dataclass(slots=True)
-class ForkTask:
-    """Submit a copy of a task with the first `after` entries of its journal. `payload` None: that
-    of the source."""
-
-    task_id: str
-    after: int
-    payload: bytes | None = None
-    idempotency_key: str = ""
 
 
 class Written(NamedTuple):
@@ -67,3 +116,161 @@ class JournalWritten(NamedTuple):
     """One per item, in order."""
 
     items: tuple[Written, ...]
+
+
+def _items_size(reply: JournalWritten) -> int:
+    return ITEM_BYTES * len(reply.items)
+
+
+def _validate_item(item: JournalItem) -> Rejected | None:
+    if item.state not in _STATES:
+        return invalid("state", f"state must be one of {_STATE_NAMES}")
+    if not item.key:
+        return invalid("key", "key must not be empty")
+    if item.outcome and item.state not in _WITH_OUTCOME:
+        return invalid("outcome", "only a step and an effect that is done have an outcome")
+    return (
+        validate_name("task_id", item.task_id)
+        or check_range("fencing_token", item.fencing_token, 0, MAX_TOKEN)
+        or check_utf8_size("key", item.key, LIMITS.max_journal_key_bytes)
+        or check_bytes("outcome", item.outcome, LIMITS.max_payload_bytes)
+        or (None if item.report is None else check_report(item.report))
+    )
+
+
+def _validate_write(command: WriteJournal, level: int) -> Rejected | None:
+    return check_items("items", command.items, _validate_item)
+
+
+def _write_cost(state: State, namespace: str, command: WriteJournal) -> int:
+    return sum([ENTRY_US + charges_us(item.report) for item in command.items])
+
+
+def _adds(command: WriteJournal) -> bool:
+    """Return whether a command adds entries. One that only says how effects ended is never refused
+    for want of room: the outcome would be lost."""
+    return any(item.state in _BEGINS for item in command.items)
+
+
+def _settle_held(ctx: Context, tables: JournalTables, command: WriteJournal) -> None:
+    """Bring up to date the tasks that their holder names."""
+    for item in command.items:
+        settle_task(ctx, tables.tasks, serial_of(item.task_id))
+
+
+def _write_journal(ctx: Context, tables: JournalTables, command: WriteJournal) -> JournalWritten:
+    return JournalWritten(tuple([_write(ctx, tables, item) for item in command.items]))
+
+
+def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
+    if item.report is not None:
+        count_charges(ctx, tables.tasks, item.task_id, item.fencing_token, item.report)
+    if item.state in ENDS:
+        return _end_effect(ctx, tables, item)
+    held = held_under(ctx, tables.tasks, item.task_id, item.fencing_token)
+    if isinstance(held, ItemOutcome):
+        return Written(0, False, held.rejected)
+    task, lease = held
+    journal = tables.journals.get(task.serial) or Journal()
+    is_step = item.state == _STEP
+    if item.state == _BEGUN and is_hedged(tables.tasks, task):
+        return Written(0, False, invalid("hedged", _HEDGED_EFFECT))
+    number = (journal.steps if is_step else journal.effects).get(item.key)
+    if number is None:
+        refused = check_room(ctx, tables, task, entry_size(item.key, item.outcome))
+        if refused is not None:
+            return Written(0, False, refused)
+        number = add_entry(tables, task, _entry_by(ctx, task, lease, item))
+    elif is_step or not _may_begin_again(tables.entries[task.serial, number], item):
+        return Written(number, True)
+    else:
+        entry = tables.entries.edit((task.serial, number))
+        entry.token, entry.attempt, entry.worker = task.token, task.attempt, lease.worker
+        entry.state, entry.wall_ms = _BEGUN, ctx.wall_ms
+        journal.open.add(number)
+    task.mod_revision = ctx.next_revision()
+    if lease.progress_due_at_ms:
+        note_progress(ctx, task, lease)
+        arm(ctx, task)
+    return Written(number)
+
+
+def _may_begin_again(entry: Entry, item: JournalItem) -> bool:
+    return entry.state == _NOT_DONE or (entry.state == _BEGUN and item.repeatable)
+
+
+def _entry_by(ctx: Context, task: Task, lease: Lease, item: JournalItem) -> Entry:
+    token, attempt, worker = task.token, task.attempt, lease.worker
+    return Entry(item.key, item.state, item.outcome, token, attempt, worker, ctx.wall_ms)
+
+
+def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
+    """Say how an effect ended. Only the token that began it may do so, also when the task has gone
+    to somebody else or has ended: nobody else knows."""
+    task = tables.tasks.task_here(ctx, item.task_id)
+    if task is None:
+        return Written(0, False, task_not_found(item.task_id))
+    caller = ctx.caller if ctx.level >= RIGHTS_LEVEL else None
+    if caller is not None and (refused := check_ender(caller, tables.tasks, task, item)):
+        return Written(0, False, refused)
+    serial, journal = task.serial, tables.journals.get(task.serial)
+    number = 0 if journal is None else journal.effects.get(item.key, 0)
+    if journal is None or not number:
+        return Written(0, False, _not_begun(task, item, 0))
+    entry = tables.entries[serial, number]
+    if entry.token != item.fencing_token:
+        return Written(0, False, _not_begun(task, item, entry.token if caller is None else 0))
+    if entry.state != _BEGUN:
+        return Written(number, True)
+    limit = 2 * ctx.limits.max_journal_bytes
+    if task.journal_size + len(item.outcome) > limit:
+        return Written(0, False, limit_exceeded("bytes_of_one_journal", limit))
+    entry = tables.entries.edit((serial, number))
+    entry.state, entry.outcome, entry.wall_ms = item.state, item.outcome, ctx.wall_ms
+    journal.open.remove(number)
+    grow_journal(tables.tasks, task, len(item.outcome))
+    ctx.next_revision()
+    return Written(number)
+
+
+def check_ender(
+    caller: Caller, tasks: TaskTables, task: Task, item: JournalItem
+) -> Rejected | None:
+    """Return why a caller may not end an effect, or None. Under the present lease only its holder
+    may. Earlier holders are not on record, so under their leases any worker of the queue may."""
+    if not caller.may(Verb.WORK, Thing.QUEUE, task.queue):
+        return task_not_found(item.task_id)
+    if item.fencing_token < task.token:
+        return None
+    return check_holder(caller, tasks, task, item.fencing_token)
+
+
+def _not_begun(task: Task, item: JournalItem, by: int) -> Rejected:
+    return stale_token(("task_id", task.task_id), item.fencing_token, by)
+
+
+WRITE: Final = CommandSpec(
+    WriteJournal,
+    _write_journal,
+    access=Access("coord.v1.Journal/Write", HOLDS),
+    validate=_validate_write,
+    settle=_settle_held,
+    cost=_write_cost,
+    grows=_adds,
+    refused_last=True,
+    legacy_digest=legacy.write_digest,
+    trims=(Trim(CHARGES_LEVEL, legacy.without_charges),),
+)
+
+JOURNAL: Final = Domain(
+    "journal",
+    tables=make_tables,
+    commands=(WRITE, FORK),
+    rebuild=rebuild,
+    sentences=SENTENCES,
+    check=check,
+    size=tables_size,
+    replies={40: ReplyKind(Written), 41: ReplyKind(JournalWritten, _items_size)},
+    chore=Chore(3, has_left_journals, remove_left_journals),
+    steps=Steps(mark, check_step),
+)

@@ -3,18 +3,34 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Final
 
+from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.bounds import (
+    MAX_TOKEN,
+    check_bytes,
+    check_range,
+    validate_name,
+)
 from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected, refuse
-from coord.core.base.sentences import Values
-from coord.core.journal.commands import EntryState, ForkTask
-from coord.core.journal.entries import add_entry
-from coord.core.journal.records import Entry, signal_in
-from coord.core.journal.tables import JournalTables
+from coord.core.base.sentences import Case, Sentence, Values
+from coord.core.domain import CommandSpec, always
+from coord.core.journal.queries import journal_of
+from coord.core.journal.state import (
+    ENTRY_US,
+    Entry,
+    EntryState,
+    JournalTables,
+    add_entry,
+    signal_in,
+)
+from coord.core.state import State
+from coord.core.tasks.access import limits_of_task, span_of_task
 from coord.core.tasks.commands import SubmitTasks, Submitted
 from coord.core.tasks.expiry import settle_task
 from coord.core.tasks.family import child_in_signal
@@ -25,8 +41,8 @@ from coord.core.tasks.refusals import task_not_found
 from coord.core.tasks.retention import has_payload
 from coord.core.tasks.spec import TaskSpec
 
-FORK: Final = "task_fork"
-SOURCE_LABEL: Final = "forked_from"
+_FORK: Final = "task_fork"
+_SOURCE_LABEL: Final = "forked_from"
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _TAKEN: Final = int(EntryState.TAKEN)
 _WAITED: Final = int(EntryState.WAITED)
@@ -40,8 +56,56 @@ _TEXTS: Final = {
 }
 
 
-def fork_task(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | Submitted:
-    """Submit a copy of a task, with its journal up to entry `after`."""
+@dataclass(slots=True)
+class ForkTask:
+    """Submit a copy of a task with the first `after` entries of its journal. `payload` None: that
+    of the source."""
+
+    task_id: str
+    after: int
+    payload: bytes | None = None
+    idempotency_key: str = ""
+
+
+def _source(state: State, namespace: str, command: ForkTask) -> Iterable[Span]:
+    return (span_of_task(state, namespace, command.task_id),)
+
+
+def _limits(state: State, namespace: str, command: ForkTask) -> Iterable[Span]:
+    return [only(name) for name in limits_of_task(state, namespace, command.task_id)]
+
+
+def _task_id(command: ForkTask) -> str:
+    return command.task_id
+
+
+_FORKS: Final = (
+    Need(Verb.READ, Thing.QUEUE, _source),
+    Need(Verb.SUBMIT, Thing.QUEUE, _source),
+    Need(Verb.USE, Thing.LIMIT, _limits),
+)
+
+
+def _validate_fork(command: ForkTask, level: int) -> Rejected | None:
+    return (
+        validate_name("task_id", command.task_id)
+        or check_range("after", command.after, 0, MAX_TOKEN)
+        or check_bytes("payload", command.payload or b"", LIMITS.max_payload_bytes)
+        or validate_name("idempotency_key", command.idempotency_key, empty_allowed=True)
+    )
+
+
+def _fork_cost(state: State, namespace: str, command: ForkTask) -> int:
+    journal = journal_of(state).journals.get(serial_of(command.task_id))
+    return ENTRY_US * (2 + (0 if journal is None else journal.last))
+
+
+def _settle_source(ctx: Context, tables: JournalTables, command: ForkTask) -> None:
+    """Bring up to date the task that is forked."""
+    settle_task(ctx, tables.tasks, serial_of(command.task_id))
+
+
+def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | Submitted:
     source = tables.tasks.task_here(ctx, command.task_id)
     if source is None:
         return task_not_found(command.task_id)
@@ -97,8 +161,8 @@ def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:
             line_owner=0,
         )
     labels = dict(spec.labels)
-    if SOURCE_LABEL in labels or len(labels) < ctx.limits.max_labels:
-        labels[SOURCE_LABEL] = f"{command.task_id}:{command.after}"
+    if _SOURCE_LABEL in labels or len(labels) < ctx.limits.max_labels:
+        labels[_SOURCE_LABEL] = f"{command.task_id}:{command.after}"
     return replace(
         spec,
         payload=source.payload if command.payload is None else command.payload,
@@ -136,18 +200,26 @@ def _refusal(source: Task, why: str, detail: str = "") -> Rejected:
         Reason.INVALID_ARGUMENT,
         ("detail", detail),
         ("field", field),
-        ("of", FORK),
+        ("of", _FORK),
         ("task_id", source.task_id),
         ("why", why),
     )
 
 
-def refusal_text(values: Values) -> str:
+def _refusal_text(values: Values) -> str:
     """Return why a task cannot be forked."""
     why = _TEXTS[values["why"]].format(values["detail"])
     return f"task {values['task_id']} cannot be forked: {why}"
 
 
-def settle_source(ctx: Context, tables: JournalTables, command: ForkTask, session_id: int) -> None:
-    """Bring up to date the task that is forked."""
-    settle_task(ctx, tables.tasks, serial_of(command.task_id))
+SENTENCES: Final[Mapping[Case, Sentence]] = {(Reason.INVALID_ARGUMENT, _FORK): _refusal_text}
+
+FORK: Final = CommandSpec(
+    ForkTask,
+    _fork,
+    access=Access("coord.v1.Journal/Fork", _FORKS, _task_id),
+    validate=_validate_fork,
+    settle=_settle_source,
+    cost=_fork_cost,
+    grows=always,
+)

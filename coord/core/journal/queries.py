@@ -8,8 +8,7 @@ from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import Step
 from coord.core.base.refusal import Rejected, stale_token
-from coord.core.journal.records import Entry
-from coord.core.journal.tables import JournalTables
+from coord.core.journal.state import Entry, JournalTables
 from coord.core.state import State
 from coord.core.tasks.attempts import check_holder
 from coord.core.tasks.causes import error_text
@@ -17,7 +16,7 @@ from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.core.tasks.refusals import task_not_found
 
 MAX_TAIL_BYTES: Final = 65_536
-MAX_OPEN_BYTES: Final = 16_384
+_MAX_OPEN_BYTES: Final = 16_384
 _HAS_WAITED: Final = "the handler has waited"
 _ENTRY_BYTES: Final = 100  # of an entry in a message, beside its key and its outcome
 
@@ -48,7 +47,7 @@ def handover(state: State, task: Task, last: LastAttempt, max_bytes: int) -> Han
     tail = _newest(state, task.serial, range(journal.last, 0, -1), max_bytes)
     first = tail[0] if tail else journal.last + 1
     before = sorted([number for number in journal.open if number < first], reverse=True)
-    open_effects = _newest(state, task.serial, before, min(max_bytes, MAX_OPEN_BYTES))
+    open_effects = _newest(state, task.serial, before, min(max_bytes, _MAX_OPEN_BYTES))
     return Handover(last, reason, journal.last, tail, open_effects)
 
 

@@ -8,26 +8,26 @@ out, all at once, and given back when its lease ends."""
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Final, NamedTuple
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import EventKind, Labels
-from coord.core.scheduling import budgets, keys, limits
+from coord.core.scheduling.affinity import Circle, Pins
 from coord.core.scheduling.backlog import Backlog
-from coord.core.scheduling.breakers import Result
-from coord.core.scheduling.events import SchedulingEvent
+from coord.core.scheduling.errors import limit_not_found
 from coord.core.scheduling.lanes import ClassKey, SchedulingClass
-from coord.core.scheduling.limit_keys import KeyName
-from coord.core.scheduling.limits import Moment
-from coord.core.scheduling.needs import Demands, Needs, unmet_term
-from coord.core.scheduling.refusals import limit_not_found
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.limits import budgets, keys, limits
+from coord.core.scheduling.limits.breakers import Result
+from coord.core.scheduling.limits.limits import KeyName, Moment
+from coord.core.scheduling.needs import UNBOUNDED, Demands, Needs
+from coord.core.scheduling.placement import could_take, rejects, undeclared_room
+from coord.core.scheduling.state import SchedulingEvent, SchedulingTables
 from coord.core.scheduling.tenants import Tenants
-from coord.core.scheduling.workers import Worker, resource_room, suits_class
+from coord.core.scheduling.workers import resource_room, suits_class
 
-UNBOUNDED: Final = 1 << 62
 _MAX_LEVELLED: Final = 4_000  # places of tenants that change with what they are charged for
 
 
@@ -48,24 +48,6 @@ def offered_room(tables: SchedulingTables, session_id: int, key: ClassKey) -> in
     if demands is None:
         return UNBOUNDED
     return 0 if worker.code and rejects(tables, worker, demands) else resource_room(worker, demands)
-
-
-def rejects(tables: SchedulingTables, worker: Worker, demands: Demands | None) -> bool:
-    """Return whether a worker is known to reject the payloads of tasks with these demands."""
-    found = demands and demands.rejections
-    if not found or worker.code not in found.codes:
-        return False
-    return worker.session_id <= found.newest and found.newest in tables.workers
-
-
-def undeclared_room(tables: SchedulingTables, session_id: int, demands: Demands | None) -> int:
-    """A session that declared no offer handles all types; it has its labels and no resources."""
-    if demands is None:
-        return UNBOUNDED
-    session = tables.sessions.sessions.get(session_id)
-    if demands.resources or session is None:
-        return 0
-    return UNBOUNDED if unmet_term(demands.terms, dict(session.labels)) is None else 0
 
 
 def handles_all(tables: SchedulingTables, session_id: int) -> bool:
@@ -313,6 +295,15 @@ def _change_free(tables: SchedulingTables, demands: Demands, session_id: int, ti
     for name, amount in demands.resources:
         worker.free[name] = worker.free.get(name, 0) + times * amount
     return True
+
+
+def pins_of(tables: SchedulingTables, queue: Name, backlog: Backlog) -> Pins:
+    """The pins of a queue, which has them from now on."""
+    pins = backlog.pins
+    if pins is None:
+        pins = Pins(Circle(queue, tables.sessions, partial(could_take, tables)))
+        backlog.have_pins(pins)
+    return pins
 
 
 def tenants_of(tables: SchedulingTables, queue: Name, backlog: Backlog) -> Tenants:

@@ -27,11 +27,12 @@ from typing import Final
 
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling.affinity import Pins
-from coord.core.scheduling.gates import Gate, Key
 from coord.core.scheduling.lanes import (
     MAJOR_SHIFT,
     NO_RANK,
     ClassKey,
+    Gate,
+    Key,
     Lane,
     LaneKey,
     LaneOrder,

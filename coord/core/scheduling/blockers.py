@@ -9,21 +9,20 @@ from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
 from coord.core.base.phrases import counted, duration_text
-from coord.core.scheduling import limits
-from coord.core.scheduling.admission import rejects
-from coord.core.scheduling.keys import REKEYING, obstacles_of, state_of
 from coord.core.scheduling.lanes import ClassKey
-from coord.core.scheduling.limit_keys import KeyName
-from coord.core.scheduling.limits import Limit, Moment, Obstacle
+from coord.core.scheduling.limits import limits
+from coord.core.scheduling.limits.keys import REKEYING, obstacles_of, state_of
+from coord.core.scheduling.limits.limits import KeyName, Limit, Moment, Obstacle
 from coord.core.scheduling.needs import Demands
 from coord.core.scheduling.placement import (
     connected,
     has_it,
     is_draining,
     offer_of,
+    rejects,
     unmet_conditions,
 )
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 
 PLACEMENT: Final = "placement"
 CONCURRENCY: Final = "concurrency"

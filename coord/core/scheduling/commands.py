@@ -1,14 +1,70 @@
-"""Commands about named limits and about workers."""
+"""The scheduling domain and its commands, which change named limits and the offers of workers.
+
+A change applies from the next task that is assigned. Running tasks are left alone: if more is in
+use than a changed limit allows, or than a worker still offers, no task starts until it fits."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import Final
+
+from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
+from coord.core.base.bounds import (
+    MAX_TOKEN,
+    check_labels,
+    check_range,
+    invalid,
+    too_large,
+    validate_name,
+)
+from coord.core.base.context import Context
+from coord.core.base.holdings import SessionEnd
+from coord.core.base.limits import LIMITS
+from coord.core.base.names import Name
+from coord.core.base.refusal import Rejected, limit_exceeded, session_not_found, session_required
+from coord.core.base.request import Done, labels_of
+from coord.core.domain import CommandSpec, Domain, Holding, Trim
+from coord.core.scheduling import legacy
+from coord.core.scheduling.errors import SENTENCES, limit_has_no_keys, limit_not_found
+from coord.core.scheduling.invariants import check
+from coord.core.scheduling.limits import limits, rates
+from coord.core.scheduling.limits.breakers import Breaker
+from coord.core.scheduling.limits.budgets import LimitBudget
+from coord.core.scheduling.limits.keys import begin_rekeying, look, pause_key, rebuild_keys
+from coord.core.scheduling.limits.limits import Limit
+from coord.core.scheduling.limits.rates import Rate
+from coord.core.scheduling.needs import MAX_AMOUNT, MAX_COUNT, check_amounts
+from coord.core.scheduling.state import (
+    KEY_TIMER,
+    WORKER,
+    SchedulingEvent,
+    SchedulingTables,
+    make_tables,
+    tables_size,
+    worker_for_edit,
+    worker_size,
+)
+from coord.core.scheduling.versions import VERSION_LABEL, VERSIONS_LEVEL, AppVersion
+from coord.core.sessions.liveness import is_open_here, known_session
+from coord.core.state import State
+
+
+def _name(command: LimitCommand) -> str:
+    return command.name
+
+
+def _limit(state: State, namespace: str, command: LimitCommand) -> Iterable[Span]:
+    return (only(command.name),)
+
+
+_MANAGES_LIMIT: Final = (Need(Verb.MANAGE, Thing.LIMIT, _limit),)
 
 
 @dataclass(slots=True)
 class SetLimit:
-    """Define a limit as a whole: what it lacks here, it does not have. What is in use, was
-    spent or failed stays counted."""
+    """Create a limit, or replace its whole definition. What is in use, was spent or has failed
+    stays counted."""
 
     name: str
     slots: int | None = None
@@ -26,26 +82,179 @@ class SetLimit:
     by: str = ""  # the label of tasks that tells the keys of the limit apart; none: it has no keys
 
 
+def _validate_set_limit(command: SetLimit, level: int) -> Rejected | None:
+    refused = validate_name("name", command.name)
+    if refused is None and command.slots is not None:
+        refused = _at_least_one("slots", command.slots, MAX_COUNT)
+    if refused is None and command.has_rate:
+        refused = (
+            _at_least_one("rate", command.rate, MAX_COUNT)
+            or check_range("period_ms", command.period_ms, 1, LIMITS.max_duration_ms)
+            or check_range("burst", command.burst, 0, MAX_COUNT)
+        )
+    if refused is None and command.budget is not None:
+        refused = _validate_budget(command)
+    if refused is None and command.has_breaker:
+        refused = _validate_breaker(command)
+    return refused or validate_name("by", command.by, empty_allowed=True)
+
+
+def _at_least_one(field: str, value: int, most: int) -> Rejected | None:
+    if value == 0:
+        return invalid(field, f"{field} is 0, which lets nothing through for ever: pause the limit")
+    return check_range(field, value, 1, most)
+
+
+def _validate_budget(command: SetLimit) -> Rejected | None:
+    """A budget counts its own units, and tasks say what they cost only once."""
+    if command.slots is not None or command.has_rate:
+        return invalid("budget", "a limit with a budget has neither slots nor a rate: use another")
+    return _at_least_one("budget", command.budget or 0, MAX_AMOUNT) or check_range(
+        "budget_period_ms", command.budget_period_ms, 0, LIMITS.max_duration_ms
+    )
+
+
+def _validate_breaker(command: SetLimit) -> Rejected | None:
+    return (
+        check_range("failures_permille", command.failures_permille, 1, 1_000)
+        or check_range("min_calls", command.min_calls, 1, MAX_COUNT)
+        or check_range("open_ms", command.open_ms, 1, LIMITS.max_duration_ms)
+        or check_range("window_ms", command.window_ms, 100, LIMITS.max_duration_ms)
+    )
+
+
+def _set_limit(ctx: Context, tables: SchedulingTables, command: SetLimit) -> Rejected | Done:
+    name = ctx.name(command.name)
+    if name not in tables.limits:
+        most = ctx.limits.max_limits
+        if len(tables.limits) >= most:
+            return limit_exceeded("named_limits", most)
+        tables.limits.insert(name, Limit(name))
+    limit, wanted = tables.limits.edit(name), limit_in(name, command)
+    if limit.by or wanted.by:
+        _set_keyed(ctx, tables, limit, wanted)
+    else:
+        limits.adopt(limit, wanted, ctx.now_ms)
+    ctx.announce(SchedulingEvent.LIMIT_FREED, name)
+    return Done(ctx.next_revision())
+
+
+def _set_keyed(ctx: Context, tables: SchedulingTables, limit: Limit, wanted: Limit) -> None:
+    """Change a limit that has keys, or will have some. What was used of it does not count for its
+    keys, nor the other way round."""
+    if limit.by == wanted.by and limits.are_alike(limit, wanted):
+        return
+    before, limit.by = limit.by, wanted.by
+    limit.version = ctx.revision + 1  # which the change is about to take
+    limit.rate = limit.budget = limit.breaker = None
+    limits.adopt(limit, wanted, ctx.now_ms)
+    begin_rekeying(ctx, tables, limit.name, before)
+
+
+def limit_in(name: Name, command: SetLimit) -> Limit:
+    """The limit that a command defines, with nothing used of it."""
+    limit = Limit(name, command.slots, by=command.by)
+    if command.has_rate:
+        count, period_ms = command.rate, command.period_ms
+        burst = command.burst or rates.default_burst(count, period_ms)
+        limit.rate = Rate(count, period_ms, burst)
+    if command.budget is not None:
+        limit.budget = LimitBudget(command.budget, command.budget_period_ms)
+    if command.has_breaker:
+        numbers = (command.min_calls, command.open_ms, command.window_ms)
+        limit.breaker = Breaker(command.failures_permille, *numbers)
+    return limit
+
+
+SET_LIMIT: Final = CommandSpec(
+    SetLimit,
+    _set_limit,
+    access=Access("coord.v1.Scheduling/SetLimit", _MANAGES_LIMIT, _name),
+    validate=_validate_set_limit,
+    legacy_digest=legacy.set_limit_digest,
+    trims=(Trim(legacy.KEYS_LEVEL, legacy.without_label),),
+)
+
+
 @dataclass(slots=True)
 class DeleteLimit:
-    """Tasks that name a limit which does not exist are not held by it."""
+    """Delete a limit. It no longer holds back the tasks that name it."""
 
     name: str
 
 
+def _validate_delete_limit(command: DeleteLimit, level: int) -> Rejected | None:
+    return validate_name("name", command.name)
+
+
+def _delete_limit(ctx: Context, tables: SchedulingTables, command: DeleteLimit) -> Rejected | Done:
+    name = ctx.name(command.name)
+    if name not in tables.limits:
+        return limit_not_found(command.name)
+    limit = tables.limits.remove(name)
+    if limit.by:
+        begin_rekeying(ctx, tables, name, limit.by)
+    ctx.announce(SchedulingEvent.LIMIT_FREED, name)
+    return Done(ctx.next_revision())
+
+
+DELETE_LIMIT: Final = CommandSpec(
+    DeleteLimit,
+    _delete_limit,
+    access=Access("coord.v1.Scheduling/DeleteLimit", _MANAGES_LIMIT, _name),
+    validate=_validate_delete_limit,
+    legacy_digest=legacy.DELETE_LIMIT_DIGEST,
+)
+
+
 @dataclass(slots=True)
 class PauseLimit:
-    """Let nothing through for so long; 0: go on. `only_key`: a value of the label that the limit
-    goes by; None: the whole limit."""
+    """Stop the tasks that name a limit from starting for `for_ms`; 0 resumes them. With
+    `only_key`, pause only the key with that label value."""
 
     name: str
     for_ms: int
     only_key: str | None = None
 
 
+def _validate_pause_limit(command: PauseLimit, level: int) -> Rejected | None:
+    return (
+        validate_name("name", command.name)
+        or validate_name("key", command.only_key or "", empty_allowed=True)
+        or check_range("for_ms", command.for_ms, 0, LIMITS.max_duration_ms)
+    )
+
+
+def _pause_limit(ctx: Context, tables: SchedulingTables, command: PauseLimit) -> Rejected | Done:
+    name = ctx.name(command.name)
+    if name not in tables.limits:
+        return limit_not_found(command.name)
+    limit = tables.limits.edit(name)
+    if command.only_key is None:
+        limit.paused_until_ms = ctx.now_ms + command.for_ms if command.for_ms else 0
+        ctx.announce(SchedulingEvent.LIMIT_FREED, name)
+    elif limit.by:
+        pause_key(ctx, tables, (name, limit.by, command.only_key), command.for_ms)
+    else:
+        return limit_has_no_keys(command.name)
+    return Done(ctx.next_revision())
+
+
+PAUSE_LIMIT: Final = CommandSpec(
+    PauseLimit,
+    _pause_limit,
+    access=Access("coord.v1.Scheduling/PauseLimit", _MANAGES_LIMIT, _name),
+    validate=_validate_pause_limit,
+    legacy_digest=legacy.pause_limit_digest,
+    trims=(Trim(legacy.KEYS_LEVEL, legacy.without_key),),
+)
+
+LimitCommand = SetLimit | DeleteLimit | PauseLimit
+
+
 @dataclass(slots=True)
 class SetWorker:
-    """Declare what the worker of the session offers, as a whole. No types: all of them."""
+    """Replace the whole offer of the calling session's worker. Without `types`, it handles all."""
 
     types: tuple[str, ...] = ()
     labels: dict[str, str] = field(default_factory=dict)
@@ -54,9 +263,148 @@ class SetWorker:
     version: str = ""  # from level 8 on
 
 
+def _own_worker(state: State, namespace: str, command: SetWorker) -> Iterable[Span]:
+    return (SOME_NAME,)
+
+
+def _validate_set_worker(command: SetWorker, level: int) -> Rejected | None:
+    if len(command.types) > LIMITS.max_worker_types:
+        return too_large("types", len(command.types), LIMITS.max_worker_types, "items")
+    for kind in command.types:
+        refused = validate_name("types", kind, empty_allowed=True)
+        if refused is not None:
+            return refused
+    if command.version and not command.types:
+        return invalid("types", "a worker with a version must list the task types that it handles")
+    return (
+        check_labels(command.labels)
+        or validate_name("version", command.version, empty_allowed=True)
+        or check_range("slots", command.slots or 0, 0, LIMITS.max_list_items)
+        or check_amounts(
+            "resources", tuple(command.resources.items()), LIMITS.max_resources, least=0
+        )
+    )
+
+
+def _set_worker(ctx: Context, tables: SchedulingTables, command: SetWorker) -> Rejected | Done:
+    session_id = ctx.session_id
+    if not session_id:
+        return session_required("declaring_a_worker")
+    labels = command.labels
+    if command.version:
+        queues = tuple(tables.sessions.sessions[session_id].queues)
+        declared = AppVersion(command.version, queues, command.types)
+        version = tables.versions.declare(ctx, declared, Verb.WORK)
+        if isinstance(version, Rejected):
+            return version
+        labels = {**labels, VERSION_LABEL: command.version}
+    worker = worker_for_edit(tables, session_id)
+    tables.workers_size -= worker_size(worker)
+    tables.versions.count(ctx.namespace, worker.version, workers=-1)
+    tables.versions.count(ctx.namespace, command.version, workers=1)
+    worker.version = command.version
+    taken = {name: amount - worker.free[name] for name, amount in worker.resources}
+    taken |= {name: -free for name, free in worker.free.items() if name not in taken}
+    worker.types = tuple(sorted(command.types))
+    worker.labels = labels_of(labels)
+    worker.resources = tuple(sorted(command.resources.items()))
+    worker.free = dict(worker.resources)
+    for name, amount in taken.items():
+        if amount:
+            worker.free[name] = worker.free.get(name, 0) - amount
+    worker.suits.clear()
+    tables.workers_size += worker_size(worker)
+    if command.slots is not None:
+        tables.sessions.sessions.edit(session_id).slots = command.slots
+    tables.sessions.workers_version += 1
+    ctx.announce(SchedulingEvent.WORKER_CHANGED, str(session_id))
+    return Done(ctx.next_revision())
+
+
+SET_WORKER: Final = CommandSpec(
+    SetWorker,
+    _set_worker,
+    access=Access("coord.v1.Scheduling/SetWorker", (Need(Verb.WORK, Thing.QUEUE, _own_worker),)),
+    validate=_validate_set_worker,
+    legacy_digest=legacy.set_worker_digest,
+    trims=(Trim(VERSIONS_LEVEL, legacy.without_version),),
+)
+
+
 @dataclass(slots=True)
 class DrainWorker:
-    """Hand a worker nothing more, or have it take part again."""
+    """Stop or resume assigning tasks to a worker. It keeps the tasks that it has."""
 
     session_id: int
     draining: bool
+
+
+def _session_id(command: DrainWorker) -> str:
+    return str(command.session_id)
+
+
+def _worker(state: State, namespace: str, command: DrainWorker) -> Iterable[Span]:
+    session = state.sessions.get(command.session_id)
+    is_here = session is not None and session.namespace == namespace
+    return (only(session.name) if session is not None and is_here else SOME_NAME,)
+
+
+def _validate_drain_worker(command: DrainWorker, level: int) -> Rejected | None:
+    return check_range("session_id", command.session_id, 1, MAX_TOKEN)
+
+
+def _drain_worker(ctx: Context, tables: SchedulingTables, command: DrainWorker) -> Rejected | Done:
+    if not is_open_here(ctx, tables.sessions, command.session_id):
+        return session_not_found(command.session_id)
+    worker = worker_for_edit(tables, command.session_id)
+    worker.draining = command.draining
+    tables.sessions.workers_version += 1
+    ctx.announce(SchedulingEvent.WORKER_CHANGED, str(command.session_id))
+    return Done(ctx.next_revision())
+
+
+DRAIN_WORKER: Final = CommandSpec(
+    DrainWorker,
+    _drain_worker,
+    access=Access(
+        "coord.v1.Scheduling/DrainWorker", (Need(Verb.MANAGE, Thing.WORKER, _worker),), _session_id
+    ),
+    validate=_validate_drain_worker,
+    legacy_digest=legacy.DRAIN_WORKER_DIGEST,
+)
+
+
+def _remove_worker(
+    ctx: Context, tables: SchedulingTables, session_id: int, why: SessionEnd
+) -> None:
+    """Remove a worker because its session ends."""
+    tables.sessions.let_go(session_id, WORKER, session_id)
+    worker, session = tables.workers.remove(session_id), tables.sessions.sessions[session_id]
+    tables.workers_size -= worker_size(worker)
+    tables.versions.count(session.namespace, worker.version, workers=-1)
+    if worker.code:  # other workers may try the payloads that it has rejected
+        tables.sessions.workers_version += 1
+        for queue in session.queues:
+            ctx.announce(SchedulingEvent.REJECTIONS_ENDED, (session.namespace, queue))
+
+
+def _rebuild(ctx: Context, tables: SchedulingTables) -> None:
+    """Derive what sessions hold. The domain of tasks notes what running tasks have."""
+    for session_id, worker in tables.workers.items():
+        known_session(tables.sessions, session_id)
+        tables.workers_size += worker_size(worker)
+        tables.sessions.hold(session_id, WORKER, session_id)
+    rebuild_keys(ctx, tables)
+
+
+SCHEDULING: Final = Domain(
+    "scheduling",
+    tables=make_tables,
+    commands=(SET_LIMIT, DELETE_LIMIT, PAUSE_LIMIT, SET_WORKER, DRAIN_WORKER),
+    rebuild=_rebuild,
+    sentences=SENTENCES,
+    check=check,
+    size=tables_size,
+    due={KEY_TIMER: look},
+    holdings={WORKER: Holding(_remove_worker, by_key=False)},
+)

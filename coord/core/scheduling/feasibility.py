@@ -11,13 +11,13 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
+from coord.core.scheduling.errors import infeasible
 from coord.core.scheduling.gangs import total_room
 from coord.core.scheduling.lanes import ClassKey
-from coord.core.scheduling.limits import never_fits
-from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.limits.limits import never_fits
+from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.placement import could_take, offer_of, unmet_conditions
-from coord.core.scheduling.refusals import infeasible
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.liveness import is_open
 
 MAX_STEPS: Final = 6_000  # conditions that are compared with workers, of a whole request
@@ -41,12 +41,8 @@ class Feasibility:
         if (queue, key) in self._feasible:
             return None
         where = (f"tasks[{position}]", queue)
-        for name, cost in () if demands is None else demands.limits:
-            limit = self._tables.limits.get(self._ctx.name(name))
-            too_small = "" if limit is None else never_fits(limit, cost)
-            if too_small:
-                return infeasible(where, too_small, name, str(cost), 0)
-        refused = self._find_worker(where, self._ctx.name(queue), key)
+        refused = _check_limits(self._ctx, self._tables, where, demands, 1)
+        refused = refused or self._find_worker(where, self._ctx.name(queue), key)
         if refused is None:
             self._feasible.add((queue, key))
         return refused
@@ -84,10 +80,20 @@ def refuse_gang(
     kind, needs = task
     demands = None if needs is None else needs.demands
     where = ("gang", queue[1])
-    for name, cost in () if demands is None else demands.limits:
-        limit = tables.limits.get(ctx.name(name))
-        too_small = "" if limit is None else never_fits(limit, cost * size)
-        if too_small:
-            return infeasible(where, too_small, name, str(cost * size), 0)
+    refused = _check_limits(ctx, tables, where, demands, size)
+    if refused is not None:
+        return refused
     room = total_room(tables, queue, (kind, demands), size)
     return infeasible(where, "gang", str(size), str(room), 0) if room < size else None
+
+
+def _check_limits(
+    ctx: Context, tables: SchedulingTables, where: tuple[str, str], of: Demands | None, count: int
+) -> Rejected | None:
+    """Return why a limit is too small for `count` tasks with these demands, or None."""
+    for name, cost in () if of is None else of.limits:
+        limit = tables.limits.get(ctx.name(name))
+        too_small = "" if limit is None else never_fits(limit, cost * count)
+        if too_small:
+            return infeasible(where, too_small, name, str(cost * count), 0)
+    return None

@@ -25,10 +25,10 @@ from coord.core.scheduling.blockers import (
     too_narrow_for_gang,
 )
 from coord.core.scheduling.lanes import ClassKey, Place, SchedulingClass
-from coord.core.scheduling.limits import Moment
+from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.placement import could_take
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 
 MAX_WORKERS_SEEN: Final = 2_000
 _MAX_TRIED: Final = 8  # gangs of a queue, by one claim or match

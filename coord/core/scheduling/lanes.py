@@ -1,9 +1,12 @@
-"""The lanes of a scheduling class, in the order in which their tasks are handed out.
+"""The lanes of a scheduling class, in the order in which their tasks are assigned.
+
+Tasks that share a key and ask for the same amount of it wait at the same *gate*. Its `room` is how
+many of them may run now, and the lanes at the gate are notified when that changes.
 
 A class keeps its lanes in order only while it has several. The lanes of a tenant share one place,
 which is that of their first task. A lane that waits for a key without room has no place.
 
-A key that opens or closes (`coord.core.scheduling.gates`) puts each of its lanes in another place.
+A key that opens or closes puts each of its lanes in another place.
 If very many lanes wait for one key, they form a *section* of their class, which has an order of its
 own and opens and closes as a whole.
 
@@ -16,11 +19,9 @@ from typing import Any, Final
 
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling.affinity import Pins
-from coord.core.scheduling.gates import AtGate, Gate
-from coord.core.scheduling.needs import Demands
+from coord.core.scheduling.needs import UNBOUNDED, Demands
 from coord.core.scheduling.tenants import Tenants
 
-UNBOUNDED: Final = 1 << 62
 MAJOR_SHIFT: Final = 128  # what stands above these bits of a rank is compared before fairness
 NO_RANK: Final = -(1 << 200)
 
@@ -34,6 +35,71 @@ tenant, its rank. The smallest is next."""
 _CROWD: Final = 64  # more lanes at a gate are a crowd
 _FEW: Final = 16  # and so many are none any more
 _MANY: Final = 1_000  # more sections at a gate stand aside
+
+
+class AtGate:
+    """Tasks that wait together at one gate, or at several."""
+
+    __slots__ = ()
+
+    def look_again(self) -> None:
+        """Note that the room of a gate has changed."""
+        raise NotImplementedError
+
+
+class Gate:
+    """The place where tasks wait for a key. `amount`: what each of them asks for."""
+
+    __slots__ = ("amount", "aside", "crowded", "key", "lanes", "room", "waiting", "wide")
+
+    def __init__(self, key: Key, amount: int, room: int) -> None:
+        self.key = key
+        self.amount = amount
+        self.room = room
+        self.lanes = 0  # that need it
+        self.waiting: dict[AtGate, None] = {}  # those that are to be told
+        # ---- for sections
+        self.crowded = False  # there are very many lanes
+        self.wide = False  # and they are in very many sections
+        self.aside: dict[AtGate, None] = {}  # sections that are told nothing, but look themselves
+
+    def set_room(self, room: int) -> bool:
+        """Change the room, and return whether the gate has opened."""
+        before, self.room = self.room, room
+        if before != room:
+            for one in self.waiting:
+                one.look_again()
+        return not before and room > 0
+
+    def leave(self) -> None:
+        """A lane needs the gate no more. It goes with the last one."""
+        self.lanes -= 1
+        if not self.lanes:
+            del self.key.gates[self.amount]
+            self.key.drop_if_idle()
+
+
+class Key:
+    """A key that tasks wait for or, if it is a concurrency key, run with. `home`: where it stands
+    under its name, for as long."""
+
+    __slots__ = ("gates", "home", "name", "running")
+
+    def __init__(self, home: dict[Any, Key], name: Any) -> None:
+        self.home = home
+        self.name = name
+        self.gates: dict[int, Gate] = {}  # by amount
+        self.running = 0
+
+    def tell_gates(self) -> None:
+        """Note at each gate how many more may run, if this is a concurrency key."""
+        for gate in self.gates.values():
+            gate.set_room(max(0, gate.amount - self.running))
+
+    def drop_if_idle(self) -> None:
+        """Forget a key that nobody needs."""
+        if not self.running and not self.gates:
+            del self.home[self.name]
 
 
 class Lane(AtGate):

@@ -9,7 +9,19 @@ from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
+from coord.core.base.bounds import (
+    check_range,
+    invalid,
+    too_large,
+    validate_name,
+)
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
 from coord.core.base.table import GivenRow, Row
+
+UNBOUNDED: Final = 1 << 62  # the number of tasks that may start when nothing limits them
+MAX_AMOUNT: Final = (1 << 53) - 1
+MAX_COUNT: Final = 1_000_000_000
 
 
 class Op(IntEnum):
@@ -190,23 +202,99 @@ def decode_needs(row: GivenRow) -> Needs:
     return Needs(demands, *row[1:])
 
 
-def needs_text(needs: Needs) -> str:
-    """The needs as text, for digests. What came with feature level 4 stands in it only where it is
-    set, so that builds without it have the same digests."""
-    of = needs.demands
-    demands = "None"
-    if of is not None:
-        demands = f"Demands(terms={of.terms!a}, resources={of.resources!a}, limits={of.limits!a})"
-    known = (
-        f"Needs(demands={demands}, concurrency_key={needs.concurrency_key!a}, "
-        f"concurrency_limit={needs.concurrency_limit!a}, fairness_key={needs.fairness_key!a}, "
-        f"concurrency_strategy={needs.concurrency_strategy!a})"
-    )
-    newer = (*(() if of is None else of[3:6]), *needs[5:8])
-    if needs.waits_turn or needs.line_owner:
-        newer += (needs.waits_turn, needs.line_owner)
-    return f"{known}{newer!a}" if any(newer) else known
-
-
 def _pairs(rows: Any) -> tuple[tuple[str, int], ...]:
     return tuple([(name, amount) for name, amount in rows])
+
+
+# ---- validation
+
+_OPS: Final = frozenset(int(op) for op in Op)
+_OP_NAMES: Final = ", ".join(op.name for op in Op)
+_STRATEGIES: Final = frozenset(int(one) for one in Strategy)
+_STRATEGY_NAMES: Final = ", ".join(one.name for one in Strategy)
+
+
+def check_needs(needs: Needs) -> Rejected | None:
+    """Why the needs of a task are refused, or None."""
+    refused = validate_name("concurrency_key", needs.concurrency_key, empty_allowed=True) or (
+        validate_name("fairness_key", needs.fairness_key, empty_allowed=True)
+    )
+    if refused is not None:
+        return refused
+    if bool(needs.concurrency_key) != bool(needs.concurrency_limit):
+        return invalid("concurrency_limit", "concurrency_key and concurrency_limit go together")
+    refused = check_range("concurrency_limit", needs.concurrency_limit, 0, MAX_COUNT)
+    if needs.concurrency_strategy:
+        refused = refused or _check_strategy(needs)
+    if needs.affinity_key or needs.affinity_wait_ms:
+        refused = refused or _check_affinity(needs)
+    if refused is None and needs.demands is not None:
+        return _check_demands(needs.demands)
+    return refused
+
+
+def _check_strategy(needs: Needs) -> Rejected | None:
+    field = "concurrency_strategy"
+    if needs.concurrency_strategy not in _STRATEGIES:
+        return invalid(field, f"{field} must be one of {_STRATEGY_NAMES}")
+    return None if needs.concurrency_key else invalid(field, f"{field} needs a concurrency_key")
+
+
+def _check_affinity(needs: Needs) -> Rejected | None:
+    field = "affinity_wait_ms"
+    if not needs.affinity_key:
+        return invalid(field, f"{field} needs an affinity_key")
+    return validate_name("affinity_key", needs.affinity_key) or check_range(
+        field, needs.affinity_wait_ms, 1, LIMITS.max_duration_ms
+    )
+
+
+def _check_demands(demands: Demands) -> Rejected | None:
+    if len(demands.terms) > LIMITS.max_terms:
+        return too_large("requirements", len(demands.terms), LIMITS.max_terms, "items")
+    for term in demands.terms:
+        refused = _check_term(term)
+        if refused is not None:
+            return refused
+    return check_amounts("resources", demands.resources, LIMITS.max_resources) or check_amounts(
+        "limits", demands.limits, LIMITS.max_limits_per_task
+    )
+
+
+def _check_term(term: Term) -> Rejected | None:
+    refused = validate_name("requirements.label", term.label)
+    if refused is not None:
+        return refused
+    if term.op not in _OPS:
+        return invalid("requirements.op", f"op must be one of {_OP_NAMES}")
+    wanted = {Op.EXISTS: (0, 0), Op.IN: (1, LIMITS.max_term_values)}.get(Op(term.op), (1, 1))
+    if not wanted[0] <= len(term.values) <= wanted[1]:
+        return invalid(
+            "requirements.values",
+            f"{Op(term.op).name} takes {wanted[0]} to {wanted[1]} values, not {len(term.values)}",
+        )
+    for value in term.values:
+        refused = validate_name("requirements.values", value, empty_allowed=True)
+        if refused is not None:
+            return refused
+    return None
+
+
+def check_charges(charges: dict[str, int]) -> Rejected | None:
+    """Why what an attempt did cost is refused, or None."""
+    return check_amounts("charges", tuple(charges.items()), LIMITS.max_limits_per_task, least=0)
+
+
+def check_amounts(
+    field: str, amounts: tuple[tuple[str, int], ...], most: int, least: int = 1
+) -> Rejected | None:
+    """Return why names with an amount each are refused, or None."""
+    if len(amounts) > most:
+        return too_large(field, len(amounts), most, "items")
+    for name, amount in amounts:
+        refused = validate_name(f"{field} name", name) or check_range(
+            f"{field}[{name}]", amount, least, MAX_AMOUNT
+        )
+        if refused is not None:
+            return refused
+    return None

@@ -18,8 +18,8 @@ from coord.core.scheduling.admission import (
 from coord.core.scheduling.backlog import Backlog
 from coord.core.scheduling.gangs import holding_gang, is_held_back, open_gangs
 from coord.core.scheduling.lanes import MAJOR_SHIFT, NO_RANK, Place, SchedulingClass
-from coord.core.scheduling.limits import Moment
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.limits.limits import Moment
+from coord.core.scheduling.state import SchedulingTables
 
 # Classes that one claim looks at for the next tasks: more than any queue has, so it finds one.
 _MAX_LOOKS: Final = 4_000

@@ -1,18 +1,17 @@
-"""The placement of tasks: what they ask of workers, taken apart.
+"""Whether a worker suits a task, and which of the task's conditions it does not meet.
 
-The admission of a task asks only whether a worker suits it. Whoever has to say why none does looks
-at the conditions one by one here."""
+Admission asks only the first question. Explanations and refusals go through the conditions one by
+one."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from coord.core.scheduling.admission import rejects, undeclared_room
 from coord.core.scheduling.lanes import ClassKey
-from coord.core.scheduling.needs import Op, Term, unmet_term
-from coord.core.scheduling.tables import SchedulingTables
-from coord.core.scheduling.workers import suits_class
+from coord.core.scheduling.needs import UNBOUNDED, Demands, Op, Term, unmet_term
+from coord.core.scheduling.state import SchedulingTables
+from coord.core.scheduling.workers import Worker, suits_class
 
 TYPE: Final = "type"
 LABEL: Final = "label"
@@ -54,6 +53,24 @@ def is_draining(tables: SchedulingTables, session_id: int) -> bool:
     """Return whether a worker is handed nothing more."""
     worker = tables.workers.get(session_id)
     return worker is not None and worker.draining
+
+
+def rejects(tables: SchedulingTables, worker: Worker, demands: Demands | None) -> bool:
+    """Return whether a worker is known to reject the payloads of tasks with these demands."""
+    found = demands and demands.rejections
+    if not found or worker.code not in found.codes:
+        return False
+    return worker.session_id <= found.newest and found.newest in tables.workers
+
+
+def undeclared_room(tables: SchedulingTables, session_id: int, demands: Demands | None) -> int:
+    """A session that declared no offer handles all types; it has its labels and no resources."""
+    if demands is None:
+        return UNBOUNDED
+    session = tables.sessions.sessions.get(session_id)
+    if demands.resources or session is None:
+        return 0
+    return UNBOUNDED if unmet_term(demands.terms, dict(session.labels)) is None else 0
 
 
 def could_take(tables: SchedulingTables, session_id: int, key: ClassKey) -> bool:

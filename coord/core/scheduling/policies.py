@@ -1,18 +1,22 @@
-"""Placement policies: which of several workers that wait gets the next task.
+"""The policies of a queue: the order of its ready tasks, and their placement on workers.
 
-They decide only while workers wait for tasks. While tasks wait for workers, whoever asks first is
-served.
+The *order* ranks ready tasks that are equal in priority and fairness. *fifo* assigns what was
+submitted first. *deadline* assigns what is due first; tasks without a deadline come last. *cost*
+assigns the smallest weight + size / speed, for the speed of the worker that asks. A queue has a few
+speeds, and a worker counts as the fastest of them that it reaches. *Ageing* weighs priority against
+waiting: so many milliseconds are worth one level. Fairness then comes before priority.
 
-*Round robin* and *weighted* take turns: each worker has an account that a task raises by the
-inverse of its weight, and the one that is due first is next (Webster's method). The *floor* is the
-lowest account of those that waited last. A worker that was busy meanwhile goes on from the floor,
-so nobody saves up turns."""
+The *placement* decides which of several waiting workers gets the next task. While tasks wait for
+workers instead, the first claim is served. *Round robin* and *weighted* take turns: each worker has
+an account that a task raises by the inverse of its weight, and the one that is due first is next
+(Webster's method). The *floor* is the lowest account of those that waited last. A worker that was
+busy meanwhile continues from the floor, so it cannot save up turns."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import IntEnum
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from zlib import crc32
 
 from coord.core.base.names import Name, name_in_row, name_row
@@ -21,8 +25,75 @@ from coord.core.base.table import GivenRow, Row, Table
 from coord.core.scheduling.workers import Worker, number_label
 from coord.core.sessions.records import Session
 
-WEIGHT_LABEL: Final = "weight"
-MAX_WORKER_WEIGHT: Final = 1_000
+# ---- order
+
+
+MAX_SPEED: Final = 1_000
+MAX_SPEEDS: Final = 8  # of a queue, which keeps all its ready tasks in order for each of them
+
+
+class OrderPolicy(IntEnum):
+    """The numbers are those of coord.v1.OrderPolicy, and they are stored."""
+
+    FIFO = 1
+    DEADLINE = 2
+    COST = 3
+
+
+FIFO: Final = int(OrderPolicy.FIFO)
+DEADLINE: Final = int(OrderPolicy.DEADLINE)
+COST: Final = int(OrderPolicy.COST)
+
+
+class Order(NamedTuple):
+    """`policy`: an `OrderPolicy`. `ageing_ms` 0: priority comes first. `speeds`: ascending; none is
+    the same as 1."""
+
+    policy: int = FIFO
+    ageing_ms: int = 0
+    speeds: tuple[int, ...] = ()
+
+
+PLAIN: Final = Order()
+
+
+def in_force(order: Order) -> Order:
+    """The part of an order that ranks depend on. Equal ones rank alike."""
+    if order.policy != COST:
+        return order if not order.speeds else order._replace(speeds=())
+    return order if order.speeds else order._replace(speeds=(1,))
+
+
+def speeds_of(order: Order) -> tuple[int, ...]:
+    """The speeds for which tasks are ranked; one at least."""
+    return order.speeds if order.policy == COST and order.speeds else (1,)
+
+
+def place_of_speed(speeds: tuple[int, ...], speed: int) -> int:
+    """The place of the fastest of these speeds that a worker reaches; the slowest if none."""
+    place = 0
+    for at, one in enumerate(speeds):
+        if one <= speed:
+            place = at
+    return place
+
+
+def order_row(order: Order) -> Row:
+    """The order as a part of a row."""
+    return tuple(order)
+
+
+def order_in(row: Any) -> Order:
+    """The order in a part of a row."""
+    policy, ageing_ms, speeds = row
+    return Order(policy, ageing_ms, tuple(speeds))
+
+
+# ---- placement
+
+
+_WEIGHT_LABEL: Final = "weight"
+_MAX_WORKER_WEIGHT: Final = 1_000
 _TURN: Final = 1 << 20  # what a task raises an account by, at weight 1
 _LOAD_PARTS: Final = 1_000_000
 
@@ -145,4 +216,4 @@ def _session_of(seat: Seat) -> int:
 
 def weight_of(worker: Worker | None, labels: Labels) -> int:
     """Return the label "weight" of a worker, from 1 to 1,000: see `number_label`."""
-    return min(max(number_label(worker, labels, WEIGHT_LABEL), 1), MAX_WORKER_WEIGHT)
+    return min(max(number_label(worker, labels, _WEIGHT_LABEL), 1), _MAX_WORKER_WEIGHT)

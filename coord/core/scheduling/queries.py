@@ -1,18 +1,20 @@
-"""What readers are told about named limits and workers."""
+"""Reads of named limits, their keys, and workers."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from itertools import islice
+from typing import Any, Final, NamedTuple
 
-from coord.core.base.names import DEFAULT_NAMESPACE, Name
+from coord.core.base.names import DEFAULT_NAMESPACE, Name, end_of
+from coord.core.base.paging import STEP_ROWS, Step
 from coord.core.base.refusal import Rejected, session_not_found
 from coord.core.base.request import Labels
-from coord.core.scheduling import budgets, keys
-from coord.core.scheduling.breakers import Breaker
-from coord.core.scheduling.limits import Limit, Moment, Obstacle
-from coord.core.scheduling.listing import is_worker
-from coord.core.scheduling.refusals import limit_has_no_keys, limit_not_found
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.errors import limit_has_no_keys, limit_not_found
+from coord.core.scheduling.limits import budgets, keys
+from coord.core.scheduling.limits.breakers import Breaker
+from coord.core.scheduling.limits.limits import Limit, Moment, Obstacle
+from coord.core.scheduling.state import SchedulingTables
+from coord.core.sessions.records import WORKER_KIND
 from coord.core.sessions.tables import held_by
 from coord.core.state import State
 from coord.core.tasks.kinds import TASK
@@ -141,7 +143,7 @@ def get_worker(
     state: State, session_id: int, namespace: str = DEFAULT_NAMESPACE
 ) -> WorkerInfo | Rejected:
     """Return one worker, or SESSION_NOT_FOUND."""
-    if not is_worker(state, session_id, namespace):
+    if not _is_worker(state, session_id, namespace):
         return session_not_found(session_id)
     return worker_info(state, session_id)
 
@@ -170,3 +172,51 @@ def worker_info(state: State, session_id: int) -> WorkerInfo:
         session.stuck,
         worker is not None and worker.draining,
     )
+
+
+def _is_worker(state: State, session_id: int, namespace: str = DEFAULT_NAMESPACE) -> bool:
+    """Return whether this is an open session that works: it says so, or it has declared an
+    offer."""
+    session = state.sessions.get(session_id)
+    if session is None or session.expires_at_ms <= state.now_ms or session.namespace != namespace:
+        return False
+    tables: SchedulingTables = state.parts["scheduling"]
+    return session.kind == WORKER_KIND or session_id in tables.workers
+
+
+# ---- listings, in the steps of `coord.core.base.paging`
+
+
+def limit_step(state: State, count: int, after: str, namespace: str = DEFAULT_NAMESPACE) -> Step:
+    """Names of up to `count` limits behind `after`."""
+    tables: SchedulingTables = state.parts["scheduling"]
+    low = (namespace, after)
+    keys = tables.limits.keys_between(low, end_of(namespace), inclusive=(not after, False))
+    return _step([name for _, name in islice(keys, count + 1)], count, after)
+
+
+def key_step(state: State, limit: Limit, count: int, after: str | None) -> Step:
+    """Up to `count` keys of a limit that are not as new, behind `after`; None: from the first."""
+    tables: SchedulingTables = state.parts["scheduling"]
+    low, high = (limit.name, limit.by, after or ""), (limit.name, limit.by + "\0", "")
+    names = tables.limit_keys.keys_between(low, high, inclusive=(after is None, False))
+    return _step([value for _, _, value in islice(names, count + 1)], count, after)
+
+
+def _step(found: list[str], count: int, after: str | None) -> Step:
+    page = tuple(found[:count])
+    return Step(page, page[-1] if found else after, len(found) <= count)
+
+
+def worker_step(state: State, count: int, after: int, namespace: str = DEFAULT_NAMESPACE) -> Step:
+    """Session ids of up to `count` workers behind `after`."""
+    found: list[Any] = []
+    last = after
+    ids = state.sessions.keys_between(after, inclusive=(False, False))
+    for looked_at, session_id in enumerate(ids):
+        if len(found) == count or looked_at == STEP_ROWS:
+            return Step(tuple(found), last, False)
+        last = session_id
+        if _is_worker(state, session_id, namespace):
+            found.append(session_id)
+    return Step(tuple(found), last, True)

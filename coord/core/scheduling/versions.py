@@ -14,7 +14,12 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Thing, Verb
+from coord.core.base.bounds import (
+    too_large,
+    validate_name,
+)
 from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
 from coord.core.base.names import Name, end_of, name_in_row, name_row
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.sizes import ITEM_BYTES
@@ -225,3 +230,19 @@ def _decode(row: GivenRow) -> tuple[Name, Version]:
     name = name_in_row(row[0])
     types = {queue: frozenset(names) for queue, names in row[2]}
     return name, Version(name, row[1], types, *row[3:])
+
+
+def check_app_version(version: AppVersion | None) -> Rejected | None:
+    """Return why a declared version is refused, or None."""
+    if version is None:
+        return None
+    if len(version.queues) > MAX_QUEUES:
+        return too_large("version.queues", len(version.queues), MAX_QUEUES, "items")
+    if len(version.types) > LIMITS.max_worker_types:
+        return too_large("version.types", len(version.types), LIMITS.max_worker_types, "items")
+    refused = validate_name("version.name", version.name)
+    for queue in version.queues:
+        refused = refused or validate_name("version.queues", queue)
+    for kind in version.types:
+        refused = refused or validate_name("version.types", kind, empty_allowed=True)
+    return refused

@@ -8,11 +8,10 @@ from typing import Final
 from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.lanes import ClassKey
-from coord.core.scheduling.needs import Demands, unmet_term
+from coord.core.scheduling.needs import UNBOUNDED, Demands, unmet_term
 
-UNBOUNDED: Final = 1 << 62
 _MAX_REMEMBERED: Final = 4_096
-SPEED_LABEL: Final = "speed"
+_SPEED_LABEL: Final = "speed"
 _MAX_DIGITS: Final = 9
 
 Resources = tuple[tuple[str, int], ...]
@@ -70,7 +69,7 @@ def _suits(worker: Worker, key: ClassKey) -> bool:
 
 def speed_of(worker: Worker | None, labels: Labels) -> int:
     """Return the label "speed" of a worker: see `number_label`."""
-    return number_label(worker, labels, SPEED_LABEL)
+    return number_label(worker, labels, _SPEED_LABEL)
 
 
 def number_label(worker: Worker | None, labels: Labels, name: str) -> int:

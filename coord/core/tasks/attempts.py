@@ -13,7 +13,7 @@ from coord.core.base.context import Caller, Context
 from coord.core.base.holdings import SessionEnd
 from coord.core.base.refusal import Rejected, stale_token
 from coord.core.base.request import EventKind
-from coord.core.scheduling.breakers import Result
+from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.account import resize
 from coord.core.tasks.causes import Cause, cause_of, note_cause, note_error
 from coord.core.tasks.commands import (

@@ -31,10 +31,10 @@ from coord.core.scheduling.blockers import (
 )
 from coord.core.scheduling.gangs import gang_before, gang_blockers, is_held_back
 from coord.core.scheduling.lanes import SchedulingClass
-from coord.core.scheduling.limits import Moment
+from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.queries import moment
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.liveness import is_open
 from coord.core.sessions.tables import held_by
 from coord.core.state import State

@@ -23,9 +23,9 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.cluster.bounds import _MAX_QUOTA
-from coord.core.scheduling.bounds import MAX_AMOUNT, check_amounts, check_charges
-from coord.core.scheduling.breakers import Result
-from coord.core.scheduling.ordering import MAX_SPEED, MAX_SPEEDS, OrderPolicy
+from coord.core.scheduling.limits.breakers import Result
+from coord.core.scheduling.needs import MAX_AMOUNT, check_amounts, check_charges
+from coord.core.scheduling.policies import MAX_SPEED, MAX_SPEEDS, OrderPolicy
 from coord.core.scheduling.tenants import MAX_WEIGHT, FairnessCharge
 from coord.core.tasks.commands import (
     CancelTask,

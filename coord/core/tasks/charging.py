@@ -16,8 +16,8 @@ from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, stale_token
 from coord.core.scheduling import admission
-from coord.core.scheduling.bounds import MAX_AMOUNT
-from coord.core.scheduling.limits import Limit
+from coord.core.scheduling.limits.limits import Limit
+from coord.core.scheduling.needs import MAX_AMOUNT
 from coord.core.scheduling.tenants import FairnessCharge
 from coord.core.tasks.attempts import check_holder, not_held
 from coord.core.tasks.commands import Charged, ChargeTask

@@ -131,7 +131,7 @@ class TakeLimit:
 
 @dataclass(slots=True)
 class ReturnLimit:
-    """Give back what `TakeLimit` took. `result`: a `coord.core.scheduling.breakers.Result`.
+    """Give back what `TakeLimit` took. `result`: a `coord.core.scheduling.limits.breakers.Result`.
     `charge`: what it did cost of a budget, if that is not what it was expected to."""
 
     task_id: str

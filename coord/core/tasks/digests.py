@@ -9,7 +9,7 @@ from zlib import crc32
 
 from coord.core.base.digests import Mix, digest_of, mix_bytes, mix_plain
 from coord.core.base.request import labels_of
-from coord.core.scheduling.needs import needs_text
+from coord.core.scheduling.legacy import needs_text
 from coord.core.tasks.commands import (
     CancelTask,
     ChargeTask,

@@ -10,7 +10,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.scheduling.admission import tenants_of
-from coord.core.scheduling.breakers import Result
+from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import pinned_to, with_costs
 from coord.core.scheduling.tenants import BY_COUNT, FairnessCharge
 from coord.core.tasks.keys import reserved_limits

@@ -24,7 +24,7 @@ from coord.core.scheduling.blockers import (
 )
 from coord.core.scheduling.gangs import gang_before, gang_blockers, is_held_back
 from coord.core.scheduling.lanes import SchedulingClass
-from coord.core.scheduling.limits import Moment
+from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.placement import (
     has_it,
     is_draining,
@@ -33,7 +33,7 @@ from coord.core.scheduling.placement import (
     unmet_conditions,
 )
 from coord.core.scheduling.queries import WorkerInfo, get_worker, moment
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks.blocked import has_free_slot, paused
 from coord.core.tasks.records import Queue, serial_of_rank

@@ -1,13 +1,13 @@
-"""The keys of limits that a task has, by its labels: see `coord.core.scheduling.keys`."""
+"""The keys of limits that a task has, by its labels: see `coord.core.scheduling.limits.keys`."""
 
 from __future__ import annotations
 
 from coord.core.base.names import Name
 from coord.core.scheduling.backlog import NO_GATES
-from coord.core.scheduling.gates import Gate
-from coord.core.scheduling.keys import gates_of, key_of
-from coord.core.scheduling.limit_keys import KeyName
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.lanes import Gate
+from coord.core.scheduling.limits.keys import gates_of, key_of
+from coord.core.scheduling.limits.limits import KeyName
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.tasks.records import Task
 
 

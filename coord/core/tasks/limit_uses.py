@@ -10,14 +10,15 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
-from coord.core.scheduling import admission, limits
+from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Ending
-from coord.core.scheduling.breakers import Result
-from coord.core.scheduling.keys import obstacles_of, subject_of
-from coord.core.scheduling.limits import Moment
+from coord.core.scheduling.errors import limit_not_found
+from coord.core.scheduling.limits import limits
+from coord.core.scheduling.limits.breakers import Result
+from coord.core.scheduling.limits.keys import obstacles_of, subject_of
+from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.queries import moment
-from coord.core.scheduling.refusals import limit_not_found
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
 from coord.core.tasks.attempts import held_task
 from coord.core.tasks.commands import ItemOutcome, LimitTaken, ReturnLimit, TakeLimit

@@ -17,7 +17,7 @@ from coord.core.base.refusal import Rejected, denied, session_not_found, unauthe
 from coord.core.scheduling.admission import worker_room
 from coord.core.scheduling.gangs import open_gangs
 from coord.core.scheduling.lanes import Place, SchedulingClass
-from coord.core.scheduling.limits import Moment
+from coord.core.scheduling.limits.limits import Moment
 from coord.core.scheduling.picking import Picker
 from coord.core.scheduling.policies import (
     Seat,

@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row
-from coord.core.scheduling.rates import Rate, rate_in, rate_row
+from coord.core.scheduling.limits.rates import Rate, rate_in, rate_row
 
 MAX_RETRIES_PER_MINUTE: Final = 1_000_000
 

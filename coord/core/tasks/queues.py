@@ -8,9 +8,8 @@ from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.scheduling.admission import charge_by, set_weights
-from coord.core.scheduling.ordering import Order
-from coord.core.scheduling.policies import Placement
-from coord.core.scheduling.tables import forget_turns
+from coord.core.scheduling.policies import Order, Placement
+from coord.core.scheduling.state import forget_turns
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.commands import DeleteQueue, QueueDeleted, SetQueue
 from coord.core.tasks.namespaces import enter_namespace, leave_namespace

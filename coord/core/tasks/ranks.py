@@ -1,4 +1,4 @@
-"""The ranks of ready tasks: see `coord.core.scheduling.ordering`.
+"""The ranks of ready tasks: see `coord.core.scheduling.policies`.
 
 A rank is one integer; the smallest is next. From the highest bits down it holds what is compared
 before fairness (the priority, unless the queue has ageing), the form of the order, the value that
@@ -13,10 +13,9 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.scheduling.backlog import Backlog
-from coord.core.scheduling.gates import Gate
-from coord.core.scheduling.lanes import MAJOR_SHIFT
+from coord.core.scheduling.lanes import MAJOR_SHIFT, Gate
 from coord.core.scheduling.needs import Needs
-from coord.core.scheduling.ordering import (
+from coord.core.scheduling.policies import (
     COST,
     DEADLINE,
     FIFO,

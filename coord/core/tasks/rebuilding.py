@@ -5,7 +5,7 @@ from __future__ import annotations
 from coord.core.base.context import Context
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import tenants_of
-from coord.core.scheduling.keys import hold_restored
+from coord.core.scheduling.limits.keys import hold_restored
 from coord.core.scheduling.needs import with_costs
 from coord.core.sessions.liveness import known_session
 from coord.core.tasks import ranks, retention

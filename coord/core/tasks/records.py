@@ -15,11 +15,10 @@ from coord.core.base.sharded import ShardedDict
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row
 from coord.core.scheduling.backlog import Backlog
-from coord.core.scheduling.breakers import Result
 from coord.core.scheduling.lanes import MAJOR_SHIFT
+from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
-from coord.core.scheduling.ordering import PLAIN, Order, order_in, order_row
-from coord.core.scheduling.policies import FIRST_COME, Placement
+from coord.core.scheduling.policies import FIRST_COME, PLAIN, Order, Placement, order_in, order_row
 from coord.core.scheduling.tenants import BY_COUNT
 from coord.core.tasks.commands import TaskState
 from coord.core.tasks.keyed import KeyedTasks

@@ -13,8 +13,8 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.scheduling import keys
-from coord.core.scheduling.limit_keys import Rekeying
+from coord.core.scheduling.limits import keys
+from coord.core.scheduling.limits.limits import Rekeying
 from coord.core.tasks import ranks
 from coord.core.tasks.keys import gates_for, held_limits, key_for
 from coord.core.tasks.records import Task

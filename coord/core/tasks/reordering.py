@@ -17,7 +17,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
-from coord.core.scheduling.ordering import Order, in_force, speeds_of
+from coord.core.scheduling.policies import Order, in_force, speeds_of
 from coord.core.tasks.keys import gates_for
 from coord.core.tasks.ranks import form_of, move, prepare
 from coord.core.tasks.records import Queue, Reorder

@@ -13,7 +13,7 @@ from zlib import crc32
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
-from coord.core.scheduling import rates
+from coord.core.scheduling.limits import rates
 from coord.core.tasks.queue_retries import QueueRetries
 from coord.core.tasks.records import Queue, Task
 from coord.core.tasks.spec import OnExhausted

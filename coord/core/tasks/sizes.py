@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.sizes import labels_size
-from coord.core.scheduling.sizes import needs_size
+from coord.core.scheduling.state import needs_size
 from coord.core.tasks.records import Task, Tombstone
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.spending import spending_size

@@ -16,8 +16,7 @@ from coord.core.base.bounds import (
 )
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.scheduling.bounds import check_needs
-from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.needs import Needs, check_needs
 
 
 class PayloadForm(IntEnum):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from coord.core.base.context import Context
 from coord.core.base.request import EventKind
-from coord.core.scheduling.breakers import Result
+from coord.core.scheduling.limits.breakers import Result
 from coord.core.tasks.account import resize
 from coord.core.tasks.records import LastAttempt, Lease, Queue, Task, Wait
 from coord.core.tasks.sizes import task_size

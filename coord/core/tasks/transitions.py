@@ -16,12 +16,11 @@ from coord.core.base.names import Name
 from coord.core.base.request import EventKind
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling import admission
-from coord.core.scheduling.admission import Ending, Holder, tenants_of
-from coord.core.scheduling.breakers import Result
-from coord.core.scheduling.gates import Gate
-from coord.core.scheduling.keys import look_for
+from coord.core.scheduling.admission import Ending, Holder, pins_of, tenants_of
+from coord.core.scheduling.lanes import Gate
+from coord.core.scheduling.limits.breakers import Result
+from coord.core.scheduling.limits.keys import look_for
 from coord.core.scheduling.needs import Needs, Strategy, with_costs
-from coord.core.scheduling.pinning import pins_of
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks import estimates, ranks
 from coord.core.tasks.account import leave_journal, resize, take_off

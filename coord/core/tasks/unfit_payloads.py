@@ -9,8 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.scheduling.handlers import note_code
 from coord.core.scheduling.needs import Demands, Rejections, pinned_to, with_demands
+from coord.core.scheduling.state import note_code
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.versioning import replace_needs, unpin_from_holder

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.core.base.invariants import invariant
-from coord.core.journal.tables import JournalTables
+from coord.core.journal.state import JournalTables
 from coord.core.state import State
 
 

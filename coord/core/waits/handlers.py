@@ -18,11 +18,18 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.journal.commands import EntryState
-from coord.core.journal.entries import add_entry, check_room
-from coord.core.journal.records import Entry, Journal, Signals, signal_in, signal_outcome
-from coord.core.journal.sizes import entry_size
-from coord.core.journal.tables import JournalTables
+from coord.core.journal.state import (
+    Entry,
+    EntryState,
+    Journal,
+    JournalTables,
+    Signals,
+    add_entry,
+    check_room,
+    entry_size,
+    signal_in,
+    signal_outcome,
+)
 from coord.core.tasks.attempts import held_under
 from coord.core.tasks.commands import ItemOutcome
 from coord.core.tasks.expiry import settle_task

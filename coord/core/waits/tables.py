@@ -8,7 +8,7 @@ from typing import Any
 
 from coord.core.base.limits import Limits
 from coord.core.base.table import Table
-from coord.core.journal.tables import JournalTables
+from coord.core.journal.state import JournalTables
 
 
 class WaitTables:

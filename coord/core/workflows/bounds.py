@@ -16,7 +16,7 @@ from coord.core.base.bounds import (
 )
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.scheduling.bounds import check_app_version
+from coord.core.scheduling.versions import check_app_version
 from coord.core.tasks.commands import Parent
 from coord.core.tasks.family import WORKFLOW_SIGNAL
 from coord.core.workflows.checking import (

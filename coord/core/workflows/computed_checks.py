@@ -8,8 +8,7 @@ from typing import Final
 from coord.core.base.bounds import check_bytes, invalid, too_large, validate_name
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.scheduling.bounds import check_needs
-from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.needs import Needs, check_needs
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.computed import (
     AFFINITY,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-from coord.core.journal.commands import EntryState
+from coord.core.journal.state import EntryState
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.tables import FlowTables
 

@@ -11,7 +11,7 @@ from coord.core.base.lines import Lines
 from coord.core.base.names import Name
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.table import Table
-from coord.core.journal.tables import JournalTables
+from coord.core.journal.state import JournalTables
 from coord.core.locks.state import LockTables
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.attributes import AttributeIndex

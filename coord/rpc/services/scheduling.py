@@ -10,8 +10,8 @@ from coord.codec.scheduling import SchedulingKind
 from coord.core.base.access import Needs, Thing
 from coord.core.base.paging import page_limit
 from coord.core.scheduling import queries
-from coord.core.scheduling.listing import key_step, limit_step, worker_step
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.queries import key_step, limit_step, worker_step
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.tasks.explain_worker import explain_worker
 from coord.pb import scheduling_pb2 as pb
 from coord.rpc.call import Call, Handler, Method, asks_stale

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from coord.core.scheduling.blockers import Blocker
-from coord.core.scheduling.breakers import Breaker
-from coord.core.scheduling.budgets import Budget
+from coord.core.scheduling.limits.breakers import Breaker
+from coord.core.scheduling.limits.budgets import LimitBudget
+from coord.core.scheduling.limits.rates import Rate
 from coord.core.scheduling.queries import KeyInfo, LimitInfo, WorkerInfo
-from coord.core.scheduling.rates import Rate
 from coord.pb import scheduling_pb2 as pb
 
 
@@ -41,7 +41,7 @@ def _rate(rate: Rate) -> pb.Rate:
     return pb.Rate(count=rate.count, period_ms=rate.period_ms, burst=rate.burst)
 
 
-def _budget(budget: Budget) -> pb.Budget:
+def _budget(budget: LimitBudget) -> pb.Budget:
     return pb.Budget(amount=budget.amount, period_ms=budget.period_ms)
 
 

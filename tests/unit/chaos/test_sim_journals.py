@@ -8,8 +8,8 @@ from chaos.sim.invariants import Violation
 from chaos.sim.plan import make_plan
 from chaos.sim.workloads.journals import Deeds, Journaling, compare
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.journal.commands import EntryState, Written
-from coord.core.journal.records import Entry
+from coord.core.journal.commands import Written
+from coord.core.journal.state import Entry, EntryState
 
 HELD = ("t1", 5)
 

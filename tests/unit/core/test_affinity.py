@@ -10,7 +10,8 @@ from coord.core.base.build import COMPILED
 from coord.core.scheduling import affinity
 from coord.core.scheduling.affinity import nearest, point_of
 from coord.core.scheduling.commands import SetWorker
-from coord.core.scheduling.needs import Demands, Needs, Term, needs_text
+from coord.core.scheduling.legacy import needs_text
+from coord.core.scheduling.needs import Demands, Needs, Term
 from coord.core.sessions.commands import CloseSession
 from coord.core.tasks.commands import SubmitTasks
 from coord.core.tasks.explain_worker import WorkerExplanation, explain_worker

@@ -18,8 +18,8 @@ from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel, SetQuota
-from coord.core.journal.commands import EntryState, JournalItem, WriteJournal
-from coord.core.journal.sizes import entry_size
+from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.journal.state import EntryState, entry_size
 from coord.core.kv.commands import (
     KvDelete,
     KvPut,

@@ -8,12 +8,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from coord.core.base.limits import LIMITS
-from coord.core.scheduling import limits, rates
-from coord.core.scheduling.bounds import MAX_AMOUNT
-from coord.core.scheduling.breakers import Breaker, Result
-from coord.core.scheduling.budgets import Budget
-from coord.core.scheduling.limits import Limit, Moment, decode_limit, encode_limit
-from coord.core.scheduling.rates import Rate
+from coord.core.scheduling.limits import limits, rates
+from coord.core.scheduling.limits.breakers import Breaker, Result
+from coord.core.scheduling.limits.budgets import LimitBudget
+from coord.core.scheduling.limits.limits import Limit, Moment, decode_limit, encode_limit
+from coord.core.scheduling.limits.rates import Rate
+from coord.core.scheduling.needs import MAX_AMOUNT
 from coord.core.scheduling.tenants import (
     STRIDE,
     Account,
@@ -61,7 +61,7 @@ def test_the_largest_numbers_fit_into_snapshots() -> None:
     """Rows hold 64 bits. A node that cannot write a snapshot never gets rid of its log."""
     name, longest_ms = ("", "l"), LIMITS.max_duration_ms
     for count in (1, 1_000_000_000):
-        limit = Limit(name, rate=Rate(count, longest_ms, 1), budget=Budget(1, 0))
+        limit = Limit(name, rate=Rate(count, longest_ms, 1), budget=LimitBudget(1, 0))
         for _ in range(3_000):
             now = Moment(100 * longest_ms, WALL_MS)
             limits.take(limit, now, 7, MAX_AMOUNT)
@@ -91,7 +91,7 @@ rate_values = st.builds(
     st.integers(-100, 400),
 )
 budget_values = st.builds(
-    Budget, small, st.sampled_from([0, 100]), st.integers(4_998, 5_002), st.integers(0, 8)
+    LimitBudget, small, st.sampled_from([0, 100]), st.integers(4_998, 5_002), st.integers(0, 8)
 )
 breaker_values = st.builds(
     lambda opens_at_ms, probe: Breaker(

@@ -13,7 +13,8 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
 from coord.core.domains import REGISTRY
-from coord.core.journal.commands import EntryState, JournalItem, WriteJournal
+from coord.core.journal.commands import JournalItem, WriteJournal
+from coord.core.journal.state import EntryState
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands import ClaimTasks, SubmitTasks

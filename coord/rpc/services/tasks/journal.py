@@ -9,8 +9,7 @@ from coord.codec.tasks.journal_entries import entry_message
 from coord.core.base.access import RIGHTS_LEVEL, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
-from coord.core.journal.commands import JournalWritten, WriteJournal
-from coord.core.journal.handlers import ENDS, check_ender
+from coord.core.journal.commands import ENDS, JournalWritten, WriteJournal, check_ender
 from coord.core.journal.queries import entry_step, journal_of, read_journal
 from coord.core.tasks.records import serial_of
 from coord.pb import journal_pb2 as pb

@@ -17,7 +17,7 @@ from itertools import chain
 from typing import Final
 
 from coord.core.journal.queries import journal_of
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.records import WORKER_KIND
 from coord.core.state import State
 from coord.core.tasks.claiming import HandedOut

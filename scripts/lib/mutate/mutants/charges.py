@@ -12,7 +12,7 @@ _HANDLERS: Final = "tests/unit/testing/test_charges.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "step-is-recorded-without-its-charges",
-        "coord/core/journal/handlers.py",
+        "coord/core/journal/commands.py",
         "if item.report is not None:",
         "if False:",
         f"{_HANDLERS}::test_charges_add_up_with_a_crash_at_every_point",

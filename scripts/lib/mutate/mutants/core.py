@@ -43,14 +43,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "effect-of-unknown-outcome-begins-again",
-        "coord/core/journal/handlers.py",
+        "coord/core/journal/commands.py",
         "(entry.state == _BEGUN and item.repeatable)",
         "entry.state == _BEGUN",
         _SCENARIOS,
     ),
     mutant(
         "any-token-ends-an-effect",
-        "coord/core/journal/handlers.py",
+        "coord/core/journal/commands.py",
         "if entry.token != item.fencing_token:",
         "if entry.token < item.fencing_token:",
         _SCENARIOS,

@@ -13,7 +13,7 @@ _LIMITS: Final = "tests/unit/core/test_named_limits.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "one-task-too-many-of-a-key",
-        "coord/core/scheduling/gates.py",
+        "coord/core/scheduling/lanes.py",
         "max(0, gate.amount - self.running)",
         "max(0, gate.amount - self.running + 1)",
         _MODEL,
@@ -83,14 +83,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "key-of-a-limit-forgets-what-runs",
-        "coord/core/scheduling/keys.py",
+        "coord/core/scheduling/limits/keys.py",
         "limits.room(key.limit, Moment(key.seen_ms, 0), key.in_use, cost)",
         "limits.room(key.limit, Moment(key.seen_ms, 0), 0, cost)",
         _SCENARIOS,
     ),
     mutant(
         "limit-with-another-label-lets-tasks-through-early",
-        "coord/core/scheduling/keys.py",
+        "coord/core/scheduling/limits/keys.py",
         "return rest is not None and not rest.before == rest.after == limit.by",
         "return False",
         _SCENARIOS,
@@ -111,28 +111,28 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "new-offer-forgets-what-runs",
-        "coord/core/scheduling/handlers.py",
+        "coord/core/scheduling/commands.py",
         "worker.free[name] = worker.free.get(name, 0) - amount",
         "pass",
         _SCENARIOS,
     ),
     mutant(
         "rate-loses-fractions",
-        "coord/core/scheduling/rates.py",
+        "coord/core/scheduling/limits/rates.py",
         "max(rate.arrival, now_ms * rate.count) + cost * rate.period_ms",
         "max(rate.arrival, now_ms * rate.count) + cost * rate.period_ms + 1",
         _LIMITS,
     ),
     mutant(
         "budget-knows-no-reservations",
-        "coord/core/scheduling/budgets.py",
+        "coord/core/scheduling/limits/budgets.py",
         "spent_at(budget, wall_ms) - reserved",
         "spent_at(budget, wall_ms)",
         _SCENARIOS,
     ),
     mutant(
         "half-open-breaker-lets-all-through",
-        "coord/core/scheduling/breakers.py",
+        "coord/core/scheduling/limits/breakers.py",
         "breaker.opens_at_ms <= now_ms and not breaker.probe",
         "breaker.opens_at_ms <= now_ms",
         _SCENARIOS,

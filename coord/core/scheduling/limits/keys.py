@@ -1,7 +1,7 @@
 """What tasks take of the keys of limits, and when these let more of them through.
 
 A key is brought up to date whenever something happens to it: a task begins or ends, it is paused,
-or its time has come. Then its gates (`coord.core.scheduling.gates`) are told what room it has, and
+or its time has come. Then its gates (`coord.core.scheduling.lanes`) are told what room it has, and
 its timers are set for the next time that this changes by itself. In between, tasks see it as it was
 then. So a hundred thousand keys that open at midnight do so over several entries, and a restored
 node has the same ones open."""
@@ -14,16 +14,22 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.request import Labels
-from coord.core.scheduling import budgets, limits
-from coord.core.scheduling.breakers import Result, is_quiet_at_ms
-from coord.core.scheduling.events import SchedulingEvent
-from coord.core.scheduling.gates import Gate, Key
-from coord.core.scheduling.kinds import KEY_TIMER
-from coord.core.scheduling.limit_keys import KeyName, LimitKey, Rekeying
-from coord.core.scheduling.limits import Limit, Moment, Obstacle, limit_with, parts_row
+from coord.core.scheduling.lanes import Gate, Key
+from coord.core.scheduling.limits import budgets, limits
+from coord.core.scheduling.limits.breakers import Result, is_quiet_at_ms
+from coord.core.scheduling.limits.limits import (
+    KeyName,
+    Limit,
+    LimitKey,
+    Moment,
+    Obstacle,
+    Rekeying,
+    limit_with,
+    parts_row,
+)
+from coord.core.scheduling.limits.rates import recovers_at_ms
 from coord.core.scheduling.needs import Demands
-from coord.core.scheduling.rates import recovers_at_ms
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.state import KEY_TIMER, SchedulingEvent, SchedulingTables
 
 REKEYING: Final = "rekeying"
 """The obstacle of a limit whose tasks are being given other keys. Until all have theirs, nobody
@@ -34,7 +40,7 @@ _AS_NEW: Final = Moment(_NEVER, 0)  # nothing is owed by then, and nothing was s
 _FORGOTTEN_AT_ONCE_MS: Final = 1_000  # keys that have nothing to say go together
 
 
-def label_of(tables: SchedulingTables, limit: Name, serial: int) -> str:
+def _label_of(tables: SchedulingTables, limit: Name, serial: int) -> str:
     """The label of a task that decides which key of a limit it has; empty if it has none."""
     rest = tables.rekeyings.get(limit)
     if rest is not None:
@@ -48,7 +54,7 @@ def key_of(tables: SchedulingTables, limit: Name, labels: Labels, serial: int) -
     label share the value ""."""
     if limit not in tables.keyed:
         return None
-    by = label_of(tables, limit, serial)
+    by = _label_of(tables, limit, serial)
     if not by:
         return None
     for label, value in labels:

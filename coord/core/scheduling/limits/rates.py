@@ -11,7 +11,6 @@ from typing import Final
 
 from coord.core.base.table import GivenRow, Row
 
-UNBOUNDED: Final = 1 << 62
 _BURST_MS: Final = 100  # the default burst is what comes together in this time
 _LATEST_MS: Final = 1 << 62  # rows hold 64 bits
 

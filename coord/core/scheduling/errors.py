@@ -1,14 +1,20 @@
-"""Refusals about limits in words; see `coord.core.base.sentences`."""
+"""Refusals about limits and infeasible tasks, and their messages."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final
 
-from coord.core.base.refusal import Reason
+from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.scheduling.placement import connected, has_it
-from coord.core.scheduling.refusals import KEYS_OF_A_LIMIT
+
+_KEYS_OF_A_LIMIT: Final = "keys_of_a_limit"
+
+
+def limit_not_found(name: str) -> Rejected:
+    """The refusal of a limit that does not exist."""
+    return refuse(Reason.LIMIT_NOT_FOUND, ("name", name))
 
 
 def _limit_not_found(values: Values) -> str:
@@ -16,9 +22,32 @@ def _limit_not_found(values: Values) -> str:
     return f"limit {name!a} does not exist: create it with `coord limit set`"
 
 
+def limit_has_no_keys(name: str) -> Rejected:
+    """The refusal of a key of a limit that holds for all tasks together."""
+    return refuse(
+        Reason.INVALID_ARGUMENT, ("field", "key"), ("name", name), ("of", _KEYS_OF_A_LIMIT)
+    )
+
+
 def _no_keys(values: Values) -> str:
     name = values["name"]
     return f"limit {name!a} has no keys: partition it by a label with `coord limit set --by`"
+
+
+def infeasible(where: tuple[str, str], kind: str, name: str, wanted: str, workers: int) -> Rejected:
+    """The refusal of a task that nobody could ever take. `where`: the field and the queue of the
+    task. `kind`: a condition of `coord.core.scheduling.placement` that none of the workers meets;
+    "all" if each is met by some; "worker" if there are none; "limit" or "budget" if the named limit
+    is too small; "gang" if there are too few slots for all tasks, of which `name` is the number."""
+    return refuse(
+        Reason.INFEASIBLE,
+        ("field", where[0]),
+        ("kind", kind),
+        ("name", name),
+        ("queue", where[1]),
+        ("wanted", wanted),
+        ("workers", str(workers)),
+    )
 
 
 def _infeasible(values: Values) -> str:
@@ -46,6 +75,6 @@ def _infeasible(values: Values) -> str:
 
 SENTENCES: Final[Mapping[Case, Sentence]] = {
     Reason.LIMIT_NOT_FOUND: _limit_not_found,
-    (Reason.INVALID_ARGUMENT, KEYS_OF_A_LIMIT): _no_keys,
+    (Reason.INVALID_ARGUMENT, _KEYS_OF_A_LIMIT): _no_keys,
     Reason.INFEASIBLE: _infeasible,
 }

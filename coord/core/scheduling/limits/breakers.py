@@ -14,8 +14,8 @@ from enum import IntEnum
 from typing import Final
 
 from coord.core.base.table import GivenRow, Row
+from coord.core.scheduling.needs import UNBOUNDED
 
-UNBOUNDED: Final = 1 << 62
 BUCKETS: Final = 10
 
 

@@ -1,24 +1,25 @@
 """Named limits, shared by all queues of a namespace: slots, a rate, a budget, a breaker, a pause.
 
-A limit has any of these. A task that names a limit is handed out only when all of them have room
-for it; it says how much it takes (its *cost* of that limit).
+A limit has any of these. A task that names a limit starts only when all of them have capacity for
+it. The task says how much it takes, which is its *cost* of that limit.
 
-A limit *by* a label of tasks gives each value of that label a limit of its own, which is one of its
-keys (`coord.core.scheduling.limit_keys`). Its own record says what new keys begin with."""
+A limit *by* a task label gives each value of that label a limit of its own, called a *key*. The
+limit's own record says what new keys begin with. A key has a row only while it differs from a new
+one: something is in use, its rate has not recovered, its budget was spent in this period, its
+breaker counts something, or it is paused."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row
-from coord.core.scheduling import breakers, budgets, rates
-from coord.core.scheduling.breakers import Breaker, Result, numbers_of
-from coord.core.scheduling.budgets import Budget
-from coord.core.scheduling.rates import Rate
-
-UNBOUNDED: Final = 1 << 62
+from coord.core.scheduling.limits import breakers, budgets, rates
+from coord.core.scheduling.limits.breakers import Breaker, Result, numbers_of
+from coord.core.scheduling.limits.budgets import LimitBudget
+from coord.core.scheduling.limits.rates import Rate
+from coord.core.scheduling.needs import UNBOUNDED
 
 
 class Moment(NamedTuple):
@@ -36,7 +37,7 @@ class Limit:
     name: Name
     slots: int | None = None
     rate: Rate | None = None
-    budget: Budget | None = None
+    budget: LimitBudget | None = None
     breaker: Breaker | None = None
     paused_until_ms: int = 0
     by: str = ""
@@ -45,8 +46,8 @@ class Limit:
 
 class Obstacle(NamedTuple):
     """A part of a limit that lets nothing through. `kind`: pause, limit, rate, budget or breaker; a
-    limit with keys has one more (`coord.core.scheduling.keys`). `opens_in_ms`: None if that does
-    not depend on time."""
+    limit with keys has one more (`coord.core.scheduling.limits.keys`). `opens_in_ms`: None if that
+    does not depend on time."""
 
     kind: str
     opens_in_ms: int | None
@@ -84,7 +85,7 @@ def limit_with(name: Name, parts: GivenRow) -> Limit:
         name,
         slots,
         rate and rates.rate_in(rate),
-        budget and Budget(*budget),
+        budget and LimitBudget(*budget),
         breaker and breakers.breaker_in(breaker),
         paused_until_ms,
     )
@@ -115,7 +116,7 @@ def adopt(limit: Limit, wanted: Limit, now_ms: int) -> None:
     else:
         limit.rate = rates.changed(limit.rate, now_ms, rate.count, rate.period_ms, rate.burst)
     if budget is None or limit.budget is None or limit.budget.period_ms != budget.period_ms:
-        limit.budget = budget and Budget(budget.amount, budget.period_ms)
+        limit.budget = budget and LimitBudget(budget.amount, budget.period_ms)
     else:
         limit.budget.amount = budget.amount
     if breaker is None:
@@ -186,3 +187,68 @@ def settle(limit: Limit, at: Moment, serial: int, charge: int, result: Result) -
         budgets.charge(limit.budget, at.wall_ms, charge)
     if limit.breaker is not None:
         breakers.settle(limit.breaker, at.now_ms, serial, result)
+
+
+# ---- the records of keys
+
+
+KeyName = tuple[Name, str, str]
+"""A limit, a label of tasks, and one of its values."""
+
+
+@dataclass(slots=True)
+class LimitKey:
+    """One key. `limit`: what it has of its own, with the numbers that the limit had at `version`.
+
+    Tasks that wait for it know its room as of `seen_ms`. It is looked at again at `look_ms`, when
+    time may have opened it, or left nothing to be said of it; 0: time changes nothing."""
+
+    name: KeyName
+    limit: Limit
+    version: int
+    seen_ms: int = 0
+    look_ms: int = 0
+    in_use: int = 0  # derived
+
+
+@dataclass(slots=True)
+class Rekeying:
+    """The rest of a change of a limit with keys. Tasks with serials from `first` to `last` still
+    have the keys of the label `before`, all others those of `after`; an empty label has none. With
+    equal labels, these keys have yet to learn of the change. Once all tasks have theirs, the keys
+    of the old label are told, or dropped; `key` is the last one of these."""
+
+    limit: Name
+    before: str
+    after: str
+    version: int  # of the limit that is carried out
+    first: int
+    last: int
+    key: str | None = None
+
+
+def encode_key(_: KeyName, key: LimitKey) -> Row:
+    """The row of a key."""
+    limit, label, value = key.name
+    numbers = (key.version, key.seen_ms, key.look_ms)
+    return (name_row(limit), label, value, *numbers, *parts_row(key.limit))
+
+
+def decode_key(row: GivenRow) -> tuple[KeyName, LimitKey]:
+    """The key in a row, and its name."""
+    at, label, value, version, seen_ms, look_ms, *parts = row
+    limit = limit_with(name_in_row(at), parts)
+    name = (limit.name, label, value)
+    return name, LimitKey(name, limit, version, seen_ms, look_ms)
+
+
+def encode_rekeying(_: Name, rest: Rekeying) -> Row:
+    """The row of a rekeying."""
+    labels = (rest.before, rest.after)
+    return (name_row(rest.limit), *labels, rest.version, rest.first, rest.last, rest.key)
+
+
+def decode_rekeying(row: GivenRow) -> tuple[Name, Rekeying]:
+    """The rekeying in a row, and its limit."""
+    limit = name_in_row(row[0])
+    return limit, Rekeying(limit, *row[1:])

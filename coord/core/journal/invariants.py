@@ -6,10 +6,15 @@ from typing import Final
 from zlib import crc32
 
 from coord.core.base.invariants import invariant
-from coord.core.journal.commands import EntryState
-from coord.core.journal.records import Entry, EntryId, Journal, Signals
-from coord.core.journal.sizes import entry_size
-from coord.core.journal.tables import JournalTables
+from coord.core.journal.state import (
+    Entry,
+    EntryId,
+    EntryState,
+    Journal,
+    JournalTables,
+    Signals,
+    entry_size,
+)
 from coord.core.state import State
 
 

@@ -14,7 +14,7 @@ _MOST: Final = 1 << 62  # rows hold 64 bits
 
 
 @dataclass(slots=True)
-class Budget:
+class LimitBudget:
     """`amount` for each period of wall time, or for ever if `period_ms` is 0. `period`: the number
     of the present one; wall time may go back, the period does not."""
 
@@ -24,24 +24,24 @@ class Budget:
     spent: int = 0
 
 
-def budget_row(budget: Budget) -> Row:
+def budget_row(budget: LimitBudget) -> Row:
     """The budget as a part of a row."""
     return (budget.amount, budget.period_ms, budget.period, budget.spent)
 
 
-def spent_at(budget: Budget, wall_ms: int) -> int:
+def spent_at(budget: LimitBudget, wall_ms: int) -> int:
     """Return what is spent of the period that this wall time is in."""
     if budget.period_ms and wall_ms // budget.period_ms > budget.period:
         return 0
     return budget.spent
 
 
-def room(budget: Budget, wall_ms: int, reserved: int, cost: int) -> int:
+def room(budget: LimitBudget, wall_ms: int, reserved: int, cost: int) -> int:
     """Return how many tasks of this expected cost may begin now."""
     return max(0, budget.amount - spent_at(budget, wall_ms) - reserved) // cost
 
 
-def opens_at_wall_ms(budget: Budget, reserved: int, cost: int) -> int | None:
+def opens_at_wall_ms(budget: LimitBudget, reserved: int, cost: int) -> int | None:
     """Return when the next period begins, for a task that has no room in this one.
 
     None if that does not help: running tasks have reserved too much, or the budget has no
@@ -51,13 +51,13 @@ def opens_at_wall_ms(budget: Budget, reserved: int, cost: int) -> int | None:
     return (budget.period + 1) * budget.period_ms
 
 
-def charge(budget: Budget, wall_ms: int, amount: int) -> None:
+def charge(budget: LimitBudget, wall_ms: int, amount: int) -> None:
     """Note what was spent. A negative amount is a refund."""
     turn_over(budget, wall_ms)
     budget.spent = max(0, min(budget.spent + amount, _MOST))
 
 
-def turn_over(budget: Budget, wall_ms: int) -> None:
+def turn_over(budget: LimitBudget, wall_ms: int) -> None:
     """Begin the period that this wall time is in, unless a later one has begun."""
     if budget.period_ms and wall_ms // budget.period_ms > budget.period:
         budget.period = wall_ms // budget.period_ms

@@ -1,4 +1,4 @@
-"""Invariants of limits, workers and accounts: what is derived is counted anew here."""
+"""Invariants of limits and workers. Each check recomputes derived data and compares it."""
 
 from __future__ import annotations
 
@@ -6,11 +6,9 @@ from collections import Counter
 
 from coord.core.base.invariants import invariant
 from coord.core.base.names import Name
-from coord.core.scheduling.keys import room_of
-from coord.core.scheduling.kinds import KEY_TIMER, WORKER
-from coord.core.scheduling.limit_keys import KeyName, LimitKey
-from coord.core.scheduling.sizes import worker_size
-from coord.core.scheduling.tables import SchedulingTables
+from coord.core.scheduling.limits.keys import room_of
+from coord.core.scheduling.limits.limits import KeyName, LimitKey
+from coord.core.scheduling.state import KEY_TIMER, WORKER, SchedulingTables, worker_size
 from coord.core.sessions.tables import held_by
 from coord.core.state import State
 from coord.core.tasks.keys import held_limits, key_for, reserved_limits

@@ -1,0 +1,99 @@
+"""The state of deployments: tables, the data derived from them, and its invariants."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import astuple, dataclass
+from typing import Any, Final
+
+from coord.core.base.context import Context
+from coord.core.base.invariants import invariant
+from coord.core.base.limits import Limits
+from coord.core.base.table import GivenRow, Row, Table
+from coord.core.scheduling.versions import VERSIONS_LEVEL, Versions, version_in
+from coord.core.state import State
+from coord.core.workflows.states import TERMINAL
+from coord.core.workflows.tables import FlowTables
+
+_MOVE_BYTES: Final = 500
+
+
+@dataclass(slots=True)
+class Move:
+    """The rest of a move: tasks and workflows from the serial `next` on. `root`: the only run that
+    is moved; 0: all."""
+
+    namespace: str
+    source: str
+    target: str
+    root: int
+    next: int
+
+
+class DeploymentTables:
+    """The versions, and the moves that later entries continue."""
+
+    __slots__ = ("flows", "moves", "tasks", "versions")
+
+    def __init__(self, flows: FlowTables) -> None:
+        self.flows = flows
+        self.tasks = flows.tasks
+        self.versions = flows.tasks.scheduling.versions
+        # By the revisions of their requests, which is the order in which they are carried out.
+        self.moves: Table[int, Move] = Table("version_moves", _encode, _decode, place=710)
+
+    def tables(self) -> list[Table[Any, Any]]:
+        """Return the tables with rows."""
+        return [self.versions.known, self.moves]
+
+
+def make_tables(limits: Limits, parts: Mapping[str, Any]) -> DeploymentTables:
+    """Return empty tables."""
+    return DeploymentTables(parts["workflows"])
+
+
+def tables_size(tables: DeploymentTables) -> int:
+    """Return the bytes of all rows."""
+    return tables.versions.size + len(tables.moves) * _MOVE_BYTES
+
+
+def _encode(revision: int, move: Move) -> Row:
+    return (revision, *astuple(move))
+
+
+def _decode(row: GivenRow) -> tuple[int, Move]:
+    return row[0], Move(*row[1:])
+
+
+def _count_uses(tables: DeploymentTables, versions: Versions) -> None:
+    sessions = tables.tasks.sessions.sessions
+    for session_id, worker in tables.tasks.scheduling.workers.items():
+        versions.count(sessions[session_id].namespace, worker.version, workers=1)
+    for task in tables.tasks.tasks.values():
+        if task.needs is not None and not task.finished:
+            versions.count(task.queue[0], version_in(task.needs), tasks=1)
+    for workflow in tables.flows.workflows.values():
+        if workflow.version and workflow.state not in TERMINAL:
+            versions.count(workflow.name[0], workflow.version, workflows=1)
+
+
+def rebuild(ctx: Context, tables: DeploymentTables) -> None:
+    versions = tables.versions
+    versions.exist = len(versions.known) > 0
+    versions.size = sum([one.size for one in versions.known.values()])
+    for namespace in dict.fromkeys([name[0] for name in versions.known]):
+        versions.index_shares(namespace)
+    _count_uses(tables, versions)
+
+
+def check(state: State) -> None:
+    tables: DeploymentTables = state.parts["deployments"]
+    versions, counted = tables.versions, Versions()
+    _count_uses(tables, counted)
+    invariant(counted.uses == versions.uses, "uses of versions", (counted.uses, versions.uses))
+    known = list(versions.known.values())
+    invariant(versions.exist == bool(known), "versions are known to exist", versions.exist)
+    invariant(not known or state.level >= VERSIONS_LEVEL, "versions came with level 8", known)
+    invariant(versions.size == sum([one.size for one in known]), "size of versions", versions.size)
+    routed = sorted([one.name for listed in versions.routed.values() for one in listed])
+    invariant(routed == sorted([one.name for one in known if one.share]), "shares", routed)

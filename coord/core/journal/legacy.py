@@ -1,0 +1,19 @@
+"""Rules for journals that only older feature levels use."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from coord.core.base.digests import mix_bytes, mix_plain
+
+
+def write_digest(crc: int, command: Any) -> int:
+    for item in command.items:
+        named = (item.task_id, item.fencing_token, item.key, item.state, item.repeatable)
+        crc = mix_bytes(mix_plain(crc, named), item.outcome)
+    return crc
+
+
+def without_charges(command: Any) -> None:
+    for item in command.items:
+        item.report = None

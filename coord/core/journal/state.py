@@ -1,0 +1,227 @@
+"""The state of journals: entries, their indexes and sizes, and how entries come and go."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import IntEnum
+from itertools import islice
+from typing import Any, Final
+
+from coord.core.base.context import Context
+from coord.core.base.limits import Limits
+from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.sharded import ShardedDict
+from coord.core.base.table import GivenRow, Row, Table
+from coord.core.tasks.journals import grow_journal
+from coord.core.tasks.records import Task
+from coord.core.tasks.tables import TaskTables
+
+ENTRY_US: Final = 17  # the cost of writing or copying an entry
+ENTRY_BYTES: Final = 500
+_ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
+
+
+class EntryState(IntEnum):
+    """What an entry says. Numbers are those of coord.v1.JournalState."""
+
+    STEP = 1  # a step has returned this outcome
+    BEGUN = 2  # an effect was begun, and nobody has said how it ended
+    DONE = 3  # an effect has happened, with this outcome
+    NOT_DONE = 4  # an effect certainly did not happen
+    # ---- written by the commands of `coord.core.waits`
+    SIGNAL = 5  # a signal has come, and nobody has taken it; its key is its id
+    TAKEN = 6  # a wait has taken it
+    WAITED = 7  # a wait has ended with this signal
+    TIMED_OUT = 8  # a wait, or a sleep, has ended because its time was over
+
+
+_STEP: Final = int(EntryState.STEP)
+_BEGUN: Final = int(EntryState.BEGUN)
+_SIGNAL: Final = int(EntryState.SIGNAL)
+_EFFECTS: Final = frozenset({_BEGUN, int(EntryState.DONE), int(EntryState.NOT_DONE)})
+_SIGNALS: Final = frozenset({_SIGNAL, int(EntryState.TAKEN)})
+
+EntryId = tuple[int, int]
+"""The serial of the task, and the number of the entry in its journal, from 1."""
+
+
+@dataclass(slots=True)
+class Entry:
+    """A step or an effect. `token`, `attempt` and `worker` are those of whoever wrote it last."""
+
+    key: str
+    state: int  # an `EntryState`
+    outcome: bytes
+    token: int
+    attempt: int
+    worker: str
+    wall_ms: int
+
+
+class Signals:
+    """The signals of one task. Each is known by its id, also once it was taken."""
+
+    __slots__ = ("by_id", "unread")
+
+    def __init__(self) -> None:
+        self.by_id: dict[str, int] = {}  # numbers
+        self.unread: dict[str, deque[int]] = {}  # numbers by name, the first one first
+
+
+class Journal:
+    """The index of one task's entries, which is derived from them."""
+
+    __slots__ = ("effects", "last", "open", "signals", "steps", "waits")
+
+    def __init__(self) -> None:
+        self.steps: dict[str, int] = {}  # numbers by key
+        self.effects: dict[str, int] = {}  # a step and an effect may have the same key
+        self.open: set[int] = set()  # effects that were begun and not ended; sort before walking
+        self.waits: dict[str, int] = {}  # those that have ended
+        self.signals: Signals | None = None  # once there are some
+        self.last = 0
+
+    def note(self, number: int, entry: Entry) -> None:
+        """Index the next entry."""
+        self.last = number
+        state = entry.state
+        if state == _STEP:
+            self.steps[entry.key] = number
+        elif state in _EFFECTS:
+            self.effects[entry.key] = number
+            if state == _BEGUN:
+                self.open.add(number)
+        elif state in _SIGNALS:
+            signals = self.signals = self.signals or Signals()
+            signals.by_id[entry.key] = number
+            if state == _SIGNAL:
+                signals.unread.setdefault(signal_in(entry.outcome)[0], deque()).append(number)
+        else:
+            self.waits[entry.key] = number
+
+
+def signal_outcome(name: str, value: bytes) -> bytes:
+    """Return the outcome of an entry that holds a signal: names have no zero bytes."""
+    return name.encode() + b"\0" + value
+
+
+def signal_in(outcome: bytes) -> tuple[str, bytes]:
+    """Return the name and the value of the signal in an outcome."""
+    name, _, value = outcome.partition(b"\0")
+    return name.decode(), value
+
+
+def _encode_entry(at: EntryId, entry: Entry) -> Row:
+    return (
+        *at,
+        entry.key,
+        entry.state,
+        entry.outcome,
+        entry.token,
+        entry.attempt,
+        entry.worker,
+        entry.wall_ms,
+    )
+
+
+def _decode_entry(row: GivenRow) -> tuple[EntryId, Entry]:
+    return (row[0], row[1]), Entry(*row[2:])
+
+
+class JournalTables:
+    """The entries of all journals, sorted by task and number."""
+
+    __slots__ = ("entries", "journals", "tasks")
+
+    def __init__(self, tasks: TaskTables) -> None:
+        self.tasks = tasks
+        self.entries: Table[EntryId, Entry] = Table(
+            "journal", _encode_entry, _decode_entry, place=300
+        )
+        # ---- derived
+        self.journals: ShardedDict[int, Journal] = ShardedDict()  # by the serials of tasks
+
+    def tables(self) -> list[Table[Any, Any]]:
+        """Return the tables with rows."""
+        return [self.entries]
+
+
+def make_tables(limits: Limits, parts: Mapping[str, Any]) -> JournalTables:
+    """Return empty journals. They use the tables of tasks, because journals belong to these."""
+    return JournalTables(parts["tasks"])
+
+
+def tables_size(tables: JournalTables) -> int:
+    """Return the size of the journals whose tasks are forgotten. All others are on the account of
+    their tasks."""
+    return tables.tasks.left_journals_size
+
+
+def entry_size(key: str, outcome: bytes) -> int:
+    """Return the size of one entry."""
+    return ENTRY_BYTES + len(key) + len(outcome)
+
+
+def check_room(ctx: Context, tables: JournalTables, task: Task, size: int) -> Rejected | None:
+    """Return why the journal of a task takes no entry of this size any more, or None."""
+    journal, limits = tables.journals.get(task.serial), ctx.limits
+    if journal is not None and journal.last >= limits.max_journal_entries:
+        return limit_exceeded("entries_of_one_journal", limits.max_journal_entries)
+    if task.journal_size + size > limits.max_journal_bytes:
+        return limit_exceeded("bytes_of_one_journal", limits.max_journal_bytes)
+    return None
+
+
+def add_entry(tables: JournalTables, task: Task, entry: Entry) -> int:
+    """Add an entry to the journal of a task, and return its number."""
+    journal = tables.journals.get(task.serial)
+    if journal is None:
+        journal = Journal()
+        tables.journals.put(task.serial, journal)
+    number = journal.last + 1
+    journal.note(number, entry)
+    tables.entries.insert((task.serial, number), entry)
+    grow_journal(tables.tasks, task, entry_size(entry.key, entry.outcome))
+    return number
+
+
+def has_left_journals(tables: JournalTables) -> bool:
+    """Return whether there are journals whose tasks are forgotten."""
+    return tables.tasks.left_journals_size > 0
+
+
+def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) -> int:
+    """Remove the next entries of such journals; return how many steps that were."""
+    tasks, left = tables.tasks, max_steps * _ROWS_FOR_A_STEP
+    while left > 0 and tasks.left_journals:
+        serial = tasks.left_journals.first()
+        ids = list(islice(tables.entries.keys_between((serial, 0), (serial + 1, 0)), left))
+        for at in ids:
+            entry = tables.entries.remove(at)
+            tasks.left_journals_size -= entry_size(entry.key, entry.outcome)
+        if len(ids) < left:
+            tasks.left_journals.pop_first()
+            tables.journals.discard(serial)
+        left -= max(1, len(ids))
+    return max_steps - left // _ROWS_FOR_A_STEP
+
+
+def rebuild(ctx: Context, tables: JournalTables) -> None:
+    """Derive the indexes and the sizes from the rows."""
+    tasks, sizes = tables.tasks, dict.fromkeys([serial for serial, _ in tables.entries], 0)
+    for (serial, number), entry in tables.entries.items():
+        journal = tables.journals.get(serial)
+        if journal is None:
+            journal = Journal()
+            tables.journals.put(serial, journal)
+        sizes[serial] += entry_size(entry.key, entry.outcome)
+        journal.note(number, entry)
+    for serial, size in sizes.items():
+        task = tasks.tasks.get(serial)
+        if task is None:
+            tasks.left_journals.add(serial)
+            tasks.left_journals_size += size
+        else:
+            grow_journal(tasks, task, size)
