@@ -8,7 +8,7 @@ from typing import Final
 from google.protobuf.message import Message
 
 from coord.codec.lookup import Lookup, header_only
-from coord.codec.row import Counted, Kind, KindRow
+from coord.codec.row import Counted, Kind, row_of
 from coord.core.auth.commands import (
     Bootstrap,
     CreateToken,
@@ -60,49 +60,19 @@ def _expected(m: pb.PutUserRequest | pb.PutRoleRequest) -> int | None:
     return m.expected_revision if m.HasField("expected_revision") else None
 
 
-def _delete_user(m: pb.DeleteUserRequest) -> DeleteUser:
-    return DeleteUser(m.name)
-
-
 def _put_role(m: pb.PutRoleRequest) -> PutRole:
     rules = [Rule(one.verb, one.thing, Span(one.first, one.end or None)) for one in m.rules]
     return PutRole(m.name, tuple(rules), _expected(m))
-
-
-def _delete_role(m: pb.DeleteRoleRequest) -> DeleteRole:
-    return DeleteRole(m.name)
-
-
-def _create_token(m: pb.CreateTokenRequest) -> CreateToken:
-    return CreateToken(
-        m.secret_hash,
-        m.user,
-        m.ttl_ms,
-        m.note,
-        tuple(m.roles),
-        m.node_id,
-        m.task_id,
-        m.fencing_token,
-        m.login,
-    )
 
 
 def _revoke_token(m: pb.RevokeTokenRequest) -> RevokeToken:
     return RevokeToken(m.id)
 
 
-def _use_join_token(m: pb.UseJoinTokenRequest) -> UseJoinToken:
-    return UseJoinToken(m.secret_hash, m.node_id, m.key_hash)
-
-
 def _revoke_certificate(m: pb.RevokeCertificateRequest) -> RevokeCertificate:
     # As `openssl x509 -serial` prints it, or with colons, or in lower case.
     serial = m.serial.removeprefix("serial=").replace(":", "").lower().lstrip("0")
     return RevokeCertificate(serial, m.until_unix_ms)
-
-
-def _bootstrap(m: pb.BootstrapRequest) -> Bootstrap:
-    return Bootstrap(m.secret_hash)
 
 
 def _record_audit(m: pb.RecordAuditRequest) -> RecordAudit:
@@ -186,88 +156,38 @@ def _token_created(command: CreateToken, reply: TokenCreated, lookup: Lookup) ->
     return pb.CreateTokenResponse(id=reply.token_id, expires_unix_ms=reply.expires_wall_ms)
 
 
+_BINDINGS: Final = (Counted("bindings", LIMITS.max_bindings_per_user),)
+_RULES: Final = (Counted("rules", LIMITS.max_rules_per_role),)
+_ROLES: Final = (Counted("roles", LIMITS.max_roles_per_token),)
+
 ROWS: Final = (
-    KindRow(
-        K.PUT_USER,
-        pb.PutUserRequest,
-        PutUser,
-        _put_user,
-        _user_put,
-        level=5,
-        counted=(Counted("bindings", LIMITS.max_bindings_per_user),),
-    ),
-    KindRow(
-        K.DELETE_USER,
-        pb.DeleteUserRequest,
-        DeleteUser,
-        _delete_user,
-        header_only(pb.DeleteUserResponse),
-        level=5,
-    ),
-    KindRow(
-        K.PUT_ROLE,
-        pb.PutRoleRequest,
-        PutRole,
-        _put_role,
-        header_only(pb.PutRoleResponse),
-        level=5,
-        counted=(Counted("rules", LIMITS.max_rules_per_role),),
-    ),
-    KindRow(
-        K.DELETE_ROLE,
-        pb.DeleteRoleRequest,
-        DeleteRole,
-        _delete_role,
-        header_only(pb.DeleteRoleResponse),
-        level=5,
-    ),
-    KindRow(
-        K.CREATE_TOKEN,
-        pb.CreateTokenRequest,
-        CreateToken,
-        _create_token,
-        _token_created,
-        level=5,
-        counted=(Counted("roles", LIMITS.max_roles_per_token),),
-    ),
-    KindRow(
-        K.REVOKE_TOKEN,
-        pb.RevokeTokenRequest,
-        RevokeToken,
-        _revoke_token,
-        header_only(pb.RevokeTokenResponse),
-        level=5,
-    ),
-    KindRow(
+    row_of(K.PUT_USER, PutUser, _put_user, _user_put, level=5, counted=_BINDINGS),
+    row_of(K.DELETE_USER, DeleteUser, level=5),
+    row_of(K.PUT_ROLE, PutRole, _put_role, level=5, counted=_RULES),
+    row_of(K.DELETE_ROLE, DeleteRole, level=5),
+    row_of(K.CREATE_TOKEN, CreateToken, encode=_token_created, level=5, counted=_ROLES),
+    row_of(K.REVOKE_TOKEN, RevokeToken, _revoke_token, level=5),
+    row_of(K.REVOKE_CERTIFICATE, RevokeCertificate, _revoke_certificate, level=5),
+    row_of(
         K.USE_JOIN_TOKEN,
-        pb.UseJoinTokenRequest,
         UseJoinToken,
-        _use_join_token,
-        header_only(pb.UseJoinTokenResponse),
+        request=pb.UseJoinTokenRequest,
+        encode=header_only(pb.UseJoinTokenResponse),
         level=5,
     ),
-    KindRow(
-        K.REVOKE_CERTIFICATE,
-        pb.RevokeCertificateRequest,
-        RevokeCertificate,
-        _revoke_certificate,
-        header_only(pb.RevokeCertificateResponse),
-        level=5,
-    ),
-    KindRow(
+    row_of(
         K.BOOTSTRAP,
-        pb.BootstrapRequest,
         Bootstrap,
-        _bootstrap,
-        header_only(pb.BootstrapResponse),
+        request=pb.BootstrapRequest,
+        encode=header_only(pb.BootstrapResponse),
         level=5,
     ),
-    KindRow(
+    row_of(
         K.RECORD_AUDIT,
-        pb.RecordAuditRequest,
         RecordAudit,
         _record_audit,
-        header_only(pb.RecordAuditResponse),
+        request=pb.RecordAuditRequest,
+        encode=header_only(pb.RecordAuditResponse),
         level=5,
         counted=(Counted("notes", LIMITS.max_audit_notes),),
     ),

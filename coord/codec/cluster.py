@@ -6,7 +6,7 @@ from typing import Final
 
 from coord.codec.errors import UnknownCommandError
 from coord.codec.lookup import header_only
-from coord.codec.row import Kind, KindRow
+from coord.codec.row import Kind, row_of
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.pb import cluster_pb2
@@ -31,26 +31,8 @@ def _raise_level(m: cluster_pb2.RaiseLevelRequest) -> RaiseLevel:
     return RaiseLevel(m.level)
 
 
-def _set_quota(m: cluster_pb2.SetQuotaRequest) -> SetQuota:
-    return SetQuota(m.limit_bytes)
-
-
 ROWS: Final = (
-    # The service itself fills in the level or the quota, which it reads after the command was
-    # applied.
-    KindRow(
-        K.RAISE_LEVEL,
-        cluster_pb2.RaiseLevelRequest,
-        RaiseLevel,
-        _raise_level,
-        header_only(cluster_pb2.LevelResponse),
-    ),
-    KindRow(
-        K.SET_QUOTA,
-        cluster_pb2.SetQuotaRequest,
-        SetQuota,
-        _set_quota,
-        header_only(cluster_pb2.QuotaResponse),
-        level=1,
-    ),
+    # The service fills in the level or the quota, which it reads after the command was applied.
+    row_of(K.RAISE_LEVEL, RaiseLevel, _raise_level, header_only(cluster_pb2.LevelResponse)),
+    row_of(K.SET_QUOTA, SetQuota, encode=header_only(cluster_pb2.QuotaResponse), level=1),
 )

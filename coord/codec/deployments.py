@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from coord.codec.lookup import Lookup, header_only
-from coord.codec.row import Kind, KindRow
+from coord.codec.lookup import Lookup
+from coord.codec.row import Kind, row_of
 from coord.core.base.request import Done
 from coord.core.deployments.commands import WHOLE, MoveRuns, SetDeployment
 from coord.core.scheduling.versions import VERSIONS_LEVEL, AppVersion
@@ -33,10 +33,6 @@ def _set(m: pb.SetDeploymentRequest) -> SetDeployment:
     return SetDeployment(m.version, None if m.unset else share)
 
 
-def _move(m: pb.MoveRunsRequest) -> MoveRuns:
-    return MoveRuns(m.source, m.target, m.workflow_id, m.task_id)
-
-
 def _moving(command: Any, reply: Done, lookup: Lookup) -> Message:
     return pb.MoveRunsResponse(move_id=reply.revision)
 
@@ -44,13 +40,6 @@ def _moving(command: Any, reply: Done, lookup: Lookup) -> Message:
 K = DeploymentKind
 
 ROWS: Final = (
-    KindRow(
-        K.SET_DEPLOYMENT,
-        pb.SetDeploymentRequest,
-        SetDeployment,
-        _set,
-        header_only(pb.SetDeploymentResponse),
-        VERSIONS_LEVEL,
-    ),
-    KindRow(K.MOVE_RUNS, pb.MoveRunsRequest, MoveRuns, _move, _moving, VERSIONS_LEVEL),
+    row_of(K.SET_DEPLOYMENT, SetDeployment, _set, level=VERSIONS_LEVEL),
+    row_of(K.MOVE_RUNS, MoveRuns, encode=_moving, level=VERSIONS_LEVEL),
 )

@@ -11,7 +11,7 @@ from typing import Any, Final
 from google.protobuf.message import Message
 
 from coord.codec import auth, cluster, deployments, kv, locks, scheduling, sessions
-from coord.codec.row import Kind, KindRow
+from coord.codec.row import Kind, KindError, KindRow
 from coord.codec.tasks import commands as tasks
 from coord.codec.tasks import journal, waits
 from coord.codec.workflows import commands as workflows
@@ -32,11 +32,6 @@ DOMAIN_ROWS: Final = (
     workflows.ROWS,
     deployments.ROWS,
 )
-
-
-class KindError(Exception):
-    """The rows do not fit together, or not to the core: a mistake in the program, told when it
-    starts."""
 
 
 def table_of(
@@ -103,6 +98,5 @@ __all__ = [
     "ROWS",
     "CommandKind",
     "Kind",
-    "KindError",
     "table_of",
 ]

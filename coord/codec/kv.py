@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final, assert_never
 
 from coord.codec.errors import DecodeError
-from coord.codec.row import Counted, Kind, KindRow
+from coord.codec.row import Counted, Kind, row_of
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import Done
 from coord.core.kv.bounds import TOO_MANY_OPS
@@ -228,15 +228,8 @@ _STEPS: Final = (
 )
 
 ROWS: Final = (
-    KindRow(K.KV_PUT, pb.PutRequest, KvPut, put_of, None),
-    KindRow(K.KV_DELETE, pb.DeleteRangeRequest, KvDelete, delete_of, None),
-    KindRow(
-        K.KV_TXN,
-        pb.TxnRequest,
-        KvTxn,
-        txn_of,
-        None,
-        counted=_STEPS,
-    ),
-    KindRow(K.KV_COMPACT, pb.CompactionRequest, KvCompact, compact_of, None),
+    row_of(K.KV_PUT, KvPut, put_of),
+    row_of(K.KV_DELETE, KvDelete, delete_of),
+    row_of(K.KV_TXN, KvTxn, txn_of, counted=_STEPS),
+    row_of(K.KV_COMPACT, KvCompact, compact_of),
 )

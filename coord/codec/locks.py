@@ -7,7 +7,7 @@ from typing import Any, Final
 from google.protobuf.message import Message
 
 from coord.codec.lookup import Lookup, header_only
-from coord.codec.row import Kind, KindRow
+from coord.codec.row import Kind, row_of
 from coord.core.base.request import Done
 from coord.core.locks.commands import (
     AcquireLock,
@@ -30,22 +30,6 @@ class LockKind(Kind):
 
 
 K = LockKind
-
-
-def _acquire(m: lock_pb2.AcquireLockRequest) -> AcquireLock:
-    return AcquireLock(m.name, m.holder, m.ttl_ms, m.wait_ms)
-
-
-def _release_lock(m: lock_pb2.ReleaseLockRequest) -> ReleaseLock:
-    return ReleaseLock(m.name, m.fencing_token)
-
-
-def _refresh_lock(m: lock_pb2.RefreshLockRequest) -> RefreshLock:
-    return RefreshLock(m.name, m.fencing_token)
-
-
-def _cancel_wait(m: lock_pb2.CancelWaitRequest) -> CancelLockWait:
-    return CancelLockWait(m.name, m.holder)
 
 
 def lock_info(lock: LockInfo) -> lock_pb2.LockInfo:
@@ -76,24 +60,14 @@ def _lock_refreshed(command: Any, reply: Done, lookup: Lookup) -> Message:
 
 
 ROWS: Final = (
-    KindRow(K.ACQUIRE_LOCK, lock_pb2.AcquireLockRequest, AcquireLock, _acquire, _lock_reply),
-    KindRow(
-        K.RELEASE_LOCK,
-        lock_pb2.ReleaseLockRequest,
-        ReleaseLock,
-        _release_lock,
-        header_only(lock_pb2.ReleaseLockResponse),
-    ),
-    KindRow(
-        K.REFRESH_LOCK, lock_pb2.RefreshLockRequest, RefreshLock, _refresh_lock, _lock_refreshed
-    ),
-    # The server itself logs this command and nobody reads the response, so the smallest one is
-    # enough.
-    KindRow(
+    row_of(K.ACQUIRE_LOCK, AcquireLock, encode=_lock_reply),
+    row_of(K.RELEASE_LOCK, ReleaseLock),
+    row_of(K.REFRESH_LOCK, RefreshLock, encode=_lock_refreshed),
+    # Nobody reads this response, so the smallest one is enough.
+    row_of(
         K.CANCEL_LOCK_WAIT,
-        lock_pb2.CancelWaitRequest,
         CancelLockWait,
-        _cancel_wait,
-        header_only(lock_pb2.ReleaseLockResponse),
+        request=lock_pb2.CancelWaitRequest,
+        encode=header_only(lock_pb2.ReleaseLockResponse),
     ),
 )

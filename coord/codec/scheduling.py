@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final, cast
 
-from google.protobuf.message import Message
-
-from coord.codec.lookup import Lookup, header_only
-from coord.codec.row import Counted, Kind, KindRow
+from coord.codec.row import Counted, Kind, row_of
 from coord.core.base.limits import LIMITS
 from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
 from coord.core.scheduling.commands import (
@@ -100,29 +97,12 @@ def _set_limit(m: pb.SetLimitRequest) -> SetLimit:
     )
 
 
-def _delete_limit(m: pb.DeleteLimitRequest) -> DeleteLimit:
-    return DeleteLimit(m.name)
-
-
 def _pause_limit(m: pb.PauseLimitRequest) -> PauseLimit:
     return PauseLimit(m.name, m.for_ms, m.key if m.HasField("key") else None)
 
 
-def _set_worker(m: pb.SetWorkerRequest) -> SetWorker:
-    slots = m.slots if m.HasField("slots") else None
-    return SetWorker(tuple(m.types), dict(m.labels), dict(m.resources), slots, m.version)
-
-
-def _drain_worker(m: pb.DrainWorkerRequest) -> DrainWorker:
-    return DrainWorker(m.session_id, m.draining)
-
-
 def _take_limit(m: pb.TakeLimitRequest) -> TakeLimit:
     return TakeLimit(m.task_id, m.fencing_token, m.name, m.use, m.cost)
-
-
-def _limit_taken(command: Any, reply: LimitTaken, lookup: Lookup) -> Message:
-    return pb.TakeLimitResponse(taken=reply.taken)
 
 
 def _return_limit(m: pb.ReturnLimitRequest) -> ReturnLimit:
@@ -139,64 +119,22 @@ def _charge(m: pb.ChargeRequest) -> ChargeTask:
     return ChargeTask(m.task_id, m.fencing_token, charges_in(m.charges))
 
 
-def _charged(command: Any, reply: Charged, lookup: Lookup) -> Message:
-    return pb.ChargeResponse(uncounted=reply.uncounted)
-
-
 ROWS: Final = (
-    KindRow(K.CHARGE, pb.ChargeRequest, ChargeTask, _charge, _charged, CHARGES_LEVEL),
-    KindRow(K.TAKE_LIMIT, pb.TakeLimitRequest, TakeLimit, _take_limit, _limit_taken, LEVEL),
-    KindRow(
-        K.RETURN_LIMIT,
-        pb.ReturnLimitRequest,
-        ReturnLimit,
-        _return_limit,
-        header_only(pb.ReturnLimitResponse),
-        LEVEL,
-    ),
-    KindRow(
-        K.SET_LIMIT,
-        pb.SetLimitRequest,
-        SetLimit,
-        _set_limit,
-        header_only(pb.SetLimitResponse),
-        LEVEL,
-    ),
-    KindRow(
-        K.DELETE_LIMIT,
-        pb.DeleteLimitRequest,
-        DeleteLimit,
-        _delete_limit,
-        header_only(pb.DeleteLimitResponse),
-        LEVEL,
-    ),
-    KindRow(
-        K.PAUSE_LIMIT,
-        pb.PauseLimitRequest,
-        PauseLimit,
-        _pause_limit,
-        header_only(pb.PauseLimitResponse),
-        LEVEL,
-    ),
-    KindRow(
+    row_of(K.CHARGE, ChargeTask, _charge, reply=Charged, level=CHARGES_LEVEL),
+    row_of(K.TAKE_LIMIT, TakeLimit, _take_limit, reply=LimitTaken, level=LEVEL),
+    row_of(K.RETURN_LIMIT, ReturnLimit, _return_limit, level=LEVEL),
+    row_of(K.SET_LIMIT, SetLimit, _set_limit, level=LEVEL),
+    row_of(K.DELETE_LIMIT, DeleteLimit, level=LEVEL),
+    row_of(K.PAUSE_LIMIT, PauseLimit, _pause_limit, level=LEVEL),
+    row_of(
         K.SET_WORKER,
-        pb.SetWorkerRequest,
         SetWorker,
-        _set_worker,
-        header_only(pb.SetWorkerResponse),
-        LEVEL,
-        (
+        level=LEVEL,
+        counted=(
             Counted("types", LIMITS.max_worker_types),
             Counted("labels", LIMITS.max_labels),
             Counted("resources", LIMITS.max_resources),
         ),
     ),
-    KindRow(
-        K.DRAIN_WORKER,
-        pb.DrainWorkerRequest,
-        DrainWorker,
-        _drain_worker,
-        header_only(pb.DrainWorkerResponse),
-        LEVEL,
-    ),
+    row_of(K.DRAIN_WORKER, DrainWorker, level=LEVEL),
 )

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
-from google.protobuf.message import Message
-
-from coord.codec.lookup import Lookup, header_only
-from coord.codec.row import Counted, Kind, KindRow
+from coord.codec.row import Counted, Kind, row_of
 from coord.core.base.limits import LIMITS
 from coord.core.sessions.commands import (
     CloseSession,
@@ -42,36 +39,17 @@ def _keep_alive(m: session_pb2.KeepAliveRequest) -> KeepAlive:
     return KeepAlive(m.session_id, tuple(m.report.stuck_task_ids))
 
 
-def _close_session(m: session_pb2.CloseSessionRequest) -> CloseSession:
-    return CloseSession(m.session_id)
-
-
-def _session_opened(command: Any, reply: SessionOpened, lookup: Lookup) -> Message:
-    return session_pb2.OpenSessionResponse(session_id=reply.session_id, ttl_ms=reply.ttl_ms)
-
-
-def _session_kept(command: Any, reply: SessionKept, lookup: Lookup) -> Message:
-    return session_pb2.KeepAliveResponse(ttl_ms=reply.ttl_ms)
-
-
 ROWS: Final = (
-    KindRow(
+    row_of(
         K.OPEN_SESSION,
-        session_pb2.OpenSessionRequest,
         OpenSession,
         _open_session,
-        _session_opened,
+        reply=SessionOpened,
         counted=(
             Counted("queues", LIMITS.max_queues_per_call),
             Counted("labels", LIMITS.max_labels),
         ),
     ),
-    KindRow(K.KEEP_ALIVE, session_pb2.KeepAliveRequest, KeepAlive, _keep_alive, _session_kept),
-    KindRow(
-        K.CLOSE_SESSION,
-        session_pb2.CloseSessionRequest,
-        CloseSession,
-        _close_session,
-        header_only(session_pb2.CloseSessionResponse),
-    ),
+    row_of(K.KEEP_ALIVE, KeepAlive, _keep_alive, reply=SessionKept),
+    row_of(K.CLOSE_SESSION, CloseSession),
 )

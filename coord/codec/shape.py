@@ -14,6 +14,7 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
 from coord.codec.errors import TooManyPartsError
 from coord.codec.kinds import ROWS
+from coord.codec.row import is_repeated
 from coord.core.base.bounds import too_many
 
 SCANNED_BYTES: Final = 32 * 1024
@@ -62,20 +63,13 @@ def _parts_of(descriptor: Descriptor) -> _Parts:
     return parts
 
 
-def _is_repeated(field: Any) -> bool:
-    """protobuf 5 has only `label`, and protobuf 7 only `is_repeated`."""
-    if hasattr(field, "is_repeated"):
-        return bool(field.is_repeated)
-    return bool(field.label == FieldDescriptor.LABEL_REPEATED)
-
-
 def _fill(descriptor: Descriptor, parts: _Parts, known: dict[str, _Parts]) -> None:
     """Add the fields of a message type. Types may contain themselves, so known types are linked to
     and not visited again."""
     for field in descriptor.fields:
         inner = field.message_type
         if inner is None:
-            if _is_repeated(field) and field.type in _TEXTS:
+            if is_repeated(field) and field.type in _TEXTS:
                 parts[field.number] = {}
         elif inner.full_name in known:
             parts[field.number] = known[inner.full_name]

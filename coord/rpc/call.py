@@ -351,9 +351,7 @@ class Method:
 
 
 class Service(Protocol):
-    """The interface of a service to the server. `name` is the full protobuf name."""
-
-    name: str
+    """The methods of a gRPC service that do more than execute a command."""
 
     def methods(self) -> Iterable[Method]: ...
 
@@ -362,6 +360,13 @@ def asks_stale(call: Call) -> bool:
     """Return whether a call accepts a stale read, which any node can serve. For
     `Method.local_if`."""
     return call.asks_stale
+
+
+def read_method(path: str, handler: Handler, needs: Needs, answer_bytes: int = 0) -> Method:
+    """Return a method that reads the state: on the leader, or on any node if the call accepts a
+    stale read. `answer_bytes` is the maximum size of a large response."""
+    size = (lambda _: answer_bytes) if answer_bytes else None
+    return Method(path, handler, needs=needs, local_if=asks_stale, answer_bytes=size)
 
 
 def owner_of(user: str) -> str:

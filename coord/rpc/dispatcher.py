@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import time
-from collections.abc import Awaitable, Callable, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Sequence
 from typing import Any, Final, Protocol
 
 import grpc
@@ -25,15 +25,7 @@ from coord.replication.port import (
     WriteBlockedError,
 )
 from coord.rpc.access import Rules
-from coord.rpc.call import (
-    RETRY_AFTER_MS,
-    Call,
-    CallContext,
-    Caller,
-    Method,
-    Route,
-    Service,
-)
+from coord.rpc.call import RETRY_AFTER_MS, Call, CallContext, Caller, Method, Route
 from coord.rpc.status import abort, like_etcd, replication_failure
 from coord.rpc.streams.answer_room import AnswerRoom
 from coord.runtime import errors
@@ -121,12 +113,11 @@ class Dispatcher(grpc.GenericRpcHandler):
         self._loop = asyncio.get_running_loop()
         self._closing = False
 
-    def add(self, services: Sequence[Service]) -> None:
-        """Add every method of these services."""
-        for service in services:
-            for method in service.methods():
-                self._methods[method.path] = method
-                self._handlers[method.path] = self._rpc_handler(method)
+    def add(self, methods: Iterable[Method]) -> None:
+        """Add unary methods."""
+        for method in methods:
+            self._methods[method.path] = method
+            self._handlers[method.path] = self._rpc_handler(method)
 
     def add_stream(self, path: str, handler: grpc.RpcMethodHandler[bytes, bytes]) -> None:
         """Add a streaming method."""
@@ -146,7 +137,7 @@ class Dispatcher(grpc.GenericRpcHandler):
         """Return the method of this path. Raises KeyError if no service has it."""
         return self._methods[path]
 
-    async def admit(self, path: str, context: Any) -> Caller:
+    async def authenticate_stream(self, path: str, context: Any) -> Caller:
         """Return the caller that opens a stream, which has this gRPC context. Raises CallError if
         it may not do so."""
         call = Call(b"", context, self._loop.time(), self.room)
@@ -222,7 +213,7 @@ class Dispatcher(grpc.GenericRpcHandler):
             self._log.debug("call", method=method.path, bytes=size, forwarded=forwarded)
         owner = call.owner
         if self._rates is not None and call.caller.user and not call.forwarded:
-            self._check_rate(self._rates, call.caller.user)
+            self._throttle(self._rates, call.caller.user)
         if not self._open.try_take(owner, 1):
             raise errors.busy(RETRY_AFTER_MS)
         local_if = method.local_if
@@ -236,7 +227,7 @@ class Dispatcher(grpc.GenericRpcHandler):
             self._open.give_back(owner, 1)
             call.settle()
 
-    def _check_rate(self, rates: Rates, user: str) -> None:
+    def _throttle(self, rates: Rates, user: str) -> None:
         wait_s = rates.take(user)
         if wait_s:
             raise errors.too_fast(

@@ -1,7 +1,8 @@
 """The gRPC side of one node, put together: services over a `Replicator`, in dependency order.
 
-A service is one file with a class that has `name` and `methods()`, and one line in `SERVICES`. A
-stream is one file with a `StreamService`, and one line in `STREAMS`.
+A service is one file with a class that has `methods()`, and one line in `SERVICES`; commands are
+served without one (`coord.rpc.methods`). A stream is one file with a `StreamService`, and one line
+in `STREAMS`.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ from coord.rpc.etcd.auth import EtcdAuthService
 from coord.rpc.etcd.kv import EtcdKvService
 from coord.rpc.forwarding import Forwarder, NodeChannels
 from coord.rpc.health import Health
+from coord.rpc.methods import method_table
 from coord.rpc.own_commands import RENEW, OwnCommands
 from coord.rpc.services.auth import AuthService
 from coord.rpc.services.cluster import ClusterService
@@ -45,7 +47,6 @@ from coord.rpc.services.sessions import SessionService
 from coord.rpc.services.tasks.journal import JournalService
 from coord.rpc.services.tasks.output import OutputService
 from coord.rpc.services.tasks.service import TaskService
-from coord.rpc.services.tasks.waits import WaitService
 from coord.rpc.services.workflows.service import WorkflowService
 from coord.rpc.streams.callers import StreamCallers
 from coord.rpc.streams.calls import CallStreams
@@ -76,7 +77,6 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     TaskService,
     LockService,
     JournalService,
-    WaitService,
     SchedulingService,
     WorkflowService,
     DeploymentService,
@@ -180,10 +180,11 @@ class RpcServer:
         self.answers = self._dispatcher.room
         self.backend = self._make_backend()
         self._services = [make(self.backend) for make in services]
-        self._dispatcher.add(self._services)
+        self._methods = method_table(self.backend, self._services)
+        self._dispatcher.add(self._methods.values())
         self.streams = [make(self.backend, self._dispatcher) for make in streams]
         self._stream_hosts = [
-            StreamHost(one, self.answers, self._dispatcher.admit, self._callers)
+            StreamHost(one, self.answers, self._dispatcher.authenticate_stream, self._callers)
             for one in self.streams
         ]
         for one in self._stream_hosts:
@@ -245,7 +246,7 @@ class RpcServer:
 
     def _names(self) -> Iterator[str]:
         """The services offered: a service may have methods here and streams there."""
-        yield from (service.name for service in self._services)
+        yield from (path.split("/")[1] for path in self._methods)
         yield from (stream.name for stream in self.streams)
 
     async def ask_for_certificate(self, request: bytes) -> auth_pb2.JoinResponse | None:

@@ -23,7 +23,7 @@ from coord.pb import task_pb2 as pb
 from coord.replication.port import Member
 from coord.rpc import paging
 from coord.rpc.services import context as backend
-from coord.rpc.services.tasks import task_waits
+from coord.rpc.services.tasks import waits as task_waits
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node
 from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually

@@ -5,15 +5,14 @@ which role may call it."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from typing import Any, Final
 
 import pytest
-from google.protobuf import descriptor_pool
 from google.protobuf.message_factory import GetMessageClass
 
+from coord.codec.row import PROTO_METHODS
 from coord.pb import output_pb2, stream_pb2, task_pb2, work_pb2
-from coord.rpc.server import SERVICES, STREAMS
 from tests.support.rpc import refused
 from tests.support.secured import Person, Secured, method_of, secured_node
 
@@ -155,16 +154,6 @@ SECRETS: Final = {
 STREAMING: Final = {"coord.v1.Stream/Calls", "coord.v1.Work/Work", "coord.v1.Output/Follow"}
 
 
-def served() -> Iterator[tuple[str, bool]]:
-    """Every method of every service that a node serves, and whether it is a stream."""
-    names = {make.name for make in SERVICES if isinstance(make, type)}
-    names |= {one.path.split("/")[1] for one in STREAMS if isinstance(one, type)}
-    for name in sorted(names | {"coord.v1.Stream"}):
-        service = descriptor_pool.Default().FindServiceByName(name)  # type: ignore[no-untyped-call]
-        for method in service.methods:
-            yield f"{name}/{method.name}", method.client_streaming
-
-
 @pytest.fixture
 async def node() -> AsyncIterator[Secured]:
     async with secured_node() as node:
@@ -191,7 +180,7 @@ async def reason_for(person: Person, path: str, session_id: int = 0) -> str:
 
 
 def test_every_method_has_a_row() -> None:
-    methods = dict(served())
+    methods = {path[1:]: method.client_streaming for path, method in PROTO_METHODS.items()}
     unary = {path for path, is_stream in methods.items() if not is_stream}
     assert unary - METHODS.keys() == set(), "say here which role may call it"
     assert METHODS.keys() - unary == set()

@@ -11,7 +11,7 @@ from google.protobuf.message import Message
 from coord.codec.errors import DecodeError
 from coord.codec.lookup import Lookup, ReplyBuilder, header_only
 from coord.codec.principal import principal_in, principal_text
-from coord.codec.row import MAX_PARTS, Counted, Kind, KindRow
+from coord.codec.row import MAX_PARTS, Counted, Kind, row_of
 from coord.codec.tasks.journal_entries import MAX_HANDOVERS_BYTES, handover_message
 from coord.codec.tasks.specs import parent_in, spec_in
 from coord.codec.workflows.definitions import commit_in
@@ -183,20 +183,8 @@ def _release(m: task_pb2.ReleaseRequest) -> ReleaseTasks:
     )
 
 
-def _cancel(m: task_pb2.CancelTaskRequest) -> CancelTask:
-    return CancelTask(m.task_id, m.reason)
-
-
-def _retry(m: task_pb2.RetryTaskRequest) -> RetryTask:
-    return RetryTask(m.task_id)
-
-
 def _redrive(m: task_pb2.RedriveRequest) -> RedriveQueue:
     return RedriveQueue(m.queue, m.limit or LIMITS.max_list_items)
-
-
-def _pause(m: task_pb2.PauseQueueRequest) -> PauseQueue:
-    return PauseQueue(m.queue, m.paused)
 
 
 def _set_queue(m: task_pb2.SetQueueRequest) -> SetQueue:
@@ -361,25 +349,6 @@ def _renewed(command: HeartbeatTasks, reply: ItemOutcomes, lookup: Lookup) -> Me
 _renewals: Final = _outcomes(task_pb2.HeartbeatResponse)
 
 
-def _task_changed(response: Any) -> ReplyBuilder:
-    def build(command: Any, reply: TaskChanged, lookup: Lookup) -> Message:
-        message: Message = response(state=reply.state)
-        return message
-
-    return build
-
-
-def _redriven(command: Any, reply: Redriven, lookup: Lookup) -> Message:
-    return task_pb2.RedriveResponse(redriven=reply.redriven)
-
-
-def _queue_deleted(command: Any, reply: QueueDeleted, lookup: Lookup) -> Message:
-    return task_pb2.DeleteQueueResponse(deleted=reply.deleted, remaining=reply.remaining)
-
-
-_ITEMS: Final = (Counted("items", LIMITS.max_batch_items),)
-
-
 def _set_namespace_quota(m: cluster_pb2.SetNamespaceQuotaRequest) -> SetNamespaceQuota:
     return SetNamespaceQuota(m.namespace, m.limit_tasks, m.limit_bytes)
 
@@ -396,111 +365,43 @@ def namespace_quota_message(state: State, namespace: str) -> cluster_pb2.Namespa
     )
 
 
+_TASKS: Final = (Counted("tasks", LIMITS.max_batch_items),)
+_QUEUES: Final = (Counted("queues", LIMITS.max_queues_per_call),)
+_ITEMS: Final = (Counted("items", LIMITS.max_batch_items),)
+
 ROWS: Final = (
-    KindRow(
-        K.SUBMIT_TASKS,
-        task_pb2.SubmitRequest,
-        SubmitTasks,
-        _submit,
-        _submitted,
-        counted=(Counted("tasks", LIMITS.max_batch_items),),
-    ),
-    KindRow(
-        K.CLAIM_TASKS,
-        task_pb2.ClaimRequest,
-        ClaimTasks,
-        _claim,
-        _claimed,
-        counted=(Counted("queues", LIMITS.max_queues_per_call),),
-    ),
+    row_of(K.SUBMIT_TASKS, SubmitTasks, _submit, _submitted, counted=_TASKS),
+    row_of(K.CLAIM_TASKS, ClaimTasks, _claim, _claimed, counted=_QUEUES),
     # The leader answers the claims themselves.
-    KindRow(
+    row_of(
         K.MATCH_TASKS,
-        task_pb2.MatchRequest,
         MatchTasks,
         _match,
         header_only(task_pb2.ClaimResponse),
-        PLACEMENT_LEVEL,
-        (Counted("claims", LIMITS.max_matched_claims),),
+        request=task_pb2.MatchRequest,
+        level=PLACEMENT_LEVEL,
+        counted=(Counted("claims", LIMITS.max_matched_claims),),
     ),
-    KindRow(
-        K.HEARTBEAT_TASKS,
-        task_pb2.HeartbeatRequest,
-        HeartbeatTasks,
-        _heartbeat,
-        _renewed,
-        counted=_ITEMS,
-    ),
-    KindRow(
+    row_of(K.HEARTBEAT_TASKS, HeartbeatTasks, _heartbeat, _renewed, counted=_ITEMS),
+    row_of(
         K.COMPLETE_TASKS,
-        task_pb2.CompleteRequest,
         CompleteTasks,
         _complete,
         _outcomes(task_pb2.CompleteResponse),
         counted=_ITEMS,
         max_parts=LIMITS.max_map_items + MAX_PARTS,
     ),
-    KindRow(
-        K.FAIL_TASKS,
-        task_pb2.FailRequest,
-        FailTasks,
-        _fail,
-        _outcomes(task_pb2.FailResponse),
-        counted=_ITEMS,
+    row_of(K.FAIL_TASKS, FailTasks, _fail, _outcomes(task_pb2.FailResponse), counted=_ITEMS),
+    row_of(
+        K.RELEASE_TASKS, ReleaseTasks, _release, _outcomes(task_pb2.ReleaseResponse), counted=_ITEMS
     ),
-    KindRow(
-        K.RELEASE_TASKS,
-        task_pb2.ReleaseRequest,
-        ReleaseTasks,
-        _release,
-        _outcomes(task_pb2.ReleaseResponse),
-        counted=_ITEMS,
+    row_of(K.CANCEL_TASK, CancelTask, reply=TaskChanged),
+    row_of(K.RETRY_TASK, RetryTask, reply=TaskChanged),
+    row_of(K.REDRIVE_QUEUE, RedriveQueue, _redrive, reply=Redriven),
+    row_of(K.PAUSE_QUEUE, PauseQueue),
+    row_of(K.SET_QUEUE, SetQueue, _set_queue, level=1, counted=(Counted("speeds", MAX_SPEEDS),)),
+    row_of(
+        K.SET_NAMESPACE_QUOTA, SetNamespaceQuota, _set_namespace_quota, _namespace_quota, level=5
     ),
-    KindRow(
-        K.CANCEL_TASK,
-        task_pb2.CancelTaskRequest,
-        CancelTask,
-        _cancel,
-        _task_changed(task_pb2.CancelTaskResponse),
-    ),
-    KindRow(
-        K.RETRY_TASK,
-        task_pb2.RetryTaskRequest,
-        RetryTask,
-        _retry,
-        _task_changed(task_pb2.RetryTaskResponse),
-    ),
-    KindRow(K.REDRIVE_QUEUE, task_pb2.RedriveRequest, RedriveQueue, _redrive, _redriven),
-    KindRow(
-        K.PAUSE_QUEUE,
-        task_pb2.PauseQueueRequest,
-        PauseQueue,
-        _pause,
-        header_only(task_pb2.PauseQueueResponse),
-    ),
-    KindRow(
-        K.SET_QUEUE,
-        task_pb2.SetQueueRequest,
-        SetQueue,
-        _set_queue,
-        header_only(task_pb2.SetQueueResponse),
-        level=1,
-        counted=(Counted("speeds", MAX_SPEEDS),),
-    ),
-    KindRow(
-        K.SET_NAMESPACE_QUOTA,
-        cluster_pb2.SetNamespaceQuotaRequest,
-        SetNamespaceQuota,
-        _set_namespace_quota,
-        _namespace_quota,
-        level=5,
-    ),
-    KindRow(
-        K.DELETE_QUEUE,
-        task_pb2.DeleteQueueRequest,
-        DeleteQueue,
-        _delete_queue,
-        _queue_deleted,
-        level=1,
-    ),
+    row_of(K.DELETE_QUEUE, DeleteQueue, _delete_queue, reply=QueueDeleted, level=1),
 )

@@ -7,7 +7,7 @@ from typing import Final
 from google.protobuf.message import Message
 
 from coord.codec.lookup import Lookup
-from coord.codec.row import Counted, Kind, KindRow
+from coord.codec.row import Counted, Kind, row_of
 from coord.codec.scheduling import charges_in
 from coord.codec.tasks.commands import item_error
 from coord.codec.tasks.journal_entries import entry_message
@@ -67,21 +67,15 @@ def _written(command: WriteJournal, reply: JournalWritten, lookup: Lookup) -> Me
     return message
 
 
-def _fork(m: pb.ForkTaskRequest) -> ForkTask:
-    payload = m.payload if m.HasField("payload") else None
-    return ForkTask(m.task_id, m.after, payload, m.idempotency_key)
-
-
 def _forked(command: ForkTask, reply: Submitted, lookup: Lookup) -> Message:
     ((task_id, revision, existed),) = reply.tasks
     return pb.ForkTaskResponse(task_id=task_id, revision=revision, existed=existed)
 
 
 ROWS: Final = (
-    KindRow(JournalKind.FORK_TASK, pb.ForkTaskRequest, ForkTask, _fork, _forked, level=8),
-    KindRow(
+    row_of(JournalKind.FORK_TASK, ForkTask, encode=_forked, level=8),
+    row_of(
         JournalKind.WRITE_JOURNAL,
-        pb.WriteJournalRequest,
         WriteJournal,
         _write,
         _written,

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from google.protobuf.message import Message
 
 from coord.codec.lookup import Lookup
-from coord.codec.row import Counted, Kind, KindRow
+from coord.codec.row import Counted, Kind, row_of
 from coord.codec.tasks.journal_entries import entry_message
 from coord.core.base.limits import LIMITS
 from coord.core.journal.queries import entry_of
@@ -29,29 +31,20 @@ def _wait(m: pb.SuspendRequest) -> WaitTask:
     )
 
 
-def _signal(m: pb.SignalRequest) -> SignalTask:
-    return SignalTask(m.task_id, m.name, m.value, m.signal_id)
-
-
 def _waited(command: WaitTask, reply: Waited, lookup: Lookup) -> Message:
     number = reply.number
     entry = entry_of(lookup.state, serial_of(command.task_id), number) if number else None
     return pb.SuspendResponse(ended=None if entry is None else entry_message(number, entry))
 
 
-def _signalled(command: SignalTask, reply: Signalled, lookup: Lookup) -> Message:
-    return pb.SignalResponse(known=reply.known, woken=reply.woken)
-
-
-ROWS = (
-    KindRow(
+ROWS: Final = (
+    row_of(
         WaitKind.WAIT_TASK,
-        pb.SuspendRequest,
         WaitTask,
         _wait,
         _waited,
         level=4,
         counted=(Counted("signals", LIMITS.max_waited_signals),),
     ),
-    KindRow(WaitKind.SIGNAL_TASK, pb.SignalRequest, SignalTask, _signal, _signalled, level=4),
+    row_of(WaitKind.SIGNAL_TASK, SignalTask, reply=Signalled, level=4),
 )

@@ -21,8 +21,6 @@ _TTL_MS: Final = 300_000  # as in etcd; its clients log in again by themselves
 class EtcdAuthService:
     """The method Authenticate."""
 
-    name = "etcdserverpb.Auth"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 

@@ -13,6 +13,7 @@ from functools import partial
 from coord.codec import kv as etcd
 from coord.codec.commands import request_id as identity
 from coord.codec.errors import DecodeError
+from coord.codec.kinds import ROWS
 from coord.codec.kv import KvKind
 from coord.codec.replies import PART_KEYS
 from coord.codec.row import Kind
@@ -38,27 +39,19 @@ _PATH = "/etcdserverpb.KV/"
 _SESSION_KEY = "coord-session"
 _SEQUENCE_KEY = "coord-sequence"
 _ACKED_KEY = "coord-acked-below"
-_WRITES = {
-    "Put": KvKind.KV_PUT,
-    "DeleteRange": KvKind.KV_DELETE,
-    "Txn": KvKind.KV_TXN,
-    "Compact": KvKind.KV_COMPACT,
-}
 
 
 class EtcdKvService:
     """The methods Range, Put, DeleteRange, Txn and Compact."""
-
-    name = "etcdserverpb.KV"
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
-        for name, kind in _WRITES.items():
+        for kind in KvKind:
             yield Method(
-                f"{_PATH}{name}",
+                ROWS[kind].path,
                 partial(self._write, kind),
                 needs=None,
                 writes=True,

@@ -20,7 +20,7 @@ from coord.core.base.principal import INTERNAL, TOKEN, by_password
 from coord.core.state import State
 from coord.pb import auth_pb2 as pb
 from coord.rpc.authentication import token_expiry_ms
-from coord.rpc.call import Call, Caller, Handler, Method, Route, asks_stale
+from coord.rpc.call import Call, Caller, Handler, Method, Route, read_method
 from coord.rpc.needs import ANYBODY, reads
 from coord.rpc.own_commands import PATHS
 from coord.rpc.paging import MAX_PAGE_BYTES
@@ -40,21 +40,10 @@ def _not_own(state: State, namespace: str, call: Call) -> Iterable[Span]:
 
 
 _LISTS_TOKENS: Final = reads(Thing.SECURITY, _not_own)
-_COMMANDS: Final = {
-    "PutUser": AuthKind.PUT_USER,
-    "DeleteUser": AuthKind.DELETE_USER,
-    "PutRole": AuthKind.PUT_ROLE,
-    "DeleteRole": AuthKind.DELETE_ROLE,
-    "CreateToken": AuthKind.CREATE_TOKEN,
-    "RevokeToken": AuthKind.REVOKE_TOKEN,
-    "RevokeCertificate": AuthKind.REVOKE_CERTIFICATE,
-}
 
 
 class AuthService:
     """The methods for identity."""
-
-    name = "coord.v1.Auth"
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
@@ -62,7 +51,6 @@ class AuthService:
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
-        yield from self._backend.table(_PATH, _COMMANDS)
         yield from self._joins.methods()
         yield Method(f"{_PATH}WhoAmI", self.who_am_i, Route.HERE, needs=ANYBODY)
         yield Method(f"{_PATH}GetRoots", self.get_roots, Route.HERE, needs=ANYBODY, public=True)
@@ -75,13 +63,7 @@ class AuthService:
         yield self._read("ListAudit", self.list_audit)
 
     def _read(self, name: str, handler: Handler, needs: Needs = _READS) -> Method:
-        return Method(
-            f"{_PATH}{name}",
-            handler,
-            needs=needs,
-            local_if=asks_stale,
-            answer_bytes=lambda _: MAX_PAGE_BYTES,
-        )
+        return read_method(_PATH + name, handler, needs, MAX_PAGE_BYTES)
 
     # ---- callers
 

@@ -38,8 +38,6 @@ _DIGEST_RETRY_MS = 1_000  # after a digest that exceeded its memory limit for ch
 class ClusterService:
     """The methods with which nodes report on themselves and on each other."""
 
-    name = "coord.v1.Cluster"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._forwarder = backend.forwarder

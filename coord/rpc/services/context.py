@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -33,7 +33,7 @@ from coord.core.state import State
 from coord.core.workflows.ahead import opened_by
 from coord.replication.port import Replicator
 from coord.rpc.access import Rules
-from coord.rpc.call import AGE_KEY, APPLIED_KEY, UNKNOWN_AGE, Call, Method
+from coord.rpc.call import AGE_KEY, APPLIED_KEY, UNKNOWN_AGE, Call
 from coord.rpc.forwarding import Forwarder
 from coord.rpc.services.logins import Logins
 from coord.rpc.status import etcd_refusal, refusal
@@ -102,12 +102,6 @@ class Backend:
     def state(self) -> State:
         """The applied state of this node."""
         return self.state_machine.machine.state
-
-    def table(self, path: str, kinds: Mapping[str, Kind]) -> Iterator[Method]:
-        """Yield the methods that only submit a command, given the kind of command for each method
-        name."""
-        for name, kind in kinds.items():
-            yield Method(f"{path}{name}", partial(self.write, kind), needs=None, writes=True)
 
     def decode(
         self,

@@ -4,37 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from coord.codec.deployments import DeploymentKind
 from coord.core.base.access import Thing
 from coord.core.deployments.queries import list_deployments, unfinished_moves
 from coord.pb import deployment_pb2 as pb
-from coord.rpc.call import Call, Method, asks_stale
+from coord.rpc.call import Call, Method, read_method
 from coord.rpc.needs import reads
 from coord.rpc.paging import MAX_PAGE_BYTES
 from coord.rpc.services.context import Backend
 
 _PATH = "/coord.v1.Deployments/"
-_COMMANDS = {"Set": DeploymentKind.SET_DEPLOYMENT, "Move": DeploymentKind.MOVE_RUNS}
 
 
 class DeploymentService:
     """Versions, their shares of new runs, and moves of runs between them."""
-
-    name = "coord.v1.Deployments"
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
     def methods(self) -> Iterable[Method]:
         """Return the methods of this service."""
-        yield from self._backend.table(_PATH, _COMMANDS)
-        yield Method(
-            f"{_PATH}List",
-            self.list_versions,
-            needs=reads(Thing.WORKER),
-            local_if=asks_stale,
-            answer_bytes=lambda _: MAX_PAGE_BYTES,
-        )
+        yield read_method(f"{_PATH}List", self.list_versions, reads(Thing.WORKER), MAX_PAGE_BYTES)
 
     async def list_versions(self, call: Call) -> bytes:
         """List the versions of the caller's namespace."""

@@ -23,7 +23,7 @@ from coord.core.locks.commands import AcquireLock, LockReply
 from coord.core.locks.queries import get_lock, lock_step
 from coord.core.sessions.liveness import is_open
 from coord.pb import lock_pb2 as pb
-from coord.rpc.call import Call, Method, asks_stale
+from coord.rpc.call import Call, Method, read_method
 from coord.rpc.needs import begins, named, reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, accepted
@@ -44,8 +44,6 @@ _MAX_LOCK_BYTES: Final = _MAX_WAITERS * (LIMITS.max_name_bytes + 64)
 class LockService:
     """The methods for exclusive locks."""
 
-    name = "coord.v1.Locks"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         # The number of calls per contender: after a reconnect, two calls may wait for one place in
@@ -55,23 +53,18 @@ class LockService:
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
-        yield from self._backend.table(
-            _PATH, {"Release": LockKind.RELEASE_LOCK, "Refresh": LockKind.REFRESH_LOCK}
-        )
         yield Method(f"{_PATH}Acquire", self.acquire, needs=None, writes=True)
-        yield Method(
+        yield read_method(
             f"{_PATH}Get",
             self.get,
-            needs=reads(Thing.LOCK, named(pb.GetLockRequest, "name")),
-            local_if=asks_stale,
-            answer_bytes=lambda _: _MAX_LOCK_BYTES,
+            reads(Thing.LOCK, named(pb.GetLockRequest, "name")),
+            _MAX_LOCK_BYTES,
         )
-        yield Method(
+        yield read_method(
             f"{_PATH}List",
             self.list_locks,
-            needs=reads(Thing.LOCK, begins(pb.ListLocksRequest, "prefix")),
-            local_if=asks_stale,
-            answer_bytes=lambda _: MAX_PAGE_BYTES,
+            reads(Thing.LOCK, begins(pb.ListLocksRequest, "prefix")),
+            MAX_PAGE_BYTES,
         )
 
     async def acquire(self, call: Call) -> bytes:

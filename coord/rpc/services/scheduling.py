@@ -6,7 +6,6 @@ from collections.abc import Iterable
 
 from google.protobuf.message import Message
 
-from coord.codec.scheduling import SchedulingKind
 from coord.core.base.access import Needs, Thing
 from coord.core.base.paging import page_limit
 from coord.core.scheduling import queries
@@ -14,7 +13,7 @@ from coord.core.scheduling.queries import key_step, limit_step, worker_step
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.tasks.explain_worker import explain_worker
 from coord.pb import scheduling_pb2 as pb
-from coord.rpc.call import Call, Handler, Method, asks_stale
+from coord.rpc.call import Call, Handler, Method, read_method
 from coord.rpc.needs import named, reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, checked
@@ -22,15 +21,6 @@ from coord.rpc.services.scheduling_messages import blockers, key_info, limit_inf
 from coord.rpc.services.tasks.limit_waits import TakingLimits
 
 _PATH = "/coord.v1.Scheduling/"
-_COMMANDS = {
-    "SetLimit": SchedulingKind.SET_LIMIT,
-    "DeleteLimit": SchedulingKind.DELETE_LIMIT,
-    "PauseLimit": SchedulingKind.PAUSE_LIMIT,
-    "ReturnLimit": SchedulingKind.RETURN_LIMIT,
-    "Charge": SchedulingKind.CHARGE,
-    "SetWorker": SchedulingKind.SET_WORKER,
-    "DrainWorker": SchedulingKind.DRAIN_WORKER,
-}
 
 
 def _limits_in(kind: type[Message]) -> Needs:
@@ -40,15 +30,12 @@ def _limits_in(kind: type[Message]) -> Needs:
 class SchedulingService:
     """Limits that tasks share, and the offers of workers."""
 
-    name = "coord.v1.Scheduling"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._taking = TakingLimits(backend)
 
     def methods(self) -> Iterable[Method]:
         """The table of this service."""
-        yield from self._backend.table(_PATH, _COMMANDS)
         yield Method(f"{_PATH}TakeLimit", self._taking.take, needs=None, writes=True)
         yield self._read("ListLimits", self.list_limits, _limits_in(pb.ListLimitsRequest))
         yield self._read("ListLimitKeys", self.list_keys, _limits_in(pb.ListLimitKeysRequest))
@@ -56,13 +43,7 @@ class SchedulingService:
         yield self._read("ExplainWorker", self.explain_worker, reads(Thing.WORKER))
 
     def _read(self, name: str, handler: Handler, needs: Needs) -> Method:
-        return Method(
-            f"{_PATH}{name}",
-            handler,
-            needs=needs,
-            local_if=asks_stale,
-            answer_bytes=lambda _: MAX_PAGE_BYTES,
-        )
+        return read_method(_PATH + name, handler, needs, MAX_PAGE_BYTES)
 
     async def list_limits(self, call: Call) -> bytes:
         """Limits and what is used of them: one, or a page of all, in order of their names."""

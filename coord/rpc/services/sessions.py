@@ -12,7 +12,7 @@ from coord.core.sessions.commands import KeepAlive
 from coord.core.sessions.listing import session_step
 from coord.core.sessions.queries import SessionInfo, session_info
 from coord.pb import session_pb2 as pb
-from coord.rpc.call import Call, Method, asks_stale
+from coord.rpc.call import Call, Method, read_method
 from coord.rpc.needs import reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, accepted
@@ -24,24 +24,13 @@ _PATH = "/coord.v1.Sessions/"
 class SessionService:
     """The methods for sessions."""
 
-    name = "coord.v1.Sessions"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
-        yield from self._backend.table(
-            _PATH, {"Open": SessionKind.OPEN_SESSION, "Close": SessionKind.CLOSE_SESSION}
-        )
         yield Method(f"{_PATH}KeepAlive", self.keep_alive, needs=None, writes=True)
-        yield Method(
-            f"{_PATH}List",
-            self.list_sessions,
-            needs=reads(Thing.SESSION),
-            local_if=asks_stale,
-            answer_bytes=lambda _: MAX_PAGE_BYTES,
-        )
+        yield read_method(f"{_PATH}List", self.list_sessions, reads(Thing.SESSION), MAX_PAGE_BYTES)
 
     async def keep_alive(self, call: Call) -> bytes:
         """Extend a session. The request is held back briefly, so that many requests share one log

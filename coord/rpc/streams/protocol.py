@@ -2,8 +2,8 @@
 share.
 
 Each kind of stream is a `StreamService`. It opens a `Stream` for each client, which receives the
-client's messages. A `StreamHost` does the rest for all kinds: it admits clients, reads, refuses,
-ends streams and keeps track of the open ones.
+client's messages. A `StreamHost` does the rest for all kinds: it authenticates clients, reads,
+refuses, ends streams and keeps track of the open ones.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from coord.runtime import errors
 from coord.runtime.errors import CallError
 from coord.runtime.parts import Part
 
-Admit = Callable[[str, Any], Awaitable[Caller]]
+AuthenticateStream = Callable[[str, Any], Awaitable[Caller]]
 """A function that returns the caller that opens a stream of this path, given gRPC's context. It
 raises CallError if the caller may not do so."""
 
@@ -115,20 +115,20 @@ class StreamService(Part, Generic[AnyStream]):
 
 
 class StreamHost:
-    """The host of one kind of stream. `admit` decides who may open a stream; without it, everybody
-    may. `callers` ends the streams of those who may no longer be here."""
+    """The host of one kind of stream. `authenticate` decides who may open a stream; without it,
+    everybody may. `callers` ends the streams of those who may no longer be here."""
 
     def __init__(
         self,
         service: StreamService[Any],
         room: AnswerRoom,
-        admit: Admit | None = None,
+        authenticate: AuthenticateStream | None = None,
         callers: StreamCallers | None = None,
     ) -> None:
         self._callers = callers
         self.service = service
         self._room = room
-        self._admit = admit
+        self._authenticate = authenticate
         self._closing = False
 
     def rpc_handler(self) -> grpc.RpcMethodHandler[bytes, bytes]:
@@ -161,9 +161,9 @@ class StreamHost:
         """Return the caller that opens a stream. Raises CallError if it is refused."""
         if self._closing and not self.service.to_the_last:
             raise errors.shutting_down()
-        if self._admit is None:
+        if self._authenticate is None:
             return STRANGER
-        return await self._admit(self.service.path, context)
+        return await self._authenticate(self.service.path, context)
 
     async def _run(self, stream: Stream, handle: StreamHandle, context: Any) -> None:
         """Run the stream until the client has ended its side and has all its responses. Raises

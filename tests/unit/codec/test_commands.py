@@ -9,16 +9,9 @@ from google.protobuf.message import Message
 from coord.codec import cluster, locks
 from coord.codec.commands import decode, decode_request
 from coord.codec.errors import DecodeError, UnknownCommandError
-from coord.codec.kinds import (
-    COMMAND_CLASS,
-    ETCD_KINDS,
-    REQUEST_CLASS,
-    CommandKind,
-    KindError,
-    table_of,
-)
+from coord.codec.kinds import COMMAND_CLASS, ETCD_KINDS, REQUEST_CLASS, CommandKind, table_of
 from coord.codec.kv import range_of
-from coord.codec.row import KindRow
+from coord.codec.row import KindError, KindRow
 from coord.core.base.limits import LIMITS
 from coord.core.batch import Command
 from coord.core.domains import DOMAINS
@@ -49,6 +42,13 @@ WITHOUT_HEADER = {
     CommandKind.RECORD_AUDIT,
     CommandKind.SET_NAMESPACE_QUOTA,
 }
+NOT_IN_COMMANDS = {
+    (CommandKind.CLAIM_TASKS, "wait_ms"),
+    (CommandKind.CLAIM_TASKS, "journal_format"),
+    (CommandKind.TAKE_LIMIT, "wait_ms"),
+    (CommandKind.KV_COMPACT, "physical"),
+}
+"""Fields that the service reads itself, or that have no effect."""
 
 
 def test_kinds_cover_every_command_exactly_once() -> None:
@@ -60,7 +60,7 @@ def test_kinds_cover_every_command_exactly_once() -> None:
 @pytest.mark.parametrize(
     ("rows", "said"),
     [
-        ((), "no row in the codec: AcquireLock, CancelLockWait, RefreshLock, ReleaseLock"),
+        (locks.ROWS[2:], "no row in the codec: AcquireLock, ReleaseLock$"),
         ((*locks.ROWS, cluster.ROWS[0]), "no domain in the core: RaiseLevel"),
         ((*locks.ROWS, locks.ROWS[0]), "have the same number"),
         ((*locks.ROWS, locks.ROWS[0]._replace(kind=99)), "a command is in two rows"),
@@ -155,6 +155,19 @@ def test_samples_set_every_field() -> None:
         _gather(message, known, given)
     missing = {field.full_name for field in known - given}
     assert not missing
+
+
+def test_every_field_of_a_request_changes_its_command() -> None:
+    """A hand-written decoder must not overlook a field."""
+    given, read = set(), set()
+    for kind, message, command in all_samples():
+        for field, _ in message.ListFields():
+            without = type(message).FromString(bytes_of(message))
+            without.ClearField(field.name)
+            given.add((kind, field.name))
+            if field.name == "header" or decode(kind, bytes_of(without)) != command:
+                read.add((kind, field.name))
+    assert given - read == NOT_IN_COMMANDS
 
 
 def _gather(message: Message, known: set[FieldDescriptor], given: set[FieldDescriptor]) -> None:

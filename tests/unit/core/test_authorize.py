@@ -12,15 +12,7 @@ from typing import Any
 
 import pytest
 
-import coord.pb.auth_pb2
-import coord.pb.cluster_pb2
-import coord.pb.etcd_rpc_pb2
-import coord.pb.journal_pb2
-import coord.pb.lock_pb2
-import coord.pb.scheduling_pb2
-import coord.pb.session_pb2
-import coord.pb.task_pb2
-import coord.pb.wait_pb2
+from coord.codec.row import PROTO_METHODS
 from coord.core.auth.authorize import authorize
 from coord.core.auth.commands import Bootstrap, CreateToken, PutRole, PutUser, RevokeToken
 from coord.core.auth.intervals import EVERYTHING, Intervals
@@ -127,13 +119,7 @@ def test_a_check_takes_less_than_five_microseconds(machine: Machine) -> None:
 
 
 def test_every_action_is_a_method() -> None:
-    files = [module.DESCRIPTOR for name, module in vars(coord.pb).items() if name.endswith("_pb2")]
-    methods = {
-        f"{service.full_name}/{method.name}"
-        for file in files
-        for service in file.services_by_name.values()
-        for method in service.methods
-    }
+    methods = {path.removeprefix("/") for path in PROTO_METHODS}
     internal = {"bootstrap", "record", "match", "leave the queue of a lock"}
     assert {spec.access.action for spec in REGISTRY.commands.values()} - methods == internal
 

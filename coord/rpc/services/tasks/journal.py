@@ -13,7 +13,7 @@ from coord.core.journal.commands import ENDS, JournalWritten, WriteJournal, chec
 from coord.core.journal.queries import entry_step, journal_of, read_journal
 from coord.core.tasks.records import serial_of
 from coord.pb import journal_pb2 as pb
-from coord.rpc.call import Call, Method, asks_stale
+from coord.rpc.call import Call, Method, read_method
 from coord.rpc.needs import queues_of, reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, accepted, checked
@@ -30,21 +30,14 @@ _QUEUE = queues_of(pb.ReadJournalRequest, lambda request: (request.task_id,))
 class JournalService:
     """The journals of tasks."""
 
-    name = "coord.v1.Journal"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
         yield Method(f"{_PATH}Write", self.write, needs=None, writes=True)
-        yield from self._backend.table(_PATH, {"Fork": JournalKind.FORK_TASK})
-        yield Method(
-            f"{_PATH}Read",
-            self.read,
-            needs=reads(Thing.QUEUE, _QUEUE),
-            local_if=asks_stale,
-            answer_bytes=lambda _: MAX_PAGE_BYTES + _MAX_ENTRY_BYTES,
+        yield read_method(
+            f"{_PATH}Read", self.read, reads(Thing.QUEUE, _QUEUE), MAX_PAGE_BYTES + _MAX_ENTRY_BYTES
         )
 
     async def write(self, call: Call) -> bytes:

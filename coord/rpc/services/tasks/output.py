@@ -27,8 +27,6 @@ _CHUNKS: Final = pb.TaskNews.CHUNKS_FIELD_NUMBER
 class OutputService:
     """Partial output of tasks."""
 
-    name = "coord.v1.Output"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 

@@ -20,28 +20,17 @@ from coord.core.tasks.listing import queue_step, task_step
 from coord.core.tasks.queue_stats import queue_stats
 from coord.core.tasks.records import serial_of
 from coord.pb import task_pb2 as pb
-from coord.rpc.call import Call, Handler, Method, asks_stale
+from coord.rpc.call import Call, Handler, Method, read_method
 from coord.rpc.needs import named, queues_of, reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, accepted, checked
 from coord.rpc.services.scheduling_messages import blockers
 from coord.rpc.services.tasks.claims import Claiming
 from coord.rpc.services.tasks.messages import MAX_TASK_BYTES, queue_info, show_relatives, task_info
-from coord.rpc.services.tasks.task_waits import TaskWaits
+from coord.rpc.services.tasks.waits import TaskWaits
 from coord.runtime import errors
 
 _PATH = "/coord.v1.Tasks/"
-_COMMANDS = {
-    "Complete": TaskKind.COMPLETE_TASKS,
-    "Fail": TaskKind.FAIL_TASKS,
-    "Release": TaskKind.RELEASE_TASKS,
-    "Cancel": TaskKind.CANCEL_TASK,
-    "Retry": TaskKind.RETRY_TASK,
-    "Redrive": TaskKind.REDRIVE_QUEUE,
-    "PauseQueue": TaskKind.PAUSE_QUEUE,
-    "SetQueue": TaskKind.SET_QUEUE,
-    "DeleteQueue": TaskKind.DELETE_QUEUE,
-}
 
 
 _WAITS_FOR = reads(Thing.QUEUE, queues_of(pb.WaitTasksRequest, attrgetter("task_ids")))
@@ -55,8 +44,6 @@ def _task_in(kind: type[Message]) -> Spans:
 class TaskService:
     """Queues of work."""
 
-    name = "coord.v1.Tasks"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._claiming = Claiming(backend)
@@ -64,7 +51,6 @@ class TaskService:
 
     def methods(self) -> Iterable[Method]:
         """The table of this service."""
-        yield from self._backend.table(_PATH, _COMMANDS)
         yield Method(f"{_PATH}Submit", self.submit, needs=None, writes=True)
         yield Method(f"{_PATH}Claim", self._claiming.claim, needs=None, writes=True)
         yield Method(f"{_PATH}Heartbeat", self.heartbeat, needs=None, writes=True)
@@ -78,13 +64,7 @@ class TaskService:
         yield self._read("QueueStats", self.queue_stats, named(pb.QueueStatsRequest, "queue"))
 
     def _read(self, name: str, handler: Handler, queues: Spans, answer_bytes: int = 0) -> Method:
-        return Method(
-            f"{_PATH}{name}",
-            handler,
-            needs=reads(Thing.QUEUE, queues),
-            local_if=asks_stale,
-            answer_bytes=(lambda _: answer_bytes) if answer_bytes else None,
-        )
+        return read_method(_PATH + name, handler, reads(Thing.QUEUE, queues), answer_bytes)
 
     async def submit(self, call: Call) -> bytes:
         """Accept tasks, with options that all nodes of the cluster know."""

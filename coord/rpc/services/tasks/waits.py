@@ -1,41 +1,139 @@
-"""coord.v1.Waits: waits in the middle of tasks, and signals."""
+"""Tasks.Wait: a call that waits until all named tasks are finished, or the first of them, or until
+its timeout.
+
+A call keeps a set of the ids that it still waits for, and each event removes one. So a wait for a
+thousand tasks takes a thousand steps, however often it is woken. A follower does the waiting
+itself, based on its own log. It asks the leader for the tasks only before and after the wait, when
+it has room for the response.
+"""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
+from typing import Final
 
-from coord.codec.tasks.waits import WaitKind
 from coord.core.base.limits import LIMITS
-from coord.rpc.call import Call, Method
-from coord.rpc.services.context import Backend, accepted
+from coord.core.base.request import EventKind
+from coord.core.tasks.commands import TaskState
+from coord.core.tasks.queries import TaskInfo, get_task, is_finished
+from coord.pb import task_pb2 as pb
+from coord.rpc.call import Call, Handler
+from coord.rpc.services.context import Backend
+from coord.rpc.services.tasks.messages import task_info
+from coord.runtime import errors
+from coord.runtime.watches import Subject, Watch, subject
 
-_PATH = "/coord.v1.Waits/"
-_MAX_ENTRY_BYTES = LIMITS.max_payload_bytes + LIMITS.max_journal_key_bytes + 1_024
+_MAX_BYTES: Final = LIMITS.max_answer_bytes
+_FINISHED: Final[frozenset[int]] = frozenset(
+    {TaskState.COMPLETED, TaskState.DEAD, TaskState.CANCELLED}
+)
 
 
-class WaitService:
-    """Waits and signals."""
-
-    name = "coord.v1.Waits"
+class TaskWaits:
+    """The implementation of the Wait method."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
-    def methods(self) -> Iterable[Method]:
-        """Yield the methods of this service."""
-        yield Method(f"{_PATH}Suspend", self.suspend, needs=None, writes=True)
-        yield Method(f"{_PATH}Signal", self.signal, needs=None, writes=True)
+    async def wait(self, call: Call) -> bytes:
+        """Return the tasks once enough of them are finished or the time is over."""
+        request, task_ids = _parse(call)
+        backend, most_left = self._backend, _most_left(request, task_ids)
+        until = backend.wait_until(call, request.wait_ms)
+        with backend.parked(call), backend.watches.watch(_ends_of(task_ids)) as watch:
+            await backend.newest()
+            while True:
+                left = self._unfinished(task_ids, call.namespace)
+                in_time = await self._until_gone(call, left, most_left, watch, until)
+                await call.room(_MAX_BYTES)
+                # None may have been redriven meanwhile.
+                if not in_time or self._has_ended(call, task_ids, most_left):
+                    return self._show(call, task_ids, request)
 
-    async def suspend(self, call: Call) -> bytes:
-        """Return how a wait has ended, or suspend the task."""
-        return await self._write(call, WaitKind.WAIT_TASK)
+    async def relay(self, call: Call, forward: Handler) -> bytes:
+        """Do the same as `wait` on a follower, which asks the leader with `forward`."""
+        request, task_ids = _parse(call)
+        backend, loop = self._backend, asyncio.get_running_loop()
+        until, most_left = backend.wait_until(call, request.wait_ms), _most_left(request, task_ids)
+        question = pb.WaitTasksRequest()
+        question.CopyFrom(request)
+        question.wait_ms = 0
+        with backend.parked(call), backend.watches.watch(_ends_of(task_ids)) as watch:
+            while True:
+                await call.room(_MAX_BYTES)
+                answer = await forward(call.with_request(question))
+                if loop.time() >= until:
+                    return answer
+                told = pb.WaitTasksResponse.FromString(answer)
+                left = {*task_ids}.difference(told.unknown_task_ids)
+                left -= {one.task_id for one in told.tasks if int(one.state) in _FINISHED}
+                if len(left) <= most_left:
+                    return answer
+                del answer, told
+                call.settle()
+                await self._until_gone(call, left, most_left, watch, until)
 
-    async def signal(self, call: Call) -> bytes:
-        """Send a signal to a task."""
-        return await self._write(call, WaitKind.SIGNAL_TASK)
+    def _has_ended(self, call: Call, task_ids: list[str], most_left: int) -> bool:
+        return len(self._unfinished(task_ids, call.namespace)) <= most_left
 
-    async def _write(self, call: Call, kind: WaitKind) -> bytes:
-        backend = self._backend
-        command, request_id = backend.decode(kind, call)
-        reply = accepted(await backend.submit(kind, call, command, request_id))
-        return backend.respond(call, kind, command, reply)
+    async def _until_gone(
+        self, call: Call, left: set[str], most_left: int, watch: Watch, until: float
+    ) -> bool:
+        """Wait until no more than `most_left` of these tasks are left. Return whether that was in
+        time."""
+        loop = asyncio.get_running_loop()
+        while len(left) > most_left:
+            if not await watch.wait(until - loop.time()):
+                return False
+            if watch.everything:
+                left &= self._unfinished(left, call.namespace)
+            else:
+                left.difference_update(watch.names)
+        return True
+
+    def _unfinished(self, task_ids: Iterable[str], namespace: str) -> set[str]:
+        state = self._backend.state
+        return {one for one in task_ids if is_finished(state, one, namespace) is False}
+
+    def _show(self, call: Call, task_ids: list[str], request: pb.WaitTasksRequest) -> bytes:
+        state, now_ms = self._backend.state, self._backend.clock.now_ms()
+        namespace = call.namespace
+        unfinished = self._unfinished(task_ids, namespace)
+        response = pb.WaitTasksResponse(all_done=not unfinished)
+        size = 0
+        for task_id in task_ids:
+            if request.until_any and task_id in unfinished:
+                continue
+            info = get_task(state, task_id, now_ms, namespace)
+            if not isinstance(info, TaskInfo):
+                response.unknown_task_ids.append(task_id)
+                continue
+            task = task_info(info, omit_payload=request.omit_payload)
+            size += task.ByteSize()
+            if size > _MAX_BYTES:
+                if request.until_any and response.tasks:
+                    break  # the next call gets the others
+                raise errors.response_too_large(_MAX_BYTES, "request fewer tasks at a time")
+            response.tasks.append(task)
+        return self._backend.show(response)
+
+
+def _parse(call: Call) -> tuple[pb.WaitTasksRequest, list[str]]:
+    request = call.parse(pb.WaitTasksRequest)
+    task_ids = list(dict.fromkeys(request.task_ids))
+    if not 1 <= len(task_ids) <= LIMITS.max_batch_items:
+        raise errors.invalid(
+            f"task_ids has {len(task_ids)} items; 1 to {LIMITS.max_batch_items} are allowed",
+            "task_ids",
+        )
+    return request, task_ids
+
+
+def _most_left(request: pb.WaitTasksRequest, task_ids: list[str]) -> int:
+    """Return how many of the tasks may still be unfinished at the end of the wait."""
+    return len(task_ids) - 1 if request.until_any else 0
+
+
+def _ends_of(task_ids: Iterable[str]) -> Iterable[Subject]:
+    return (subject(EventKind.TASK_FINISHED, one) for one in task_ids)

@@ -26,7 +26,7 @@ from coord.core.workflows.explain import explain_workflow
 from coord.core.workflows.records import Facts
 from coord.core.workflows.states import WorkflowState
 from coord.pb import workflow_pb2 as pb
-from coord.rpc.call import Call, Handler, Method, asks_stale
+from coord.rpc.call import Call, Handler, Method, read_method
 from coord.rpc.needs import named, reads
 from coord.rpc.services.context import Backend, accepted, checked
 from coord.rpc.services.workflows.messages import (
@@ -46,15 +46,6 @@ from coord.rpc.services.workflows.waits import WorkflowWaits
 from coord.runtime import errors
 
 _PATH: Final = "/coord.v1.Workflows/"
-_COMMANDS: Final = {
-    "DeleteDefinition": WorkflowKind.DELETE_DEFINITION,
-    "Signal": WorkflowKind.SIGNAL_WORKFLOW,
-    "Control": WorkflowKind.CONTROL_WORKFLOW,
-    "ControlNode": WorkflowKind.CONTROL_NODE,
-    "Upgrade": WorkflowKind.UPGRADE_WORKFLOW,
-    "Redrive": WorkflowKind.REDRIVE_WORKFLOW,
-    "Fork": WorkflowKind.FORK_WORKFLOW,
-}
 _CHECKED: Final = {
     "PutDefinition": WorkflowKind.PUT_DEFINITION,
     "Start": WorkflowKind.START_WORKFLOW,
@@ -108,8 +99,6 @@ _READS_RESULTS: Final[Needs] = (
 class WorkflowService:
     """Definitions, and workflows that were started with them."""
 
-    name = "coord.v1.Workflows"
-
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._waits = WorkflowWaits(backend)
@@ -117,7 +106,6 @@ class WorkflowService:
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
-        yield from self._backend.table(_PATH, _COMMANDS)
         for name, kind in _CHECKED.items():
             yield Method(f"{_PATH}{name}", self._checked(kind), needs=None, writes=True)
         yield self._read("GetDefinition", self.get_definition, _reads(_definition_of))
@@ -135,13 +123,7 @@ class WorkflowService:
         yield Method(f"{_PATH}Wait", self._waits.wait, needs=needs, relay=self._waits.relay)
 
     def _read(self, name: str, handler: Handler, needs: Needs) -> Method:
-        return Method(
-            f"{_PATH}{name}",
-            handler,
-            needs=needs,
-            local_if=asks_stale,
-            answer_bytes=lambda _: MAX_WORKFLOW_BYTES,
-        )
+        return read_method(_PATH + name, handler, needs, MAX_WORKFLOW_BYTES)
 
     def _checked(self, kind: WorkflowKind) -> Handler:
         """Return the handler of a command whose values must match JSON Schemas."""

@@ -1,0 +1,32 @@
+"""The method table of a node."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from coord.codec.locks import LockKind
+from coord.rpc.methods import UnservedMethodError, method_table
+from coord.rpc.server import SERVICES
+from coord.rpc.services.locks import LockService
+
+
+async def test_a_command_is_served_by_its_row_unless_a_service_has_the_method() -> None:
+    backend = Mock()
+    services = [make(backend) for make in SERVICES]
+    (locks,) = [one for one in services if isinstance(one, LockService)]
+    methods = method_table(backend, services)
+    assert methods["/coord.v1.Locks/Acquire"].handler == locks.acquire
+    release, call = methods["/coord.v1.Locks/Release"], Mock()
+    assert (release.writes, release.needs, release.public) == (True, None, False)
+    release.handler(call)
+    backend.write.assert_called_once_with(LockKind.RELEASE_LOCK, call)
+
+
+async def test_a_method_that_nothing_serves_is_reported() -> None:
+    backend = Mock()
+    services = [make(backend) for make in SERVICES if make is not LockService]
+    unserved = r"nothing serves /coord\.v1\.Locks/Get, /coord\.v1\.Locks/List:"
+    with pytest.raises(UnservedMethodError, match=unserved):
+        method_table(backend, services)
