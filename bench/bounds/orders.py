@@ -20,7 +20,9 @@ from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetWorker
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, CompleteItem, CompleteTasks, SubmitTasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 
 HOUR_MS = 3_600_000

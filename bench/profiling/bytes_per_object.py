@@ -33,16 +33,10 @@ from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession, SessionOpened
-from coord.core.tasks.commands import (
-    Claimed,
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    FailItem,
-    FailTasks,
-    SetQueue,
-    SubmitTasks,
-)
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.queues import SetQueue
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import PutDefinition, StartWorkflow
 from coord.core.workflows.definitions import Approval, Definition, Node

@@ -43,7 +43,8 @@ from coord.core.base.invariants import InvariantViolation
 from coord.core.batch import Applied
 from coord.core.checks import Marks, check_delta, check_state, mark
 from coord.core.locks.commands import LockReply
-from coord.core.tasks.commands import Claimed, Matched, MatchTasks
+from coord.core.tasks.commands.claim import Claimed
+from coord.core.tasks.commands.match import Matched, MatchTasks
 from coord.replication.port import Member
 
 STAMP_SLACK_MS = 2.0

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.tasks.levels import WORKFLOW_LEVEL
+from coord.core.tasks.legacy import WORKFLOW_LEVEL
 
 HARDENED = "hardened"
 STOCK = "stock"

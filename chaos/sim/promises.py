@@ -27,9 +27,9 @@ from chaos.sim.workloads.rules import Credentials
 from chaos.sim.workloads.waits import Signals
 from chaos.sim.workloads.workflows import Flows
 from coord.core.state import State
-from coord.core.tasks.commands import TaskState
+from coord.core.tasks.accounting import is_compact
 from coord.core.tasks.records import Task
-from coord.core.tasks.retention import is_compact
+from coord.core.tasks.states import TaskState
 
 REGISTER = ("read", "write", "cas")
 MAX_STATES = 300_000

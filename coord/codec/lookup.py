@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.locks.queries import LockInfo, get_lock
 from coord.core.state import State
-from coord.core.tasks.attempts import attempts_allowed
+from coord.core.tasks.attempts.retrying import attempts_allowed
 from coord.core.tasks.records import Task, serial_of
 
 

@@ -15,9 +15,8 @@ from coord.core.scheduling.commands import (
     SetWorker,
 )
 from coord.core.scheduling.needs import Demands, Needs, Term
-from coord.core.tasks.commands import Charged, ChargeTask, LimitTaken, ReturnLimit, TakeLimit
-from coord.core.tasks.levels import CHARGES_LEVEL
-from coord.core.tasks.spending import Charges
+from coord.core.tasks.attempts.spending import CHARGES_LEVEL, Charges
+from coord.core.tasks.commands.limits import Charged, ChargeTask, LimitTaken, ReturnLimit, TakeLimit
 from coord.pb import scheduling_pb2 as pb
 
 

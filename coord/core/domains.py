@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.auth.domain import AUTH
 from coord.core.base.refusal import Rejected
-from coord.core.children.domain import CHILDREN
+from coord.core.children.jobs import CHILDREN
 from coord.core.cluster.domain import CLUSTER
 from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
@@ -18,7 +18,7 @@ from coord.core.registry import Registry
 from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.domain import SESSIONS
 from coord.core.tasks.domain import TASKS
-from coord.core.waits.domain import WAITS
+from coord.core.waits.commands import WAITS
 from coord.core.workflows.domain import WORKFLOWS
 
 DOMAINS: Final[tuple[Domain, ...]] = (

@@ -25,7 +25,8 @@ from coord.core.sessions.dedupe import find_reply, keep_reply
 from coord.core.sessions.liveness import touch
 from coord.core.snapshot import GivenNamedRow, StateView, restore
 from coord.core.state import State
-from coord.core.tasks.commands import ItemOutcome, ItemOutcomes
+from coord.core.tasks.attempts.leases import ItemOutcome
+from coord.core.tasks.commands.reports import ItemOutcomes
 from coord.core.validate import validate_request_id
 
 

@@ -20,7 +20,8 @@ from coord.core.kv.store import KvStore
 from coord.core.locks.state import Lock, LockTables, Waiter
 from coord.core.sessions.records import KeptReply, NonceKey, Session
 from coord.core.sessions.tables import SessionTables
-from coord.core.tasks.records import Queue, Redrive, Task, Tombstone
+from coord.core.tasks.queues.records import Queue, Redrive, Tombstone
+from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
 
 

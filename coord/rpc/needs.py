@@ -24,7 +24,7 @@ from coord.core.base.access import (
 )
 from coord.core.base.limits import LIMITS
 from coord.core.state import State
-from coord.core.tasks.access import span_of_task
+from coord.core.tasks.commands.shared import span_of_task
 from coord.rpc.call import Call
 
 ANYBODY: Final[Needs] = ()

@@ -25,7 +25,8 @@ from typing import Any, Final, Generic, NamedTuple, Protocol
 
 from coord.core.base.limits import LIMITS
 from coord.core.base.names import Name
-from coord.core.tasks.commands import Claimed, Matched
+from coord.core.tasks.commands.claim import Claimed
+from coord.core.tasks.commands.match import Matched
 from coord.runtime.scheduler import Outcome, OutcomeT, Scheduler, Timer
 from coord.runtime.sliced_calls import SlicedCalls
 

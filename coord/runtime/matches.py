@@ -1,4 +1,4 @@
-"""The proposal of matches: see `coord.core.tasks.matching`."""
+"""The proposal of matches: see `coord.core.tasks.commands.match`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,8 @@ from coord.core.base.principal import ANONYMOUS, Principal
 from coord.core.base.request import RequestId
 from coord.core.cost import cost_us
 from coord.core.state import State
-from coord.core.tasks.commands import ClaimTasks, MatchTasks, WaitingClaim
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
 from coord.replication.port import ReplicationError
 from coord.runtime.claim_queue import Claimant
 from coord.runtime.errors import CallError

@@ -30,8 +30,8 @@ from coord.core.scheduling.needs import Demands
 from coord.core.scheduling.policies import FIRST_COME
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.state import State
-from coord.core.tasks.matching import largest_of
-from coord.core.tasks.records import Queue
+from coord.core.tasks.commands.match import largest_of
+from coord.core.tasks.queues.records import Queue
 from coord.runtime.claim_queue import Gang, Kind, Survey
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.state_machine import ReplicatedStateMachine

@@ -100,7 +100,7 @@ def test_a_rule_that_changes_without_a_level_is_noticed(recording: Recording, ol
     """Each release's level is given a rule of a later one."""
     change = "import coord.core.tasks.transitions as rules; rules.HANDOVER_LEVEL = 0"
     if old.level:
-        change = "import coord.core.tasks.matching as rules; rules.CALLER_FIRST_LEVEL = 0"
+        change = "import coord.core.tasks.commands.match as rules; rules.CALLER_FIRST_LEVEL = 0"
     if COMPILED:
         pytest.skip("the compiled core cannot be changed from outside")
     start = recording.snapshots[0]

@@ -25,18 +25,13 @@ from coord.core.scheduling.commands import DrainWorker, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.scheduling.policies import OrderPolicy
 from coord.core.sessions.commands import CloseSession, OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    FailItem,
-    FailTasks,
-    SetQueue,
-    SubmitTasks,
-    TaskState,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import SetQueue
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_rows import read_rows
 from tests.support.effort import seeds
 

@@ -27,23 +27,19 @@ from coord.core.kv.commands import (
 from coord.core.locks.commands import AcquireLock, CancelLockWait, RefreshLock, ReleaseLock
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened
-from coord.core.tasks.commands import (
-    CancelTask,
-    Claimed,
-    ClaimTasks,
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
     FailItem,
     FailTasks,
     HeartbeatItem,
     HeartbeatTasks,
-    PauseQueue,
-    RedriveQueue,
     ReleaseItem,
     ReleaseTasks,
-    RetryTask,
-    SubmitTasks,
 )
+from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows

@@ -38,34 +38,37 @@ from coord.core.locks.commands import (
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened
 from coord.core.snapshot import NamedRow, StateView
-from coord.core.tasks.commands import (
-    CancelTask,
-    Claimed,
-    ClaimTasks,
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.queues import (
+    DeleteQueue,
+    PauseQueue,
+    QueueDeleted,
+    Redriven,
+    RedriveQueue,
+    SetQueue,
+)
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
-    DeleteQueue,
     FailItem,
     FailTasks,
     HeartbeatItem,
     HeartbeatTasks,
     ItemOutcomes,
-    PauseQueue,
-    QueueDeleted,
-    Redriven,
-    RedriveQueue,
     ReleaseItem,
     ReleaseTasks,
+)
+from coord.core.tasks.commands.submit import (
+    CancelTask,
     RetryTask,
-    SetQueue,
     SubmitTasks,
     Submitted,
     TaskChanged,
-    TaskState,
 )
 from coord.core.tasks.queries import claimable
 from coord.core.tasks.records import serial_of, task_id_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_machine import new_machine
 from tests.support.core_model import Model
 from tests.support.core_model_current import CurrentModel

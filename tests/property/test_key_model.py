@@ -18,17 +18,10 @@ from coord.core.checks import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs, Strategy
 from coord.core.sessions.commands import CloseSession, OpenSession
-from coord.core.tasks import turns
-from coord.core.tasks.commands import (
-    CancelTask,
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    FailItem,
-    FailTasks,
-    RetryTask,
-    SubmitTasks,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
+from coord.core.tasks.queues import turns
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import WaitTask
 from coord.core.workflows.commands import (

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.policies import PlacementPolicy
-from coord.core.tasks.commands import SetQueue
+from coord.core.tasks.commands.queues import SetQueue
 from tests.support.effort import examples
 from tests.support.scheduling_world import SchedulingWorld, needs
 

@@ -10,14 +10,9 @@ from typing import Any
 import pytest
 
 from coord.core.scheduling.policies import OrderPolicy
-from coord.core.tasks.commands import (
-    CancelTask,
-    FailItem,
-    FailTasks,
-    ReleaseItem,
-    ReleaseTasks,
-    TaskState,
-)
+from coord.core.tasks.commands.reports import FailItem, FailTasks, ReleaseItem, ReleaseTasks
+from coord.core.tasks.commands.submit import CancelTask
+from coord.core.tasks.states import TaskState
 from tests.support.ordered_queue import FEW, OrderedQueue
 
 STEPS = 120

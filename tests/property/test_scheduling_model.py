@@ -36,24 +36,21 @@ from coord.core.scheduling.limits import breakers
 from coord.core.scheduling.limits.limits import are_alike
 from coord.core.scheduling.needs import Demands, Needs, Op, Strategy, Term
 from coord.core.sessions.commands import CloseSession, OpenSession
-from coord.core.tasks.commands import (
-    CancelTask,
-    ClaimTasks,
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.limits import ReturnLimit, TakeLimit
+from coord.core.tasks.commands.queues import DeleteQueue, SetQueue
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
-    DeleteQueue,
     FailItem,
     FailTasks,
     ReleaseItem,
     ReleaseTasks,
-    ReturnLimit,
-    SetQueue,
-    SubmitTasks,
-    TakeLimit,
-    TaskState,
 )
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.records import Task, serial_of, task_id_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_rows import read_view
 from tests.support.effort import examples
 from tests.support.scheduling_model import (

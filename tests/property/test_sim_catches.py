@@ -29,8 +29,8 @@ from coord.core.scheduling import admission
 from coord.core.scheduling.limits import limits
 from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.state import SchedulingTables
-from coord.core.tasks import matching
-from coord.core.waits import handlers as waits
+from coord.core.tasks.commands import match as matching
+from coord.core.waits import commands as waits
 from coord.core.workflows import compensation, evaluation, opening, outcomes, signals, transitions
 from coord.core.workflows.graph import NO_NODE
 from coord.core.workflows.jobs import JobKind

@@ -22,14 +22,9 @@ from coord.core.journal.queries import handover, journal_of
 from coord.core.journal.state import EntryState
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    FailItem,
-    FailTasks,
-    SubmitTasks,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.records import LastAttempt, Task
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows

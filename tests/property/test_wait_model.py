@@ -17,8 +17,11 @@ from coord.core.journal.queries import journal_of
 from coord.core.journal.state import signal_in
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, FailItem, FailTasks, SubmitTasks, TaskState
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import FailItem, FailTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from coord.core.waits.commands import Signalled, SignalTask, Waited, WaitTask
 from tests.support.effort import examples
 

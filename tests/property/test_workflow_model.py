@@ -27,16 +27,11 @@ from coord.core.checks import check_delta, check_state, mark
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
-from coord.core.tasks.commands import (
-    CancelTask,
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    FailItem,
-    FailTasks,
-    TaskState,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.commands.submit import CancelTask
 from coord.core.tasks.records import Task, task_id_of
+from coord.core.tasks.states import TaskState
 from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,

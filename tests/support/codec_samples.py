@@ -52,33 +52,30 @@ from coord.core.scheduling.commands import (
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession
-from coord.core.tasks.commands import (
-    CancelTask,
-    ChargeTask,
-    ClaimTasks,
+from coord.core.tasks.attempts.spending import Charges
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.limits import ChargeTask, ReturnLimit, TakeLimit
+from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
+from coord.core.tasks.commands.queues import (
+    DeleteQueue,
+    PauseQueue,
+    RedriveQueue,
+    SetNamespaceQuota,
+    SetQueue,
+)
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
-    DeleteQueue,
     FailItem,
     FailTasks,
     HeartbeatItem,
     HeartbeatTasks,
-    MatchTasks,
-    Parent,
-    PauseQueue,
-    RedriveQueue,
     ReleaseItem,
     ReleaseTasks,
-    RetryTask,
-    ReturnLimit,
-    SetNamespaceQuota,
-    SetQueue,
-    SubmitTasks,
-    TakeLimit,
-    WaitingClaim,
 )
+from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
+from coord.core.tasks.family import Parent
 from coord.core.tasks.spec import TaskSpec
-from coord.core.tasks.spending import Charges
 from coord.core.waits.commands import SignalTask, WaitTask
 from coord.core.workflows.commands import ForkWorkflow, StartWorkflow, UpgradeWorkflow
 from coord.pb import (

@@ -28,27 +28,21 @@ from coord.core.scheduling.commands import (
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import Demands, Needs, Op, Strategy, Term
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    CancelTask,
-    ClaimTasks,
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.limits import ReturnLimit, TakeLimit
+from coord.core.tasks.commands.queues import DeleteQueue, PauseQueue, RedriveQueue, SetQueue
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
-    DeleteQueue,
     ErrorClass,
     FailItem,
     FailTasks,
     HeartbeatItem,
     HeartbeatTasks,
-    PauseQueue,
-    RedriveQueue,
     ReleaseItem,
     ReleaseTasks,
-    RetryTask,
-    ReturnLimit,
-    SetQueue,
-    SubmitTasks,
-    TakeLimit,
 )
+from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
 from tests.support.core_workflows import commit_of, parent_of

@@ -27,8 +27,8 @@ from coord.core.auth.records import AuditNote, Binding, Rule
 from coord.core.base.access import Span
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.state import State
-from coord.core.tasks.commands import SetNamespaceQuota
-from coord.core.tasks.namespaces import namespace_use
+from coord.core.tasks.commands.queues import SetNamespaceQuota
+from coord.core.tasks.queries import namespace_use
 
 Args = dict[str, str]
 

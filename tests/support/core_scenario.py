@@ -42,8 +42,11 @@ from coord.core.scheduling.commands import (
 from coord.core.scheduling.state import SchedulingEvent
 from coord.core.sessions.commands import CloseSession, KeepAlive, SessionOpened
 from coord.core.sessions.queries import list_sessions
-from coord.core.tasks import explain
-from coord.core.tasks.commands import Claimed, ItemOutcome, ItemOutcomes, Submitted, TaskState
+from coord.core.tasks.attempts.leases import ItemOutcome
+from coord.core.tasks.commands.claim import Claimed
+from coord.core.tasks.commands.reports import ItemOutcomes
+from coord.core.tasks.commands.submit import Submitted
+from coord.core.tasks.explain.task import explain_task
 from coord.core.tasks.queries import (
     QueueInfo,
     TaskPage,
@@ -53,6 +56,7 @@ from coord.core.tasks.queries import (
     list_tasks,
 )
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from coord.core.workflows.events import WorkflowEvent
 from tests.support.core_commands import BUILDERS, Args, arguments_of, listed, open_session
 from tests.support.core_identity import (
@@ -305,7 +309,7 @@ def _list_tasks(s: CoreScenario, a: Args) -> list[str]:
 
 def _explain(s: CoreScenario, a: Args) -> list[str]:
     """The explanation of a task; a line for each thing that holds it, if `held` is asked for."""
-    found = explain.explain_task(s.machine.state, a["task"], namespace=_namespace(a))
+    found = explain_task(s.machine.state, a["task"], namespace=_namespace(a))
     if isinstance(found, Rejected):
         return _reply_lines(found)
     blockers = found.blocked_by if "held" in a else ()

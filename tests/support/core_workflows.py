@@ -25,8 +25,8 @@ from typing import Any
 
 from coord.core.base.refusal import Rejected
 from coord.core.state import State
-from coord.core.tasks.commands import Parent
-from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
+from coord.core.tasks.family import Parent
+from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import (

@@ -6,7 +6,7 @@ from hashlib import sha256
 
 from hypothesis import strategies as st
 
-from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
+from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definitions import (
     Approval,

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any
 
-from coord.core.tasks.commits import Commit
+from coord.core.tasks.flows import Commit
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definitions import (
     Approval,

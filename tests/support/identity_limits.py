@@ -24,7 +24,7 @@ from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
-from coord.core.tasks.commands import SetNamespaceQuota
+from coord.core.tasks.commands.queues import SetNamespaceQuota
 from tests.support.core_identity import hash_of
 
 SMALL = 3

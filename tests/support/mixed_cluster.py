@@ -12,7 +12,7 @@ from pathlib import Path
 
 from coord.client import Client
 from coord.client.transport.errors import CoordError, FailedPreconditionError
-from coord.core.tasks.levels import WORKFLOW_LEVEL
+from coord.core.tasks.legacy import WORKFLOW_LEVEL
 from coord.localcluster import LocalCluster
 from coord.localcluster.launch import node_command, node_environment
 from coord.localcluster.ports import free_base_port

@@ -19,16 +19,13 @@ from coord.core.scheduling.commands import SetWorker
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import OrderPolicy
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    SetQueue,
-    SubmitTasks,
-    TaskState,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import SetQueue
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_rows import read_rows
 
 FEW = replace(LIMITS, max_expiries_per_batch=10, max_redriven_at_once=4)

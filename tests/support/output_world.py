@@ -19,7 +19,9 @@ from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, CompleteItem, CompleteTasks, SubmitTasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.queries import check_held
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import WaitTask

@@ -14,17 +14,10 @@ from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
 from coord.core.scheduling.commands import SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.sessions.commands import CloseSession, OpenSession, SessionOpened
-from coord.core.tasks.commands import (
-    Claimed,
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    Matched,
-    MatchTasks,
-    SubmitTasks,
-    Submitted,
-    WaitingClaim,
-)
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.match import Matched, MatchTasks, WaitingClaim
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks, Submitted
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_rows import read_rows

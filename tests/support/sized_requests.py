@@ -27,22 +27,19 @@ from coord.core.locks.commands import AcquireLock
 from coord.core.scheduling.commands import PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    CancelTask,
-    ClaimTasks,
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue, SetQueue
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
     FailItem,
     FailTasks,
     HeartbeatItem,
     HeartbeatTasks,
-    PauseQueue,
-    RedriveQueue,
     ReleaseItem,
     ReleaseTasks,
-    SetQueue,
-    SubmitTasks,
 )
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
 

@@ -14,8 +14,9 @@ from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, CompleteItem, CompleteTasks
-from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import PutDefinition, SignalWorkflow, StartWorkflow
 from coord.core.workflows.definitions import (

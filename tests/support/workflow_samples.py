@@ -7,8 +7,8 @@ from google.protobuf.message import Message
 from coord.codec.kinds import CommandKind as K
 from coord.codec.workflows.definitions import canonical
 from coord.core.batch import Command
-from coord.core.tasks.commands import CompleteItem, CompleteTasks
-from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import (
     ControlNode,

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from chaos.sim.nodes.scheduler import NodeScheduler, SimOutcome
 from coord.core.base.names import in_default
 from coord.core.batch import Reply
-from coord.core.tasks.commands import Claimed
+from coord.core.tasks.commands.claim import Claimed
 from coord.runtime.claim_queue import Claimant, ClaimQueue
 from coord.runtime.matches import ClaimRequest
 

@@ -29,8 +29,9 @@ from coord.core.domains import DOMAINS
 from coord.core.kv.commands import KvRange, KvRangeReply
 from coord.core.machine import Machine
 from coord.core.state import State
-from coord.core.tasks.commands import ClaimTasks, SubmitTasks
-from coord.core.tasks.levels import PLACEMENT_LEVEL
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.legacy import PLACEMENT_LEVEL
 from coord.replication.port import (
     DigestSource,
     Member,

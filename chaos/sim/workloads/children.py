@@ -4,7 +4,7 @@ Workers submit tasks and start workflows on behalf of tasks that they hold, and 
 parent. All draws come from a separate stream, and other profiles draw nothing.
 
 Checked: an accepted child is linked to its parent, and a parent that can still run has a signal for
-each called child that has ended. `coord.core.children.checks` covers retention and cancellation."""
+each called child that has ended. `coord.core.children.state` covers retention and cancellation."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from typing import Any, Final
 
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
-from coord.core.children.tables import ChildTables
+from coord.core.children.state import ChildTables
 from coord.core.journal.state import Signals
 from coord.core.state import State
-from coord.core.tasks.commands import TaskState
 from coord.core.tasks.family import CHILDREN_LEVEL, TASK_SIGNAL, WORKFLOW_SIGNAL
 from coord.core.tasks.records import serial_of, task_id_of
+from coord.core.tasks.states import TaskState
 from coord.core.workflows.states import TERMINAL
 from coord.pb import task_pb2 as pb
 

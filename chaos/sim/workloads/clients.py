@@ -38,7 +38,9 @@ from coord.core.journal.state import EntryState
 from coord.core.kv.commands import KvTxnReply
 from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionOpened
-from coord.core.tasks.commands import Claimed, ItemOutcomes, Submitted
+from coord.core.tasks.commands.claim import Claimed
+from coord.core.tasks.commands.reports import ItemOutcomes
+from coord.core.tasks.commands.submit import Submitted
 from coord.core.waits.commands import Signalled, Waited
 from coord.core.workflows.commands import WorkflowStarted
 from coord.pb import etcd_rpc_pb2, journal_pb2, lock_pb2, session_pb2, task_pb2

@@ -16,7 +16,7 @@ from chaos.sim.invariants import Violation
 from chaos.sim.plan import SimPlan
 from coord.core.scheduling.needs import ORDERED
 from coord.core.state import State
-from coord.core.tasks.levels import KEYS_LEVEL
+from coord.core.tasks.legacy import KEYS_LEVEL
 from coord.core.workflows.queries import flow_tables
 from coord.core.workflows.records import EventKind
 from coord.pb import scheduling_pb2

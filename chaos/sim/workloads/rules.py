@@ -34,8 +34,8 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Reply, Request
-from coord.core.tasks.commands import Matched
-from coord.core.tasks.levels import CALLER_FIRST_LEVEL, WORKFLOW_LEVEL
+from coord.core.tasks.commands.match import Matched
+from coord.core.tasks.legacy import CALLER_FIRST_LEVEL, WORKFLOW_LEVEL
 from coord.pb import auth_pb2 as pb
 
 _AGAIN_S: Final = 0.05  # until a request of the warden is repeated

@@ -15,7 +15,7 @@ from coord.codec.row import Kind
 from coord.codec.scheduling import LEVEL, SchedulingKind
 from coord.codec.tasks.commands import TaskKind
 from coord.core.scheduling.policies import PlacementPolicy
-from coord.core.tasks.levels import PLACEMENT_LEVEL
+from coord.core.tasks.legacy import PLACEMENT_LEVEL
 from coord.pb import scheduling_pb2 as pb
 from coord.pb import task_pb2
 

@@ -24,36 +24,37 @@ from coord.core.domains import shown_metadata, text_of
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import MAX_SPEEDS
 from coord.core.state import State
-from coord.core.tasks.claiming import HandedOut
-from coord.core.tasks.commands import (
-    CancelTask,
-    Claimed,
-    ClaimTasks,
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks, HandedOut
+from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
+from coord.core.tasks.commands.queues import (
+    DeleteQueue,
+    PauseQueue,
+    QueueDeleted,
+    Redriven,
+    RedriveQueue,
+    SetNamespaceQuota,
+    SetQueue,
+)
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
-    DeleteQueue,
     FailItem,
     FailTasks,
     HeartbeatItem,
     HeartbeatTasks,
     ItemOutcomes,
-    MatchTasks,
-    PauseQueue,
-    QueueDeleted,
-    Redriven,
-    RedriveQueue,
     ReleaseItem,
     ReleaseTasks,
+)
+from coord.core.tasks.commands.submit import (
+    CancelTask,
     RetryTask,
-    SetNamespaceQuota,
-    SetQueue,
     SubmitTasks,
     Submitted,
     TaskChanged,
-    WaitingClaim,
 )
-from coord.core.tasks.levels import PLACEMENT_LEVEL
-from coord.core.tasks.namespaces import namespace_use
+from coord.core.tasks.legacy import PLACEMENT_LEVEL
+from coord.core.tasks.queries import namespace_use
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.workflows.queries import grace_of
 from coord.pb import cluster_pb2, common_pb2, task_pb2

@@ -15,9 +15,9 @@ from coord.core.base.limits import LIMITS
 from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.journal.queries import entry_of
-from coord.core.tasks.commands import Submitted
+from coord.core.tasks.commands.submit import Submitted
+from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.records import serial_of
-from coord.core.tasks.refusals import task_not_found
 from coord.pb import journal_pb2 as pb
 
 _MAX_OUTCOMES_BYTES: Final = 2_097_152  # in one response; the first one always fits

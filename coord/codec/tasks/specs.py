@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.codec.scheduling import needs_in
-from coord.core.tasks.commands import Parent
+from coord.core.tasks.family import Parent
 from coord.core.tasks.spec import TaskSpec
 from coord.pb import task_pb2
 from coord.pb.workflow_pb2 import StartWorkflowRequest

@@ -9,7 +9,7 @@ from google.protobuf.message import Message
 
 from coord.codec.errors import DecodeError
 from coord.codec.tasks.specs import spec_in
-from coord.core.tasks.commits import Commit, CommittedItem, CommittedSignal
+from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.workflows.definitions import (
     Approval,
     Argument,

@@ -25,8 +25,7 @@ from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, denied, limit_exceeded
 from coord.core.base.request import Done
-from coord.core.tasks.attempts import held_under
-from coord.core.tasks.commands import ItemOutcome
+from coord.core.tasks.attempts.leases import ItemOutcome, held_under
 from coord.core.tasks.records import serial_of
 
 LOGIN_MS: Final = 12 * 3_600_000

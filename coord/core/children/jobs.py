@@ -1,22 +1,26 @@
-"""What follows from the end of a parent or a child: signals, cancellations and releases.
+"""The domain of parents and children: the tasks and workflows that handlers submit.
 
-Jobs run right after the request that caused them, within the expiry budget of the entry. Later
-entries do the rest. A job with many children goes to the back after each part, so it does not hold
-up the others."""
+It has no commands. It runs the jobs that follow from the end of a parent or a child: signals,
+cancellations and releases. Jobs run right after the request that caused them, within the expiry
+budget of the entry, and later entries do the rest. A job with many children goes to the back after
+each part, so it does not hold up the others."""
 
 from __future__ import annotations
 
+from collections.abc import Sized
 from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.children.signals import signal_parent
-from coord.core.children.tables import ChildTables
+from coord.core.children.state import ChildTables, check, make_tables, tables_size
+from coord.core.domain import Chore, Domain, Follow
+from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry, signal_outcome
+from coord.core.tasks.attempts.suspension import resume
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.family import FamilyJob, JobKind, Link
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.retention import keep_completed
-from coord.core.tasks.states import COMPLETED
+from coord.core.tasks.states import COMPLETED, SUSPENDED
 from coord.core.tasks.transitions import arm, cancel
 from coord.core.workflows import evaluation
 from coord.core.workflows import transitions as workflows
@@ -104,3 +108,49 @@ def _release(ctx: Context, tables: ChildTables, serial: int) -> None:
         keep_completed(ctx, tables.tasks, queue, task)
     elif task.finished:
         arm(ctx, task)
+
+
+def signal_parent(ctx: Context, tables: JournalTables, serial: int, name: str) -> None:
+    """Add the signal to the journal of a parent, and resume the parent if it waits for it. A dead
+    or cancelled parent gets the signal too, because it can be retried.
+
+    The signal bypasses the limits on unread signals and on the journal, because a parent that
+    missed it would wait forever. There is at most one unread signal for each child, however often
+    that is retried."""
+    tasks, journal = tables.tasks, tables.journals.get(serial)
+    parent = tasks.tasks.get(serial)
+    if parent is None or parent.state is COMPLETED:
+        return
+    if journal is not None and journal.signals is not None and name in journal.signals.unread:
+        return
+    parent = tasks.tasks.edit(serial)
+    wait = parent.wait if parent.state is SUSPENDED and not parent.parked else None
+    if wait is not None and (not wait.key or name in wait.names):
+        resume(ctx, tasks, tasks.queues.edit(parent.queue), parent)
+        parent.wait = None
+    revision = ctx.next_revision()
+    if not parent.finished:  # finished tasks are ordered by the revision of their end
+        parent.mod_revision = revision
+    state, outcome = int(EntryState.SIGNAL), signal_outcome(name, b"")
+    add_entry(tables, parent, Entry(f"{name}@{revision}", state, outcome, 0, 0, "", ctx.wall_ms))
+
+
+def _rebuild(ctx: Context, tables: ChildTables) -> None:
+    """Index the links. Tasks and workflows have already marked those of them that are kept."""
+    for child, link in tables.family.links.items():
+        tables.family.index(child, link)
+
+
+def _jobs(tables: ChildTables) -> Sized:
+    return tables.family.jobs
+
+
+CHILDREN: Final = Domain(
+    "children",
+    tables=make_tables,
+    rebuild=_rebuild,
+    check=check,
+    size=tables_size,
+    chore=Chore(5, has_jobs, go_on),
+    follow=Follow(_jobs, follow),
+)

@@ -24,7 +24,7 @@ from coord.core.deployments.state import (
 from coord.core.domain import Chore, CommandSpec, Domain
 from coord.core.scheduling.versions import Version, version_in
 from coord.core.state import State
-from coord.core.tasks.refusals import task_not_found
+from coord.core.tasks.errors import task_not_found
 from coord.core.workflows.lookup import workflow_here
 from coord.core.workflows.versioning import version_of
 

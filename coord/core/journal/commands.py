@@ -25,13 +25,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.domain import (
-    Chore,
-    CommandSpec,
-    Domain,
-    Steps,
-    Trim,
-)
+from coord.core.domain import Chore, CommandSpec, Domain, Steps, Trim
 from coord.core.journal import legacy
 from coord.core.journal.forking import FORK, SENTENCES
 from coord.core.journal.invariants import check, check_step, mark
@@ -51,19 +45,20 @@ from coord.core.journal.state import (
     tables_size,
 )
 from coord.core.state import State
-from coord.core.tasks.access import HOLDS
-from coord.core.tasks.attempts import check_holder, held_under, note_progress
-from coord.core.tasks.bounds import check_report
-from coord.core.tasks.charging import count_charges
-from coord.core.tasks.commands import ItemOutcome
-from coord.core.tasks.cost import charges_us
-from coord.core.tasks.expiry import settle_task
-from coord.core.tasks.journals import grow_journal
-from coord.core.tasks.levels import CHARGES_LEVEL
-from coord.core.tasks.parents import is_hedged
+from coord.core.tasks.accounting import grow_journal
+from coord.core.tasks.attempts.leases import (
+    ItemOutcome,
+    check_holder,
+    held_under,
+    note_progress,
+    settle_task,
+)
+from coord.core.tasks.attempts.spending import CHARGES_LEVEL, Charges
+from coord.core.tasks.commands.limits import charges_us, check_report, count_charges
+from coord.core.tasks.commands.shared import HOLDS
+from coord.core.tasks.creation import is_hedged
+from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.records import Lease, Task, serial_of
-from coord.core.tasks.refusals import task_not_found
-from coord.core.tasks.spending import Charges
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm
 

@@ -9,12 +9,7 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
-from coord.core.base.bounds import (
-    MAX_TOKEN,
-    check_bytes,
-    check_range,
-    validate_name,
-)
+from coord.core.base.bounds import MAX_TOKEN, check_bytes, check_range, validate_name
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected, refuse
@@ -30,14 +25,13 @@ from coord.core.journal.state import (
     signal_in,
 )
 from coord.core.state import State
-from coord.core.tasks.access import limits_of_task, span_of_task
-from coord.core.tasks.commands import SubmitTasks, Submitted
-from coord.core.tasks.expiry import settle_task
+from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.commands.shared import limits_of_task, span_of_task
+from coord.core.tasks.commands.submit import SubmitTasks, Submitted, submit
+from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
-from coord.core.tasks.handlers import submit
 from coord.core.tasks.queries import spec_of
 from coord.core.tasks.records import LastAttempt, Task, serial_of
-from coord.core.tasks.refusals import task_not_found
 from coord.core.tasks.retention import has_payload
 from coord.core.tasks.spec import TaskSpec
 

@@ -10,10 +10,10 @@ from coord.core.base.paging import Step
 from coord.core.base.refusal import Rejected, stale_token
 from coord.core.journal.state import Entry, JournalTables
 from coord.core.state import State
-from coord.core.tasks.attempts import check_holder
+from coord.core.tasks.attempts.leases import check_holder
 from coord.core.tasks.causes import error_text
+from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.records import LastAttempt, Task, serial_of
-from coord.core.tasks.refusals import task_not_found
 
 MAX_TAIL_BYTES: Final = 65_536
 _MAX_OPEN_BYTES: Final = 16_384

@@ -14,7 +14,7 @@ from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.table import GivenRow, Row, Table
-from coord.core.tasks.journals import grow_journal
+from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
 

@@ -1,8 +1,8 @@
 """Gangs: tasks of which all begin at the same moment, or none.
 
 A gang is a scheduling class of its own. Single claims never take a task of it: the leader proposes
-a match (`coord.core.tasks.matching`) once enough claims wait, and that hands out all ready tasks of
-the gang.
+a match (`coord.core.tasks.commands.match`) once enough claims wait, and that hands out all ready
+tasks of the gang.
 
 Slots become free one by one, so a gang would never begin in a busy queue. Therefore one gang of a
 queue holds slots back: the first one in order for which there are enough workers. A worker that

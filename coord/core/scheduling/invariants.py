@@ -11,7 +11,7 @@ from coord.core.scheduling.limits.limits import KeyName, LimitKey
 from coord.core.scheduling.state import KEY_TIMER, WORKER, SchedulingTables, worker_size
 from coord.core.sessions.tables import held_by
 from coord.core.state import State
-from coord.core.tasks.keys import held_limits, key_for, reserved_limits
+from coord.core.tasks.attempts.reservations import held_limits, key_for, reserved_limits
 
 
 def check(state: State) -> None:

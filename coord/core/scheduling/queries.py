@@ -17,7 +17,7 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.records import WORKER_KIND
 from coord.core.sessions.tables import held_by
 from coord.core.state import State
-from coord.core.tasks.kinds import TASK
+from coord.core.tasks.records import TASK
 
 CLOSED: Final = "closed"
 OPEN: Final = "open"

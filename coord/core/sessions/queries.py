@@ -12,7 +12,7 @@ from coord.core.sessions.listing import session_step
 from coord.core.sessions.records import Session
 from coord.core.sessions.tables import held_by
 from coord.core.state import State
-from coord.core.tasks.kinds import TASK
+from coord.core.tasks.records import TASK
 
 
 class SessionInfo(NamedTuple):

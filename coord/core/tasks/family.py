@@ -22,6 +22,15 @@ WORKFLOW_SIGNAL: Final = "$workflow:"
 """Followed by the id of a child, these name the signal that tells the parent of its end."""
 
 
+class Parent(NamedTuple):
+    """The task whose holder submits children: see `Link`."""
+
+    task_id: str
+    fencing_token: int
+    called: bool = False
+    hedged: bool = False
+
+
 @dataclass(slots=True)
 class Link:
     """The link of one child, which exists as long as the child does. Tasks and workflows draw their

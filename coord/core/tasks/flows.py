@@ -1,17 +1,51 @@
-"""Tasks of workflows, as the tasks see them.
+"""The interface between tasks and workflows: what a task commits, and the hooks that it calls.
 
-`coord.core.workflows` evaluates graphs, and registers itself with the tables of tasks. A task only
-knows its place in a workflow, and tells what becomes of it."""
+`coord.core.workflows` evaluates graphs, and registers itself with the tables of tasks. A task knows
+only its place in a workflow, and reports what happens to it."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import IntEnum
-from typing import NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
-from coord.core.tasks.commits import Commit
 from coord.core.tasks.records import Lease, Task
+
+MAP_ITEM_US: Final = 2  # the cost of one item for a map
+
+
+class CommittedItem(NamedTuple):
+    """An item for a map: see coord.v1.MapItem. `limits` are sorted."""
+
+    payload: bytes
+    fairness_key: str = ""
+    limits: tuple[tuple[str, int], ...] = ()
+
+
+class CommittedSignal(NamedTuple):
+    """A signal to the workflow. One with a known `id` is a repeat."""
+
+    name: str
+    value: bytes
+    id: str
+
+
+@dataclass(slots=True)
+class Commit:
+    """What the task of a workflow commits with its result: see coord.v1.Commit.
+
+    `facts` are sorted by name, and the values are text, numbers and flags. `children` are nodes
+    (`coord.core.workflows.definitions.Node`) that are added to the workflow. `releases`: locks that
+    the worker holds, with their fencing tokens."""
+
+    facts: tuple[tuple[str, str | int | float | bool], ...] = ()
+    items: tuple[CommittedItem, ...] = ()
+    children: tuple[Any, ...] = ()
+    signals: tuple[CommittedSignal, ...] = ()
+    releases: tuple[tuple[str, int], ...] = ()
+    items_in_result: bool = False  # maps take the result; otherwise empty `items` mean none
 
 
 class Halt(IntEnum):

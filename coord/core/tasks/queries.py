@@ -1,27 +1,34 @@
-"""What readers are told about tasks and queues."""
+"""Queries about tasks and queues. Long listings are read in steps (`coord.core.base.paging`)."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from typing import NamedTuple
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from heapq import merge
+from itertools import islice
+from typing import Any, Final, NamedTuple
 
 from coord.core.base.context import Caller
-from coord.core.base.names import DEFAULT_NAMESPACE, end_of
-from coord.core.base.paging import Step, page_limit
+from coord.core.base.names import DEFAULT_NAMESPACE, Name, end_of
+from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.base.refusal import Reason, Rejected
+from coord.core.base.sorted_keys import SortedKeys
 from coord.core.state import State
-from coord.core.tasks.attempts import check_holder, not_held
-from coord.core.tasks.blocked import blocked_count
+from coord.core.tasks.accounting import is_compact
+from coord.core.tasks.attempts.leases import check_holder, not_held
 from coord.core.tasks.causes import error_text
-from coord.core.tasks.commands import TaskState
+from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
+from coord.core.tasks.explain.blockers import blocked_count, workers_of
 from coord.core.tasks.flows import TaskPlace
-from coord.core.tasks.listing import task_step
-from coord.core.tasks.quota import full_by, kept_tasks
-from coord.core.tasks.records import NO_HINTS, Queue, Task, serial_of, task_id_of
-from coord.core.tasks.refusals import queue_not_found, task_forgotten, task_not_found
-from coord.core.tasks.retention import is_compact, kept_ms
+from coord.core.tasks.queues.indexes import WINDOW_MS, quantile_ms
+from coord.core.tasks.queues.quota import Taken, full_by, kept_tasks, taken_by
+from coord.core.tasks.queues.records import NamespaceQuota, Queue
+from coord.core.tasks.records import NO_HINTS, Task, serial_of, serial_of_rank, task_id_of
+from coord.core.tasks.retention import kept_ms
 from coord.core.tasks.spec import TaskSpec
-from coord.core.tasks.transitions import oldest_ready_since_ms
+from coord.core.tasks.states import TaskState
+from coord.core.tasks.transitions import oldest_ready_since_ms, sorted_index
+
+_MAX_MERGED_QUEUES: Final = 64
 
 
 class TaskInfo(NamedTuple):
@@ -57,44 +64,6 @@ class TaskPage(NamedTuple):
 
     tasks: tuple[TaskInfo, ...]
     more: bool
-
-
-class QueueInfo(NamedTuple):
-    """A queue as coord.v1.QueueInfo shows it."""
-
-    queue: str
-    paused: bool
-    ready: int
-    scheduled: int
-    suspended: int
-    claimed: int
-    submitted_total: int
-    completed_total: int
-    dead_total: int
-    cancelled_total: int
-    lost_leases_total: int
-    retried_total: int
-    dead: int
-    oldest_ready_ms: int
-    kept: int  # tasks in whatever state
-    size_bytes: int
-    tombstones: int
-    forgotten_early_total: int
-    quota_tasks: int
-    quota_bytes: int
-    policy: int  # a RetentionPolicy
-    full_by: str  # "tasks", "bytes", or empty
-    deleting: bool
-    retries_per_minute: int  # 0: any number
-    paused_by_task_id: str  # whose attempts were used up; empty if no task has paused it
-    order: int  # an OrderPolicy
-    ageing_ms: int
-    speeds: tuple[int, ...]
-    fairness_charge: int  # a FairnessCharge
-    reordering: bool
-    placement: int  # a PlacementPolicy
-    placement_seed: int
-    blocked: int | None  # None: too many kinds of tasks to count them
 
 
 def get_task(
@@ -133,46 +102,6 @@ def check_held(
     if refused is not None:
         return refused
     return None if task.lease is not None and task.token == token else not_held(task, token)
-
-
-def list_tasks(
-    state: State,
-    queue: str = "",
-    states: Collection[TaskState] = (),
-    limit: int = 0,
-    after_task_id: str = "",
-    now_ms: int = 0,
-    namespace: str = DEFAULT_NAMESPACE,
-) -> TaskPage | Rejected:
-    """Tasks in order of submission; an empty filter takes all. `limit` 0: 100."""
-    after = task_page_start(state, queue, after_task_id, namespace)
-    if isinstance(after, Rejected):
-        return after
-    count = page_limit(state.limits, limit)
-    serials: list[int] = []
-    step = Step((), after, False)
-    while not step.done and len(serials) <= count:
-        step = task_step(state, queue, states, count + 1 - len(serials), step.after, namespace)
-        serials += step.found
-    infos = [task_info(state, state.tasks[serial], now_ms) for serial in serials[:count]]
-    return TaskPage(tuple(infos), len(serials) > count)
-
-
-def task_page_start(
-    state: State, queue: str, after_task_id: str, namespace: str = DEFAULT_NAMESPACE
-) -> int | Rejected:
-    """The serial behind which a page of tasks begins; refused if it is none, or the queue is not
-    known."""
-    after = serial_of(after_task_id)
-    if after_task_id and not after:
-        return Rejected(
-            Reason.INVALID_ARGUMENT,
-            f"after_task_id is {after_task_id!a}; it must be a task id or empty",
-            (("field", "after_task_id"),),
-        )
-    if queue and (namespace, queue) not in state.queues:
-        return queue_not_found(queue)
-    return after
 
 
 def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
@@ -249,6 +178,180 @@ def _ready_in_ms(state: State, task: Task, now_ms: int) -> int:
     return max(0, task.ready_at_ms - now_ms, calendar_ms)
 
 
+def list_tasks(
+    state: State,
+    queue: str = "",
+    states: Collection[TaskState] = (),
+    limit: int = 0,
+    after_task_id: str = "",
+    now_ms: int = 0,
+    namespace: str = DEFAULT_NAMESPACE,
+) -> TaskPage | Rejected:
+    """Tasks in order of submission; an empty filter takes all. `limit` 0: 100."""
+    after = task_page_start(state, queue, after_task_id, namespace)
+    if isinstance(after, Rejected):
+        return after
+    count = page_limit(state.limits, limit)
+    serials: list[int] = []
+    step = Step((), after, False)
+    while not step.done and len(serials) <= count:
+        step = task_step(state, queue, states, count + 1 - len(serials), step.after, namespace)
+        serials += step.found
+    infos = [task_info(state, state.tasks[serial], now_ms) for serial in serials[:count]]
+    return TaskPage(tuple(infos), len(serials) > count)
+
+
+def task_page_start(
+    state: State, queue: str, after_task_id: str, namespace: str = DEFAULT_NAMESPACE
+) -> int | Rejected:
+    """The serial behind which a page of tasks begins; refused if it is none, or the queue is not
+    known."""
+    after = serial_of(after_task_id)
+    if after_task_id and not after:
+        return Rejected(
+            Reason.INVALID_ARGUMENT,
+            f"after_task_id is {after_task_id!a}; it must be a task id or empty",
+            (("field", "after_task_id"),),
+        )
+    if queue and (namespace, queue) not in state.queues:
+        return queue_not_found(queue)
+    return after
+
+
+def task_step(
+    state: State,
+    queue_name: str,
+    states: Collection[TaskState],
+    count: int,
+    after: int,
+    namespace: str = DEFAULT_NAMESPACE,
+) -> Step:
+    """Serials of up to `count` tasks behind `after`, in order of submission; an empty filter takes
+    all."""
+    queue = (namespace, queue_name)
+    if not queue_name and not states and _queues_in(state, namespace) == len(state.queues):
+        serials = state.tasks.keys_between(after, inclusive=(False, False))
+    elif _indexes_will_do(state, queue, states):
+        serials = _from_indexes(state, queue, states, after)
+    else:
+        return _walk_tasks(state, queue, states, count, after)
+    found = tuple(islice(serials, count))
+    return Step(found, found[-1] if found else after, len(found) < count)
+
+
+def _walk_tasks(
+    state: State, queue: Name, states: Collection[TaskState], count: int, after: int
+) -> Step:
+    found: list[Any] = []
+    last = after
+    serials = state.tasks.keys_between(after, inclusive=(False, False))
+    for looked_at, serial in enumerate(serials):
+        if len(found) == count or looked_at == STEP_ROWS:
+            return Step(tuple(found), last, False)
+        last = serial
+        if _matches(state.tasks[serial], queue, states):
+            found.append(serial)
+    return Step(tuple(found), last, True)
+
+
+def _matches(task: Task, queue: Name, states: Collection[TaskState]) -> bool:
+    in_queue = task.queue == queue if queue[1] else task.queue[0] == queue[0]
+    return in_queue and (not states or task.state in states)
+
+
+def _queues_in(state: State, namespace: str) -> int:
+    """The number of queues in a namespace."""
+    return state.queues.rank(end_of(namespace)) - state.queues.rank((namespace, ""))
+
+
+def _queues(state: State, queue: Name) -> Iterable[Queue]:
+    """The queue of that name; without a name, all of the namespace."""
+    if not queue[1]:
+        return state.queues.records(state.queues.keys_between(queue, end_of(queue[0])))
+    known = state.queues.get(queue)
+    return [] if known is None else [known]
+
+
+def _indexes_will_do(state: State, queue: Name, states: Collection[TaskState]) -> bool:
+    """Return whether the indexes give the serials in order without sorting very many."""
+    if not queue[1] and _queues_in(state, queue[0]) > _MAX_MERGED_QUEUES:
+        return False
+    to_sort = 0
+    for one in _queues(state, queue):
+        if not states or TaskState.CLAIMED in states:
+            to_sort += len(one.claimed)
+        if _in_order(one) is None and (not states or TaskState.READY in states):
+            to_sort += len(one.ready)
+    return to_sort <= STEP_ROWS
+
+
+def _in_order(queue: Queue) -> SortedKeys[int] | None:
+    """The serials of the ready tasks, if the backlog has them in order."""
+    only = queue.ready.only
+    return None if only is None or queue.ready_uneven else only.ranks
+
+
+def _from_indexes(
+    state: State, queue: Name, states: Collection[TaskState], after: int
+) -> Iterator[int]:
+    wanted = [of for of in TaskState if not states or of in states]
+    queues = _queues(state, queue)
+    return merge(*(_serials_in(one, of, after) for one in queues for of in wanted))
+
+
+def _serials_in(queue: Queue, of: TaskState, after: int) -> Iterable[int]:
+    """Serials behind `after`, ascending."""
+    if of is TaskState.CLAIMED:
+        return sorted(serial for serial in queue.claimed if serial > after)
+    if of is TaskState.READY:
+        in_order = _in_order(queue)
+        if in_order is None:
+            serials = map(serial_of_rank, queue.ready)
+            return sorted(serial for serial in serials if serial > after)
+        index = in_order
+    else:
+        index = sorted_index(queue, of)
+    return index.between(after, None, (False, False))
+
+
+class QueueInfo(NamedTuple):
+    """A queue as coord.v1.QueueInfo shows it."""
+
+    queue: str
+    paused: bool
+    ready: int
+    scheduled: int
+    suspended: int
+    claimed: int
+    submitted_total: int
+    completed_total: int
+    dead_total: int
+    cancelled_total: int
+    lost_leases_total: int
+    retried_total: int
+    dead: int
+    oldest_ready_ms: int
+    kept: int  # tasks in whatever state
+    size_bytes: int
+    tombstones: int
+    forgotten_early_total: int
+    quota_tasks: int
+    quota_bytes: int
+    policy: int  # a RetentionPolicy
+    full_by: str  # "tasks", "bytes", or empty
+    deleting: bool
+    retries_per_minute: int  # 0: any number
+    paused_by_task_id: str  # whose attempts were used up; empty if no task has paused it
+    order: int  # an OrderPolicy
+    ageing_ms: int
+    speeds: tuple[int, ...]
+    fairness_charge: int  # a FairnessCharge
+    reordering: bool
+    placement: int  # a PlacementPolicy
+    placement_seed: int
+    blocked: int | None  # None: too many kinds of tasks to count them
+
+
 def claimable(state: State, queues: Sequence[str], namespace: str = DEFAULT_NAMESPACE) -> bool:
     """Return whether a claim on these queues would hand out something now."""
     for name in queues:
@@ -267,6 +370,14 @@ def list_queues(
         return tuple(queue_info(state, state.queues[name], now_ms) for name in names)
     known = state.queues.get((namespace, queue))
     return queue_not_found(queue) if known is None else (queue_info(state, known, now_ms),)
+
+
+def queue_step(state: State, count: int, after: str, namespace: str = DEFAULT_NAMESPACE) -> Step:
+    """Names of up to `count` queues behind `after`."""
+    low = (namespace, after)
+    keys = state.queues.keys_between(low, end_of(namespace), inclusive=(not after, False))
+    found = tuple(name for _, name in islice(keys, count + 1))
+    return Step(found[:count], found[:count][-1] if found else after, len(found) <= count)
 
 
 def queue_info(state: State, queue: Queue, now_ms: int) -> QueueInfo:
@@ -308,3 +419,58 @@ def queue_info(state: State, queue: Queue, now_ms: int) -> QueueInfo:
         placement_seed=queue.placement.seed,
         blocked=blocked_count(state, queue, now_ms),
     )
+
+
+class QueueStats(NamedTuple):
+    """The figures for scaling workers, as coord.v1.QueueStatsResponse shows them."""
+
+    queue: str
+    ready: int
+    running: int
+    backlog_age_ms: int
+    started: int
+    start_p50_ms: int
+    start_p99_ms: int
+    window_ms: int
+    workers: int
+    slots: int
+    wanted_slots: int
+    wanted_workers: int
+
+
+def queue_stats(
+    state: State, name: str, now_ms: int = 0, namespace: str = DEFAULT_NAMESPACE
+) -> QueueStats | Rejected:
+    """The figures of one queue, or QUEUE_NOT_FOUND."""
+    queue = state.queues.get((namespace, name))
+    if queue is None:
+        return queue_not_found(name)
+    now_ms = max(now_ms, state.now_ms)
+    oldest_ms = oldest_ready_since_ms(state.task_tables, queue)
+    counts = queue.starts.recent(now_ms)
+    workers = workers_of(state, queue.name)
+    slots = sum([state.sessions[one].slots for one in workers])
+    ready, running = len(queue.ready), len(queue.claimed)
+    wanted = running
+    if not queue.paused:
+        wanted += ready - (blocked_count(state, queue, now_ms) or 0)
+    return QueueStats(
+        queue=name,
+        ready=ready,
+        running=running,
+        backlog_age_ms=0 if oldest_ms is None else now_ms - oldest_ms,
+        started=sum(counts.values()),
+        start_p50_ms=quantile_ms(counts, 500),
+        start_p99_ms=quantile_ms(counts, 990),
+        window_ms=WINDOW_MS,
+        workers=len(workers),
+        slots=slots,
+        wanted_slots=wanted,
+        wanted_workers=-(-wanted * max(1, len(workers)) // max(1, slots)),
+    )
+
+
+def namespace_use(state: State, namespace: str) -> tuple[Taken, NamespaceQuota]:
+    """Return what the tasks of a namespace take, and its quota."""
+    tables = state.task_tables
+    return taken_by(tables, namespace), tables.namespace_quotas.get(namespace) or (0, 0)

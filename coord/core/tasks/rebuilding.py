@@ -1,19 +1,70 @@
-"""What is derived from the rows of tasks, queues and tombstones."""
+"""The derived data of tasks and queues, rebuilt from the rows of a snapshot."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from coord.core.base.context import Context
+from coord.core.base.names import Name
 from coord.core.scheduling import admission
-from coord.core.scheduling.admission import tenants_of
+from coord.core.scheduling.admission import pins_of, tenants_of
+from coord.core.scheduling.lanes import Gate
 from coord.core.scheduling.limits.keys import hold_restored
-from coord.core.scheduling.needs import with_costs
+from coord.core.scheduling.needs import Needs, with_costs
 from coord.core.sessions.liveness import known_session
-from coord.core.tasks import ranks, retention
-from coord.core.tasks.keys import held_limits, key_for, reserved_limits
-from coord.core.tasks.kinds import TASK
-from coord.core.tasks.namespaces import count_namespaces
+from coord.core.tasks.accounting import add_size, is_compact, resize, task_size, tombstone_size
+from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for, reserved_limits
+from coord.core.tasks.queues import ranks
+from coord.core.tasks.queues.quota import count_namespaces
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.turns import is_in_line, line_name
+from coord.core.tasks.records import TASK, Task
+from coord.core.tasks.retention import arm_line, line_of
+from coord.core.tasks.states import CLAIMED, READY, TaskState
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import enter_all
+from coord.core.tasks.transitions import arm, enter_keyed, pinned_until_ms, sorted_index
+
+_ReadyRanks = dict[tuple[Name, str, Needs | None, int, tuple[Gate, ...]], list[int]]
+"""Ranks by queue, type, needs, place of the view, and gates."""
+
+
+def rebuild(ctx: Context, tables: TaskTables) -> None:
+    """Derive the rest from the rows of tasks, queues and tombstones."""
+    # Arrivals are kept oldest first, and so are the ends of tasks. (A key function of Python lets
+    # other threads run meanwhile; attrgetter, a little quicker, would stop them for a second.)
+    tasks = sorted(tables.tasks.values(), key=lambda task: (task.since_ms, task.mod_revision))
+    count_namespaces(tables)
+    _mark_kept(tables)
+    for task in tasks:
+        queue = tables.queues[task.queue]
+        task.queue = queue.name
+        task.type = tables.share(task.type)
+        if task.labels:
+            task.labels = tables.share(task.labels)
+        if task.needs is not None:
+            task.needs = tables.share_needs(task.needs)
+        if task.idempotency_key:
+            queue.known_keys.put(task.idempotency_key, task.serial)
+    _load_orders(tables)
+    _load_accounts(tables)
+    _enter_all(ctx, tables, tasks)
+    for queue in tables.queues.values():
+        queue.ready.restored()
+    _rebuild_stones(ctx, tables)
+    for task in sorted((task for task in tasks if task.lease), key=lambda task: task.token):
+        if task.lease is not None:
+            known_session(tables.sessions, task.lease.session_id)
+            tables.sessions.hold(task.lease.session_id, TASK, task.serial)
+            if task.needs is not None:
+                ready, session_id = tables.queues[task.queue].ready, task.lease.session_id
+                needs = with_costs(task.needs, reserved_limits(task))
+                admission.hold(tables.scheduling, task.queue[0], ready, needs, session_id)
+            for (name, _), use in (task.lease.uses or {}).items():
+                admission.hold_use(tables.scheduling, (task.queue[0], name), use.cost)
+            for limit, cost in held_limits(task) if tables.scheduling.keyed else ():
+                key = key_for(tables.scheduling, limit, task)
+                if key is not None:
+                    hold_restored(tables.scheduling, key, cost)
 
 
 def _load_orders(tables: TaskTables) -> None:
@@ -39,40 +90,80 @@ def _mark_kept(tables: TaskTables) -> None:
             tables.tasks[serial].kept = link.kept
 
 
-def rebuild(ctx: Context, tables: TaskTables) -> None:
-    """Derive the rest from the rows of tasks, queues and tombstones."""
-    # Arrivals are kept oldest first, and so are the ends of tasks. (A key function of Python lets
-    # other threads run meanwhile; attrgetter, a little quicker, would stop them for a second.)
-    tasks = sorted(tables.tasks.values(), key=lambda task: (task.since_ms, task.mod_revision))
-    count_namespaces(tables)
-    _mark_kept(tables)
+def _enter_all(ctx: Context, tables: TaskTables, tasks: Iterable[Task]) -> None:
+    """`enter` and `arm` for the tasks of a restored state, the one that is longest in its state
+    first. Sorted indexes are built at once, which is quicker than one task after the other."""
+    entering: dict[tuple[Name, TaskState], list[int]] = {}
+    ready: _ReadyRanks = {}
     for task in tasks:
+        now_in = task.state
         queue = tables.queues[task.queue]
-        task.queue = queue.name
-        task.type = tables.share(task.type)
-        if task.labels:
-            task.labels = tables.share(task.labels)
+        if task.needs is not None and is_in_line(task):
+            queue.keyed.lines.add(line_name(task.needs), task.serial, waits=task.needs.waits_turn)
+        if task.finished:
+            _enter_ended(ctx, tables, queue, task)
+            entering.setdefault((task.queue, now_in), []).append(task.serial)
+            continue
         if task.needs is not None:
-            task.needs = tables.share_needs(task.needs)
-        if task.idempotency_key:
-            queue.known_keys.put(task.idempotency_key, task.serial)
-    _load_orders(tables)
-    _load_accounts(tables)
-    enter_all(ctx, tables, tasks)
+            enter_keyed(queue, task, task.needs)
+        if now_in is READY:
+            _note_ready(tables, queue, task, ready)
+        else:
+            entering.setdefault((task.queue, now_in), []).append(task.serial)
+        resize(tables, queue, task, task_size(task, compact=False))
+        if (
+            now_in is not READY
+            or task.dies_at_ms
+            or task.options.schedule_to_start_timeout_ms
+            or pinned_until_ms(task)
+        ):  # only then is there something to wait for
+            arm(ctx, task)
+    for (name, now_in), keys in entering.items():
+        queue = tables.queues[name]
+        if now_in is CLAIMED:
+            queue.claimed.update(keys)
+        else:
+            sorted_index(queue, now_in).update(keys)
+    for (name, kind, needs, place, gates), found in ready.items():
+        backlog = tables.queues[name].ready
+        (backlog.views[place - 1] if place else backlog).add_all(kind, needs, found, gates)
+
+
+def _note_ready(tables: TaskTables, queue: Queue, task: Task, ready: _ReadyRanks) -> None:
+    gates = gates_for(tables.scheduling, task)
+    if pinned_until_ms(task):
+        pins_of(tables.scheduling, queue.name, queue.ready)
+    for place, rank in enumerate(ranks.ranks_of(queue, task)):
+        ready.setdefault((task.queue, task.type, task.needs, place, gates), []).append(rank)
+        queue.ready_uneven += not place and rank != task.serial
+    queue.arrivals.extend((task.since_ms, task.serial))
+
+
+def _enter_ended(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """Have a finished task of a restored state kept for as long as was promised."""
+    compact = is_compact(tables, task)
+    resize(tables, queue, task, task_size(task, compact=compact))
+    if task.flow is not None:
+        queue.kept_by_flows += compact
+    elif compact and task.kept:
+        queue.kept_by_parents += 1
+    elif compact:
+        line_of(queue, task.options.retention_ms).rows.append(task.serial)
+        queue.completed_size += task.size
+    else:
+        tables.finished[task.serial] = None
+        arm(ctx, task)
+
+
+def _rebuild_stones(ctx: Context, tables: TaskTables) -> None:
+    """Index the tombstones, and arm the timers of all retention lines."""
+    for stone in sorted(tables.tombstones.values(), key=lambda stone: stone.ended_revision):
+        queue = tables.queues[stone.queue]
+        stone.queue = queue.name
+        line_of(queue, stone.retention_ms).stones.append(stone.serial)
+        queue.stones += 1
+        add_size(tables, queue, tombstone_size(stone))
+        queue.known_keys.put(stone.idempotency_key, stone.serial)
     for queue in tables.queues.values():
-        queue.ready.restored()
-    retention.rebuild_stones(ctx, tables)
-    for task in sorted((task for task in tasks if task.lease), key=lambda task: task.token):
-        if task.lease is not None:
-            known_session(tables.sessions, task.lease.session_id)
-            tables.sessions.hold(task.lease.session_id, TASK, task.serial)
-            if task.needs is not None:
-                ready, session_id = tables.queues[task.queue].ready, task.lease.session_id
-                needs = with_costs(task.needs, reserved_limits(task))
-                admission.hold(tables.scheduling, task.queue[0], ready, needs, session_id)
-            for (name, _), use in (task.lease.uses or {}).items():
-                admission.hold_use(tables.scheduling, (task.queue[0], name), use.cost)
-            for limit, cost in held_limits(task) if tables.scheduling.keyed else ():
-                key = key_for(tables.scheduling, limit, task)
-                if key is not None:
-                    hold_restored(tables.scheduling, key, cost)
+        for retention_ms in list(queue.retained):
+            arm_line(ctx, tables, queue, retention_ms)

@@ -22,28 +22,23 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.timers import Timers
-from coord.core.cluster.settings import level_1_since
-from coord.core.tasks.account import add_size, leave_journal, resize, take_off
-from coord.core.tasks.kinds import RETENTION_TIMER, TASK_TIMER
-from coord.core.tasks.records import UNKNOWN_ATTEMPT, Queue, Retained, Task, Tombstone
-from coord.core.tasks.sizes import task_size, tombstone_size
+from coord.core.tasks.accounting import (
+    add_size,
+    is_compact,
+    leave_journal,
+    resize,
+    take_off,
+    task_size,
+    tombstone_size,
+)
+from coord.core.tasks.queues.records import Queue, Retained, Tombstone
+from coord.core.tasks.records import RETENTION_TIMER, TASK_TIMER, UNKNOWN_ATTEMPT, Task
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 
 RESULT_MS: Final = 600_000
 KEY_MS: Final = 3_600_000
 _FORK_LEVEL: Final = 8
-
-
-def is_compact(tables: TaskTables, task: Task) -> bool:
-    """Return whether a task is kept as this module says; those that completed at level 0 are
-    not."""
-    if task.state is not COMPLETED:
-        return False
-    since = tables.compact_after
-    if since is None:
-        since = tables.compact_after = level_1_since(tables.settings)
-    return since is not None and task.mod_revision > since
 
 
 def has_payload(tables: TaskTables, task: Task) -> bool:
@@ -229,18 +224,3 @@ def drop_early(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
     forget_first(tables, queue, queue.retained[oldest], leave_stone=True, early=True)
     arm_line(ctx, tables, queue, oldest)
     return True
-
-
-def rebuild_stones(ctx: Context, tables: TaskTables) -> None:
-    """Lines and indexes of a restored state: the tombstones; `task_states.enter_all` puts the
-    tasks in."""
-    for stone in sorted(tables.tombstones.values(), key=lambda stone: stone.ended_revision):
-        queue = tables.queues[stone.queue]
-        stone.queue = queue.name
-        line_of(queue, stone.retention_ms).stones.append(stone.serial)
-        queue.stones += 1
-        add_size(tables, queue, tombstone_size(stone))
-        queue.known_keys.put(stone.idempotency_key, stone.serial)
-    for queue in tables.queues.values():
-        for retention_ms in list(queue.retained):
-            arm_line(ctx, tables, queue, retention_ms)

@@ -1,4 +1,4 @@
-"""The states of a task and the ways between them, as data.
+"""The states of a task and the transitions between them, as data.
 
     submit -> SCHEDULED <-> READY -> CLAIMED -> COMPLETED
                   ^           ^         |
@@ -13,9 +13,21 @@ paused."""
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import IntEnum
 from typing import Final
 
-from coord.core.tasks.commands import TaskState
+
+class TaskState(IntEnum):
+    """Numbers are those of coord.v1.TaskState."""
+
+    SCHEDULED = 1
+    READY = 2
+    CLAIMED = 3
+    COMPLETED = 4
+    DEAD = 5
+    CANCELLED = 6
+    SUSPENDED = 7  # from level 4 on
+
 
 SCHEDULED: Final = TaskState.SCHEDULED
 READY: Final = TaskState.READY

@@ -17,29 +17,28 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.tables import SessionTables
 from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
-from coord.core.tasks.queue_retries import QueueRetries, decode_retries, encode_retries
-from coord.core.tasks.records import (
+from coord.core.tasks.queues.records import (
     NamespaceQuota,
     NamespaceUse,
     Queue,
+    QueueRetries,
     Redrive,
     Reorder,
-    Task,
     Tombstone,
     decode_namespace_quota,
     decode_queue,
     decode_redrive,
     decode_reorder,
-    decode_task,
+    decode_retries,
     decode_tombstone,
     encode_namespace_quota,
     encode_queue,
     encode_redrive,
     encode_reorder,
-    encode_task,
+    encode_retries,
     encode_tombstone,
-    serial_of,
 )
+from coord.core.tasks.records import Task, decode_task, encode_task, serial_of
 
 T = TypeVar("T")
 
@@ -106,7 +105,7 @@ class TaskTables:
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace
         self.elsewhere = NamespaceUse()  # of all of them together
-        self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.account
+        self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.accounting
         # Revision after which completed tasks are kept compactly, once it is known and asked for.
         self.compact_after: int | None = None
         self.finished: OrderedDict[int, None] = OrderedDict()  # serials, oldest end first

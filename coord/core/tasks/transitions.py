@@ -7,48 +7,39 @@ its one timer anew. `task` and `queue` come from `edit`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.invariants import InvariantViolation, invariant
-from coord.core.base.names import Name
 from coord.core.base.request import EventKind
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Ending, Holder, pins_of, tenants_of
-from coord.core.scheduling.lanes import Gate
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import look_for
 from coord.core.scheduling.needs import Needs, Strategy, with_costs
 from coord.core.scheduling.versions import version_in
-from coord.core.tasks import estimates, ranks
-from coord.core.tasks.account import leave_journal, resize, take_off
-from coord.core.tasks.commands import TaskState
+from coord.core.tasks.accounting import is_compact, leave_journal, resize, take_off, task_size
+from coord.core.tasks.attempts import reservations
+from coord.core.tasks.attempts.reservations import gates_for, key_for, reserved_limits
 from coord.core.tasks.family import TASK_SIGNAL, Family, JobKind
-from coord.core.tasks.keys import gates_for, key_for, reserved_limits
-from coord.core.tasks.kinds import TASK, TASK_TIMER
-from coord.core.tasks.quota import drop_surplus
+from coord.core.tasks.queues import ranks
+from coord.core.tasks.queues.quota import drop_surplus
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.turns import blocks_key, is_ordered, join_line, leave_line
 from coord.core.tasks.records import (
+    TASK,
+    TASK_TIMER,
     UNKNOWN_ATTEMPT,
     LastAttempt,
     Lease,
     LimitUse,
-    Queue,
     Task,
     UseKey,
     rank_key,
     task_id_of,
 )
-from coord.core.tasks.retention import (
-    is_compact,
-    keep_completed,
-    keep_for_flow,
-    keep_for_parent,
-    kept_ms,
-    line_of,
-)
-from coord.core.tasks.sizes import task_size
+from coord.core.tasks.retention import keep_completed, keep_for_flow, keep_for_parent, kept_ms
 from coord.core.tasks.states import (
     CANCELLED,
     CLAIMED,
@@ -57,16 +48,9 @@ from coord.core.tasks.states import (
     READY,
     SCHEDULED,
     SUSPENDED,
+    TaskState,
 )
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.turns import (
-    blocks_key,
-    is_in_line,
-    is_ordered,
-    join_line,
-    leave_line,
-    line_name,
-)
 
 _TASK_FINISHED: Final = EventKind.TASK_FINISHED
 _TASK_READY: Final = EventKind.TASK_READY
@@ -245,8 +229,8 @@ def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         task.overloads = 0
     task.finished_wall_ms = 0
     tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=1)
-    estimates.end_attempt(ctx, task)
-    estimates.carry_over(ctx, tables, queue, task)
+    reservations.end_attempt(ctx, task)
+    reservations.carry_over(ctx, tables, queue, task)
     if task.needs is not None and task.needs.affinity_over:
         task.needs = tables.share_needs(task.needs._replace(affinity_over=False))
     total_ms = task.options.total_timeout_ms
@@ -294,7 +278,7 @@ def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
             queue.keyed.leave(task.type, task.needs, task.serial, runs=False)
             _look_behind_gang(ctx, queue, task.type, task.needs)
     else:
-        _sorted_index(queue, now_in).remove(task.serial)
+        sorted_index(queue, now_in).remove(task.serial)
         if task.needs is not None and not task.finished:
             keeps = keeps_key(task)
             queue.keyed.leave(task.type, task.needs, task.serial, runs=keeps)
@@ -309,16 +293,16 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
     queue.claimed.remove(task.serial)
     tables.sessions.let_go(lease.session_id, TASK, task.serial)
     if task.needs is not None or lease.uses:
-        estimates.note_assumed(ctx, tables, task, lease)
+        reservations.note_assumed(ctx, tables, task, lease)
     if task.needs is not None:
         queue.keyed.leave(task.type, task.needs, task.serial, runs=True)
         _give_back(ctx, tables, queue, task, task.needs, lease)
     if lease.uses:
         _end_uses(ctx, tables, task, lease, lease.uses)
     if lease.charged:
-        estimates.settle_tenant(ctx, tables, queue, task, lease)
+        reservations.settle_tenant(ctx, tables, queue, task, lease)
     if task.spending is not None:
-        estimates.carry_over(ctx, tables, queue, task)
+        reservations.carry_over(ctx, tables, queue, task)
     if ctx.level >= HANDOVER_LEVEL and lease.result is not Result.SUCCESS:
         _note_last_attempt(ctx, task, lease)
     task.lease = None
@@ -345,7 +329,7 @@ def _give_back(
     ctx: Context, tables: TaskTables, queue: Queue, task: Task, needs: Needs, lease: Lease
 ) -> None:
     holder = Holder(task.serial, lease.session_id, task.labels)
-    ending = Ending(lease.result, estimates.final_charges(task, lease))
+    ending = Ending(lease.result, reservations.final_charges(task, lease))
     if task.spending is not None:
         needs = with_costs(needs, reserved_limits(task))
     admission.end(ctx, tables.scheduling, queue.name, queue.ready, needs, holder, ending)
@@ -385,12 +369,12 @@ def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         if queue.old_arrivals or len(queue.arrivals) > 4 * len(queue.ready) + _ARRIVALS_SLACK:
             _trim_arrivals(tables, queue)
     else:
-        _sorted_index(queue, now_in).add(task.serial)
+        sorted_index(queue, now_in).add(task.serial)
     if task.needs is not None and not task.finished:
-        _enter_keyed(queue, task, task.needs)
+        enter_keyed(queue, task, task.needs)
 
 
-def _enter_keyed(queue: Queue, task: Task, needs: Needs) -> None:
+def enter_keyed(queue: Queue, task: Task, needs: Needs) -> None:
     """Note the needs of an unfinished task."""
     keeps = keeps_key(task)
     queue.keyed.enter(task.type, needs, task.serial, runs=keeps or task.state is CLAIMED)
@@ -401,75 +385,6 @@ def _enter_keyed(queue: Queue, task: Task, needs: Needs) -> None:
 def keeps_key(task: Task) -> bool:
     """Return whether a task has its concurrency key, although nobody holds it."""
     return task.state is SUSPENDED and task.wait is not None and task.wait.keeps and not task.parked
-
-
-_ReadyRanks = dict[tuple[Name, str, Needs | None, int, tuple[Gate, ...]], list[int]]
-"""Ranks by queue, type, needs, place of the view, and gates."""
-
-
-def _note_ready(tables: TaskTables, queue: Queue, task: Task, ready: _ReadyRanks) -> None:
-    gates = gates_for(tables.scheduling, task)
-    if pinned_until_ms(task):
-        pins_of(tables.scheduling, queue.name, queue.ready)
-    for place, rank in enumerate(ranks.ranks_of(queue, task)):
-        ready.setdefault((task.queue, task.type, task.needs, place, gates), []).append(rank)
-        queue.ready_uneven += not place and rank != task.serial
-    queue.arrivals.extend((task.since_ms, task.serial))
-
-
-def _enter_ended(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """Have a finished task of a restored state kept for as long as was promised."""
-    compact = is_compact(tables, task)
-    resize(tables, queue, task, task_size(task, compact=compact))
-    if task.flow is not None:
-        queue.kept_by_flows += compact
-    elif compact and task.kept:
-        queue.kept_by_parents += 1
-    elif compact:
-        line_of(queue, task.options.retention_ms).rows.append(task.serial)
-        queue.completed_size += task.size
-    else:
-        tables.finished[task.serial] = None
-        arm(ctx, task)
-
-
-def enter_all(ctx: Context, tables: TaskTables, tasks: Iterable[Task]) -> None:
-    """`enter` and `arm` for the tasks of a restored state, the one that is longest in its state
-    first. Sorted indexes are built at once, which is quicker than one task after the other."""
-    entering: dict[tuple[Name, TaskState], list[int]] = {}
-    ready: _ReadyRanks = {}
-    for task in tasks:
-        now_in = task.state
-        queue = tables.queues[task.queue]
-        if task.needs is not None and is_in_line(task):
-            queue.keyed.lines.add(line_name(task.needs), task.serial, waits=task.needs.waits_turn)
-        if task.finished:
-            _enter_ended(ctx, tables, queue, task)
-            entering.setdefault((task.queue, now_in), []).append(task.serial)
-            continue
-        if task.needs is not None:
-            _enter_keyed(queue, task, task.needs)
-        if now_in is READY:
-            _note_ready(tables, queue, task, ready)
-        else:
-            entering.setdefault((task.queue, now_in), []).append(task.serial)
-        resize(tables, queue, task, task_size(task, compact=False))
-        if (
-            now_in is not READY
-            or task.dies_at_ms
-            or task.options.schedule_to_start_timeout_ms
-            or pinned_until_ms(task)
-        ):  # only then is there something to wait for
-            arm(ctx, task)
-    for (name, now_in), keys in entering.items():
-        queue = tables.queues[name]
-        if now_in is CLAIMED:
-            queue.claimed.update(keys)
-        else:
-            _sorted_index(queue, now_in).update(keys)
-    for (name, kind, needs, place, gates), found in ready.items():
-        backlog = tables.queues[name].ready
-        (backlog.views[place - 1] if place else backlog).add_all(kind, needs, found, gates)
 
 
 def oldest_ready_since_ms(tables: TaskTables, queue: Queue) -> int | None:
@@ -534,7 +449,7 @@ def _first_end(lease: Lease, dies_at_ms: int) -> int:
     return min([at for at in ends if at])
 
 
-def _sorted_index(queue: Queue, of: TaskState) -> SortedKeys[int]:
+def sorted_index(queue: Queue, of: TaskState) -> SortedKeys[int]:
     if of is SCHEDULED:
         return queue.scheduled
     if of is SUSPENDED:

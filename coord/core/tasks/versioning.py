@@ -1,41 +1,34 @@
-"""The versions of tasks: see `coord.core.scheduling.versions`.
+"""Which code may run a task: its version (`coord.core.scheduling.versions`), and the workers that
+have rejected its payload.
 
 A new task takes the first version that applies: that of its run (its workflow or its parent), the
 one that the operator's shares choose, or that of its submitter. If none applies, the first worker
-with a version that claims the task pins it, and its workflow with it."""
+with a version that claims the task pins it, and its workflow with it.
+
+A worker whose handler does not accept a payload releases the task with a fingerprint of its code.
+The task is then *parked*: it is ready again immediately, but not for workers that are known to have
+that code (`Rejections`). So any other worker continues it without delay, and nothing polls while
+there is none."""
 
 from __future__ import annotations
 
-from coord.core.base.access import Verb
+from typing import Final
+
 from coord.core.base.context import Context
 from coord.core.base.names import Name
-from coord.core.base.refusal import Rejected
-from coord.core.scheduling.needs import Needs
-from coord.core.scheduling.versions import AppVersion, version_in, with_version
-from coord.core.tasks.commands import Parent, SubmitTasks
-from coord.core.tasks.keys import gates_for
-from coord.core.tasks.quota import check_pins
-from coord.core.tasks.ranks import change_needs
+from coord.core.scheduling.needs import Demands, Needs, Rejections, pinned_to, with_demands
+from coord.core.scheduling.state import note_code
+from coord.core.scheduling.versions import version_in, with_version
+from coord.core.tasks.attempts.reservations import gates_for
+from coord.core.tasks.family import Parent
+from coord.core.tasks.queues.ranks import change_needs
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.states import READY
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
 
-
-def admit_versions(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | None:
-    """Return why the tasks of a submit cannot get versions, or None. In that case, record that the
-    submitter's version handles them."""
-    queues = tuple(dict.fromkeys([spec.queue for spec in command.tasks]))
-    for queue in queues:
-        refused = check_pins(ctx, tables.queues.get(ctx.name(queue)))
-        if refused is not None:
-            return refused
-    if not command.version:
-        return None
-    types = tuple(dict.fromkeys([spec.type for spec in command.tasks]))
-    declared = AppVersion(command.version, queues, types)
-    found = tables.scheduling.versions.declare(ctx, declared, Verb.SUBMIT)
-    return found if isinstance(found, Rejected) else None
+MAX_CODES: Final = 8
+FALLBACK_DELAY_MS: Final = 30_000
 
 
 def version_of_parent(tables: TaskTables, parent: Parent | None) -> str:
@@ -84,7 +77,7 @@ def pin_to_holder(ctx: Context, tables: TaskTables, task: Task, lease: Lease) ->
     lease.pinned = 1 if task.flow is None else 1 + tables.flows.pin(task, worker.version)
 
 
-def unpin_from_holder(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> None:
+def _unpin_from_holder(ctx: Context, tables: TaskTables, task: Task, lease: Lease) -> None:
     """Undo `pin_to_holder`, because the worker has not started the task."""
     worker = tables.scheduling.workers.get(lease.session_id)
     if lease.pinned and worker is not None and worker.version == version_in(task.needs):
@@ -99,10 +92,10 @@ def repin(ctx: Context, tables: TaskTables, task: Task, version: str) -> None:
     if not task.finished:
         tables.scheduling.versions.count(task.queue[0], version_in(task.needs), tasks=-1)
         tables.scheduling.versions.count(task.queue[0], version, tasks=1)
-    replace_needs(ctx, tables, task, with_version(task.needs, version))
+    _replace_needs(ctx, tables, task, with_version(task.needs, version))
 
 
-def replace_needs(ctx: Context, tables: TaskTables, task: Task, needs: Needs | None) -> None:
+def _replace_needs(ctx: Context, tables: TaskTables, task: Task, needs: Needs | None) -> None:
     """Give a task needs that differ only in which workers suit it. `task` comes from `edit`."""
     queue, needs = tables.queues.edit(task.queue), needs and tables.share_needs(needs)
     if not task.finished:
@@ -112,3 +105,37 @@ def replace_needs(ctx: Context, tables: TaskTables, task: Task, needs: Needs | N
         announce_ready(ctx, queue)
     else:
         task.needs = needs
+
+
+def rejections_of(task: Task) -> Rejections | None:
+    """Return which workers have rejected the payload of a task, if any."""
+    return task.needs and task.needs.demands and task.needs.demands.rejections
+
+
+def reject_payload(ctx: Context, tables: TaskTables, task: Task, lease: Lease, code: str) -> int:
+    """Keep a claimed task from workers like its holder. Return how long it must wait before its
+    next claim: that is 0 unless it, or its queue, cannot record any more rejections."""
+    _unpin_from_holder(ctx, tables, task, lease)
+    code = note_code(tables.scheduling, lease.session_id, code)
+    newest, codes = lease.session_id, {code}
+    earlier = rejections_of(task)
+    if earlier is not None and earlier.newest in tables.scheduling.workers:
+        newest, codes = max(newest, earlier.newest), {code, *earlier.codes}
+    demands = _with_rejections(task, Rejections(newest, tuple(sorted(codes))))
+    kinds = tables.queues[task.queue].keyed.kinds
+    is_known = (task.type, pinned_to(0, demands)) in kinds
+    has_room = is_known or len(kinds) < ctx.limits.max_classes_per_queue // 2
+    if len(codes) > MAX_CODES or not has_room:
+        return FALLBACK_DELAY_MS
+    _replace_needs(ctx, tables, task, with_demands(task.needs, demands))
+    return 0
+
+
+def clear_rejections(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """Let every worker try a task again."""
+    if rejections_of(task) is not None:
+        _replace_needs(ctx, tables, task, with_demands(task.needs, _with_rejections(task, None)))
+
+
+def _with_rejections(task: Task, rejections: Rejections | None) -> Demands:
+    return ((task.needs and task.needs.demands) or Demands())._replace(rejections=rejections)

@@ -1,9 +1,101 @@
-"""The commands of waits and signals, and their replies."""
+"""The domain of waits in the middle of a task, and of the signals that end them.
+
+A signal stays in the journal of its task until a wait takes it, whichever comes first. So no signal
+is lost because it came too early, and none is taken twice. A wait that cannot end immediately
+returns the task to its queue as SUSPENDED: it has no holder, no lease and no slot. The end of the
+wait is a journal entry under its key. The handler then starts again from the top, asks for the same
+wait, and gets that entry.
+
+A timeout only makes the task ready again. Its entry is written when the next holder asks, and the
+wait has timed out even if a signal has arrived meanwhile.
+
+A handler that waits for several things at the same time suspends its task without a key. Any signal
+resumes it, and the next holder decides which of its waits has ended."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Any, Final, NamedTuple
+
+from coord.core.base.access import Access
+from coord.core.base.bounds import (
+    MAX_TOKEN,
+    check_bytes,
+    check_range,
+    check_utf8_size,
+    invalid,
+    validate_name,
+)
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS, Limits
+from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.replies import ReplyKind
+from coord.core.base.table import Table
+from coord.core.domain import CommandSpec, Domain, always
+from coord.core.journal.state import (
+    Entry,
+    EntryState,
+    Journal,
+    JournalTables,
+    Signals,
+    add_entry,
+    check_room,
+    entry_size,
+    signal_in,
+    signal_outcome,
+)
+from coord.core.state import State
+from coord.core.tasks.accounting import grow_journal
+from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
+from coord.core.tasks.attempts.suspension import resume, suspend
+from coord.core.tasks.commands.shared import HOLDS, SUBMITS, task_id_in
+from coord.core.tasks.errors import task_finished, task_not_found
+from coord.core.tasks.family import CHILDREN_LEVEL, child_in_signal
+from coord.core.tasks.records import Lease, Task, Wait, serial_of
+from coord.core.tasks.states import SUSPENDED
+from coord.core.waits import legacy
+from coord.core.waits.invariants import check
+
+_SIGNAL: Final = int(EntryState.SIGNAL)
+_TAKEN: Final = int(EntryState.TAKEN)
+_WAITED: Final = int(EntryState.WAITED)
+_TIMED_OUT: Final = int(EntryState.TIMED_OUT)
+
+_COMMAND_US: Final = 30
+
+
+class WaitTables:
+    """The journals, and through them the tasks. The domain has no rows of its own: a wait is a part
+    of its task's row, and signals are journal entries."""
+
+    __slots__ = ("journals",)
+
+    def __init__(self, journals: JournalTables) -> None:
+        self.journals = journals
+
+    def tables(self) -> list[Table[Any, Any]]:
+        """Return the tables with rows."""
+        return []
+
+
+def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> WaitTables:
+    """Return the tables for the journals that were made before."""
+    return WaitTables(parts["journal"])
+
+
+def _size(tables: WaitTables) -> int:
+    """Return 0: signals are on the account of their tasks."""
+    return 0
+
+
+def _cost(state: State, namespace: str, command: WaitTask | SignalTask) -> int:
+    return _COMMAND_US
+
+
+def _settle(ctx: Context, tables: WaitTables, command: WaitTask | SignalTask) -> None:
+    """Bring the task of the command up to date."""
+    settle_task(ctx, tables.journals.tasks, serial_of(command.task_id))
 
 
 @dataclass(slots=True)
@@ -24,6 +116,127 @@ class WaitTask:
     journal_length: int | None = None
 
 
+class Waited(NamedTuple):
+    """`number`: the entry of the journal that says how the wait has ended. 0: it goes on, and the
+    task is suspended."""
+
+    number: int
+
+
+def _validate_wait(command: WaitTask, level: int) -> Rejected | None:
+    if command.journal_length is None and not command.key:
+        return invalid("key", "key must not be empty")
+    if command.journal_length is not None and (command.key or command.timeout_ms == 0):
+        return invalid("journal_length", "journal_length needs an empty key and a timeout above 0")
+    if not command.names and not command.timeout_ms:
+        return invalid("names", "a wait needs the name of a signal, or a time")
+    return (
+        validate_name("task_id", command.task_id)
+        or check_range("fencing_token", command.fencing_token, 0, MAX_TOKEN)
+        or check_utf8_size("key", command.key, LIMITS.max_journal_key_bytes)
+        or check_range("timeout_ms", command.timeout_ms or 0, 0, LIMITS.max_duration_ms)
+        or _validate_names(command.names)
+    )
+
+
+def _validate_names(names: tuple[str, ...]) -> Rejected | None:
+    if len(names) > LIMITS.max_waited_signals:
+        return invalid("names", f"a wait names at most {LIMITS.max_waited_signals} signals")
+    for name in names:
+        refused = validate_name("names", name)
+        if refused is not None:
+            return refused
+    return None
+
+
+def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Waited:
+    """Return how a wait has ended, or suspend the task."""
+    journals = tables.journals
+    held = held_under(ctx, journals.tasks, command.task_id, command.fencing_token)
+    if isinstance(held, ItemOutcome):
+        assert held.rejected is not None
+        return held.rejected
+    task, lease = held
+    journal = journals.journals.get(task.serial) or Journal()
+    if command.journal_length is not None:
+        if journal.last > command.journal_length:
+            return Waited(journal.last)
+        return _suspend(ctx, journals, task, lease, command)
+    known = journal.waits.get(command.key)
+    if known is not None:
+        return Waited(known)
+    refused = check_room(ctx, journals, task, entry_size(command.key, b""))
+    if refused is not None:
+        return refused
+    is_over = _has_timed_out(ctx, task, command.key)
+    signal = None if is_over else _first(journal, command.names)
+    if signal is not None:
+        outcome = _take(journals, task, journal, signal)
+        return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, outcome))
+    if is_over or command.timeout_ms == 0:
+        return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, None))
+    return _suspend(ctx, journals, task, lease, command)
+
+
+def _suspend(
+    ctx: Context, tables: JournalTables, task: Task, lease: Lease, command: WaitTask
+) -> Waited:
+    ends_at_ms = ctx.now_ms + command.timeout_ms if command.timeout_ms else 0
+    wait = Wait(command.key, command.names, ends_at_ms, command.keeps_key)
+    suspend(ctx, tables.tasks, task, lease, wait)
+    return Waited(0)
+
+
+def _has_timed_out(ctx: Context, task: Task, key: str) -> bool:
+    """Return whether the task was handed out again because its time was over."""
+    wait = task.wait
+    return wait is not None and wait.key == key and 0 < wait.ends_at_ms <= ctx.now_ms
+
+
+def _first(journal: Journal, names: tuple[str, ...]) -> int | None:
+    """Return the number of the oldest signal with one of these names that nobody has taken."""
+    unread = {} if journal.signals is None else journal.signals.unread
+    return min([unread[name][0] for name in names if name in unread], default=None)
+
+
+def _take(tables: JournalTables, task: Task, journal: Journal, number: int) -> bytes:
+    """Take a signal, and return its outcome. Its name and its id stay."""
+    entry = tables.entries.edit((task.serial, number))
+    outcome, signals = entry.outcome, journal.signals
+    name = signal_in(outcome)[0]
+    entry.state, entry.outcome = _TAKEN, signal_outcome(name, b"")
+    grow_journal(tables.tasks, task, len(entry.outcome) - len(outcome))
+    assert signals is not None
+    signals.unread[name].popleft()
+    if not signals.unread[name]:
+        del signals.unread[name]
+    return outcome
+
+
+def _entry_by(ctx: Context, task: Task, lease: Lease, key: str, outcome: bytes | None) -> Entry:
+    """Return the entry for the end of a wait: with a signal, or because its time was over."""
+    state = _TIMED_OUT if outcome is None else _WAITED
+    return Entry(key, state, outcome or b"", task.token, task.attempt, lease.worker, ctx.wall_ms)
+
+
+def _end(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> Waited:
+    task.wait = None
+    task.mod_revision = ctx.next_revision()
+    return Waited(add_entry(tables, task, entry))
+
+
+WAIT: Final = CommandSpec(
+    WaitTask,
+    _wait,
+    access=Access("coord.v1.Waits/Suspend", HOLDS, task_id_in),
+    validate=_validate_wait,
+    settle=_settle,
+    cost=_cost,
+    legacy_digest=legacy.WAIT_DIGEST,
+    trims=legacy.WAIT_TRIMS,
+)
+
+
 @dataclass(slots=True)
 class SignalTask:
     """Send a task a signal. One with a known `signal_id` is a repeat."""
@@ -34,15 +247,100 @@ class SignalTask:
     signal_id: str
 
 
-class Waited(NamedTuple):
-    """`number`: the entry of the journal that says how the wait has ended. 0: it goes on, and the
-    task is suspended."""
-
-    number: int
-
-
 class Signalled(NamedTuple):
     """`known`: the signal had come before. `woken`: the task has waited for it."""
 
     known: bool
     woken: bool
+
+
+def _validate_signal(command: SignalTask, level: int) -> Rejected | None:
+    if not command.signal_id:
+        return invalid("signal_id", "signal_id must not be empty: it tells a repeat from a new one")
+    return (
+        validate_name("task_id", command.task_id)
+        or validate_name("name", command.name)
+        or check_utf8_size("signal_id", command.signal_id, LIMITS.max_journal_key_bytes)
+        or check_bytes("value", command.value, LIMITS.max_payload_bytes)
+    )
+
+
+def _signal(ctx: Context, tables: WaitTables, command: SignalTask) -> Rejected | Signalled:
+    """Keep a signal for a task, or wake the task that waits for it."""
+    journals = tables.journals
+    task = journals.tasks.task_here(ctx, command.task_id)
+    if task is None:
+        return task_not_found(command.task_id)
+    journal = journals.journals.get(task.serial)
+    signals = None if journal is None else journal.signals
+    if signals is not None and command.signal_id in signals.by_id:
+        return Signalled(known=True, woken=False)
+    if task.finished:
+        return task_finished(task)
+    outcome = signal_outcome(command.name, command.value)
+    refused = _check_unread(ctx, signals) or check_room(
+        ctx, journals, task, 2 * entry_size(command.signal_id, outcome)
+    )
+    if refused is not None:
+        return refused
+    task = journals.tasks.tasks.edit(task.serial)
+    wait = task.wait if task.state is SUSPENDED and not task.parked else None
+    if wait is not None and wait.key and command.name in wait.names:
+        _wake(ctx, journals, task, wait, command, outcome)
+        return Signalled(known=False, woken=True)
+    wakes = wait is not None and not wait.key
+    if wakes:
+        resume(ctx, journals.tasks, journals.tasks.queues.edit(task.queue), task)
+        task.wait = None
+    task.mod_revision = ctx.next_revision()
+    add_entry(journals, task, Entry(command.signal_id, _SIGNAL, outcome, 0, 0, "", ctx.wall_ms))
+    return Signalled(known=False, woken=wakes)
+
+
+def _check_unread(ctx: Context, signals: Signals | None) -> Rejected | None:
+    limit = ctx.limits.max_unread_signals
+    unread = 0 if signals is None else sum(map(len, signals.unread.values()))
+    if signals is not None and unread >= limit and ctx.level >= CHILDREN_LEVEL:
+        unread -= sum([1 for name in signals.unread if child_in_signal(name)])
+    return limit_exceeded("unread_signals_of_one_task", limit) if unread >= limit else None
+
+
+def _wake(
+    ctx: Context,
+    tables: JournalTables,
+    task: Task,
+    wait: Wait,
+    command: SignalTask,
+    outcome: bytes,
+) -> None:
+    """End the wait of a suspended task with the signal that has just come."""
+    tasks, wall_ms = tables.tasks, ctx.wall_ms
+    resume(ctx, tasks, tasks.queues.edit(task.queue), task)
+    task.wait = None
+    name = signal_outcome(command.name, b"")
+    add_entry(tables, task, Entry(command.signal_id, _TAKEN, name, 0, 0, "", wall_ms))
+    last = task.last_attempt
+    worker = "" if last is None else last.worker
+    ended = Entry(wait.key, _WAITED, outcome, task.token, task.attempt + 1, worker, wall_ms)
+    add_entry(tables, task, ended)
+
+
+SIGNAL: Final = CommandSpec(
+    SignalTask,
+    _signal,
+    access=Access("coord.v1.Waits/Signal", SUBMITS, task_id_in),
+    validate=_validate_signal,
+    settle=_settle,
+    cost=_cost,
+    grows=always,
+    legacy_digest=legacy.signal_digest,
+)
+
+WAITS: Final = Domain(
+    "waits",
+    tables=_make_tables,
+    commands=(WAIT, SIGNAL),
+    check=check,
+    size=_size,
+    replies={42: ReplyKind(Waited), 43: ReplyKind(Signalled)},
+)

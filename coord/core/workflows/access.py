@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from coord.core.base.access import SOME_NAME, Access, Need, Span, Thing, Verb, only
 from coord.core.state import State
-from coord.core.tasks.access import limits_in
+from coord.core.tasks.commands.shared import limits_in
 from coord.core.tasks.records import serial_of
 from coord.core.workflows.approval_gates import check_control, check_fork, check_upgrade
 from coord.core.workflows.cleanup import is_handler

@@ -14,7 +14,7 @@ from coord.core.base.names import Name
 from coord.core.batch import Command
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.state import State
-from coord.core.tasks.commands import CompleteTasks
+from coord.core.tasks.commands.reports import CompleteTasks
 from coord.core.tasks.records import FlowPlace, serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import StartWorkflow

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
 from coord.core.scheduling.queries import moment
 from coord.core.state import State
-from coord.core.tasks.keys import gates_for
+from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import READY
 from coord.core.workflows.definitions import Approval

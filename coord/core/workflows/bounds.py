@@ -17,8 +17,7 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.versions import check_app_version
-from coord.core.tasks.commands import Parent
-from coord.core.tasks.family import WORKFLOW_SIGNAL
+from coord.core.tasks.family import WORKFLOW_SIGNAL, Parent
 from coord.core.workflows.checking import (
     check_attributes,
     check_definition,

@@ -19,7 +19,7 @@ from coord.core.base.bounds import (
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.needs import check_amounts
-from coord.core.tasks.commits import Commit, CommittedItem
+from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.spec import TaskSpec, check_spec
 from coord.core.workflows.computed_checks import check_computed, check_keys, with_examples
 from coord.core.workflows.conditions import facts_in

@@ -8,8 +8,8 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from coord.core.scheduling.versions import AppVersion
-from coord.core.tasks.commands import Parent
-from coord.core.tasks.commits import CommittedItem
+from coord.core.tasks.family import Parent
+from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.definitions import Definition
 from coord.core.workflows.records import Facts
 

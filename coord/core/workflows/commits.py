@@ -15,8 +15,8 @@ from coord.core.base.refusal import Rejected, denied, limit_exceeded
 from coord.core.locks.transitions import check_held, pass_on
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.needs import Demands, Needs
-from coord.core.tasks.access import limits_in
-from coord.core.tasks.commits import Commit, CommittedItem
+from coord.core.tasks.commands.shared import limits_in
+from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import FlowPlace, Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.cleanup import CLEANUP_LEVEL, without_cleanup

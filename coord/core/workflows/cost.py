@@ -7,7 +7,7 @@ from typing import Final
 
 from coord.core.domain import Cost
 from coord.core.state import State
-from coord.core.tasks.cost import MAP_ITEM_US
+from coord.core.tasks.flows import MAP_ITEM_US
 from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,

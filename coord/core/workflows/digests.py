@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.digests import Mix, mix_bytes, mix_plain
-from coord.core.tasks.digests import mix_items
+from coord.core.tasks.legacy import mix_items
 from coord.core.workflows.commands import (
     ControlNode,
     ControlWorkflow,

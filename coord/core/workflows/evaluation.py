@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.tasks.halting import halt, is_halted
+from coord.core.tasks.attempts.suspension import halt, is_halted
 from coord.core.workflows.compensation import undo_next
 from coord.core.workflows.descending import offer_items, offer_nodes, redrive_items, redrive_nodes
 from coord.core.workflows.exit_handlers import start_next_handler

@@ -11,11 +11,10 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.locks.transitions import check_held, pass_on
-from coord.core.tasks.commands import TaskState
-from coord.core.tasks.commits import Commit
-from coord.core.tasks.flows import TaskPlace
+from coord.core.tasks.flows import Commit, TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from coord.core.workflows.cleanup import HANDLER_NODE, ON_EXIT, ON_FAILURE
 from coord.core.workflows.history import note, user_of
 from coord.core.workflows.jobs import JobKind

@@ -11,10 +11,10 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.phrases import counted
 from coord.core.base.refusal import Rejected
 from coord.core.state import State
-from coord.core.tasks.commands import TaskState
-from coord.core.tasks.explain import explain_task
+from coord.core.tasks.explain.task import explain_task
 from coord.core.tasks.records import task_id_of
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from coord.core.workflows.definitions import Approval, Child, Wait
 from coord.core.workflows.doubts import doubts_about
 from coord.core.workflows.exit_handlers import handler_spec

@@ -11,7 +11,7 @@ import json
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.tasks.commits import CommittedItem
+from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.definitions import ListKind, MapList, MapOver, lists_of
 from coord.core.workflows.items import GATHERED, item_counts, maps_returned_lists, put_lists
 from coord.core.workflows.jobs import JobKind

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from coord.core.base.refusal import Rejected
-from coord.core.tasks.commits import Commit
+from coord.core.tasks.flows import Commit
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definitions import Child, Guards, Node
 from coord.core.workflows.graph import NO_NODE, SUCCESS, Graph, Repeat, repeat_key

@@ -8,8 +8,8 @@ from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
 from coord.core.scheduling.admission import unknown_limit
-from coord.core.tasks.namespaces import check_room
-from coord.core.tasks.parents import check_parent, link_to
+from coord.core.tasks.creation import check_parent, link_to
+from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import (

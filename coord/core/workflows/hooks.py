@@ -7,10 +7,9 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.tasks.causes import stored_error_text
-from coord.core.tasks.commands import TaskState
-from coord.core.tasks.commits import Commit
-from coord.core.tasks.flows import Halt, TaskPlace
+from coord.core.tasks.flows import Commit, Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.states import TaskState
 from coord.core.workflows import exit_handlers, versioning
 from coord.core.workflows.cleanup import is_handler
 from coord.core.workflows.commits import carry_out, check_commit

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.tasks.commits import CommittedItem
+from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.definitions import ListKind, MapList, lists_of
 from coord.core.workflows.records import Lists, UnitKey, Workflow
 from coord.core.workflows.results import has_list, result_count, results_of

@@ -1,6 +1,6 @@
 """The concurrency key and the fairness key of a whole workflow, from its start on.
 
-The strategies are those of tasks (`coord.core.tasks.strategies`), and workflows always get their
+The strategies are those of tasks (`coord.core.tasks.creation`), and workflows always get their
 turns in the order of their starts. A workflow that runs inside another one with the same key would
 wait for it forever. So it joins a separate line, which belongs to that workflow."""
 
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.needs import Strategy
-from coord.core.tasks.turns import MAX_CALLERS, caller_of
+from coord.core.tasks.queues.turns import MAX_CALLERS, caller_of
 from coord.core.workflows.computed import CONCURRENCY, FAIRNESS, values_of_input
 from coord.core.workflows.records import Parts, Stored, Turn, Why, Workflow
 from coord.core.workflows.states import GOES_ON, WorkflowState

@@ -7,7 +7,7 @@ from typing import Final
 from coord.core.domain import Trim
 from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
-from coord.core.tasks.levels import (
+from coord.core.tasks.legacy import (
     KEYS_LEVEL,
     LISTS_LEVEL,
     PAYLOAD_FORM_LEVEL,

@@ -9,9 +9,9 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.scheduling.needs import Demands, Needs
-from coord.core.tasks.commits import CommittedItem
-from coord.core.tasks.handlers import create_task, queue_for_edit
-from coord.core.tasks.quota import check_task_of_flow
+from coord.core.tasks.creation import create_task, queue_for_edit
+from coord.core.tasks.flows import CommittedItem
+from coord.core.tasks.queues.quota import check_task_of_flow
 from coord.core.tasks.records import FlowPlace
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.guarding import around

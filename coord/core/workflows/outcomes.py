@@ -7,9 +7,9 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.tasks.commands import TaskState
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import OnExhausted
+from coord.core.tasks.states import TaskState
 from coord.core.workflows.definitions import Loop
 from coord.core.workflows.doubts import note_doubts_of_loop
 from coord.core.workflows.effects import Trace, trace_of

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.tasks.halting import halt, unpark
+from coord.core.tasks.attempts.suspension import halt, unpark
 from coord.core.tasks.states import READY
 from coord.core.workflows.definitions import Child
 from coord.core.workflows.graph import needed_of

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row
-from coord.core.tasks.commits import CommittedItem
+from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.definition_rows import (
     definition_in_row,
     definition_row,

@@ -4,7 +4,7 @@ see `coord.core.expiry`."""
 from __future__ import annotations
 
 from coord.core.base.context import Context
-from coord.core.tasks.expiry import settle_task
+from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.records import serial_of
 from coord.core.workflows.commands import (
     ControlNode,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.tasks.halting import stop_task
+from coord.core.tasks.attempts.suspension import stop_task
 from coord.core.tasks.states import CLAIMED
 from coord.core.workflows.definitions import Child
 from coord.core.workflows.events import WorkflowEvent

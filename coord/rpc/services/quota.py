@@ -8,7 +8,7 @@ from coord.codec.cluster import ClusterKind
 from coord.codec.tasks.commands import TaskKind, namespace_quota_message
 from coord.core.account import state_size
 from coord.core.base.access import Thing
-from coord.core.tasks.commands import SetNamespaceQuota
+from coord.core.tasks.commands.queues import SetNamespaceQuota
 from coord.pb import cluster_pb2 as pb
 from coord.rpc.call import Call, Method
 from coord.rpc.needs import reads

@@ -26,7 +26,7 @@ from coord.codec import wire
 from coord.core.base.access import Need, Thing, Verb
 from coord.core.base.refusal import Reason, session_not_found
 from coord.core.base.request import Event, EventKind
-from coord.core.tasks.commands import ClaimTasks
+from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.validate import validate
 from coord.pb import session_pb2
 from coord.pb import task_pb2 as tasks

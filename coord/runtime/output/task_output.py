@@ -17,8 +17,8 @@ from typing import Final, NamedTuple, cast
 from coord.core.base.request import Event, EventKind
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
-from coord.core.tasks.commands import TaskState
 from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.states import TaskState
 from coord.runtime.output.kept import Chunk, KeptOutput
 from coord.runtime.output.turns import Turns
 from coord.runtime.parts import Leadership, Part

@@ -12,7 +12,8 @@ from coord.core.machine import Machine
 from coord.core.scheduling.commands import DeleteLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, SubmitTasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 
 NEEDS = Needs(Demands(resources=(("gpu", 1),), limits=(("api", 1),)), "k", 3)

@@ -14,7 +14,7 @@ from chaos.sim.promises import Promises
 from chaos.sim.workloads.clients import SESSION_MS, SimClient
 from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionOpened
-from coord.core.tasks.commands import Claimed
+from coord.core.tasks.commands.claim import Claimed
 
 
 class Answers:

@@ -11,8 +11,9 @@ from coord.core.base.refusal import session_not_found, unauthenticated
 from coord.core.base.request import Done, RequestId
 from coord.core.batch import Command, Reply, Request
 from coord.core.kv.commands import KvCompact
-from coord.core.tasks.commands import Claimed, ClaimTasks, Matched, MatchTasks, WaitingClaim
-from coord.core.tasks.levels import CALLER_FIRST_LEVEL
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.match import Matched, MatchTasks, WaitingClaim
+from coord.core.tasks.legacy import CALLER_FIRST_LEVEL
 
 ANN, TOKEN = Principal("user", "ann"), Principal("token", "k5")
 DONE, PUT = Done(1), KvCompact(1)

@@ -14,7 +14,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Applied
 from coord.core.kv.commands import KvPut, KvTxn
-from coord.core.tasks.commands import SubmitTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 
 LARGE = make_plan(1, profile="sizes", level=HIGHEST_LEVEL)
 SMALL = make_plan(1, profile="everything")

@@ -18,7 +18,8 @@ from coord.client.tasks.tasks import Tasks
 from coord.codec.commands import decode_request
 from coord.codec.kinds import CommandKind
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
-from coord.core.tasks import commands as core
+from coord.core.tasks import spec as core
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.pb import scheduling_pb2
 from coord.pb import task_pb2 as pb
 from coord.rpc.services.tasks import messages as task_wire
@@ -110,7 +111,7 @@ def test_every_option_reaches_the_state_machine_and_comes_back() -> None:
     message = spec_message(spec)
     raw = pb.SubmitRequest(tasks=[message]).SerializeToString()
     command, _ = decode_request(CommandKind.SUBMIT_TASKS, raw)
-    assert isinstance(command, core.SubmitTasks)
+    assert isinstance(command, SubmitTasks)
     (kept,) = command.tasks
     others = {name: value for name, value in ALL.items() if name not in _NEEDS}
     demands = Demands(

@@ -18,7 +18,7 @@ from coord.core.domains import DOMAINS
 from coord.core.kv.commands import KvRange
 from coord.core.locks.commands import LOCKS
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import RedriveQueue
+from coord.core.tasks.commands.queues import RedriveQueue
 from coord.pb import etcd_rpc_pb2 as etcd
 from tests.support.codec_samples import (
     IDENTITY,

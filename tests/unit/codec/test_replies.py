@@ -16,20 +16,17 @@ from coord.core.kv.commands import KeyValue, KvDeleteReply, KvPutReply, KvRangeR
 from coord.core.locks.commands import AcquireLock, LockReply, RefreshLock
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession, SessionKept, SessionOpened
-from coord.core.tasks.commands import (
-    Claimed,
-    ClaimTasks,
+from coord.core.tasks.attempts.leases import ItemOutcome
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.queues import Redriven
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
     HeartbeatItem,
     HeartbeatTasks,
-    ItemOutcome,
     ItemOutcomes,
-    Redriven,
-    SubmitTasks,
-    Submitted,
-    TaskChanged,
 )
+from coord.core.tasks.commands.submit import SubmitTasks, Submitted, TaskChanged
 from coord.core.tasks.spec import TaskSpec
 from coord.pb import common_pb2, lock_pb2, session_pb2, task_pb2
 from coord.pb import etcd_kv_pb2 as kv_pb

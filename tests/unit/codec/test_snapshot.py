@@ -16,7 +16,8 @@ from coord.core.kv.commands import KvDelete, KvPut, KvTxn
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, SubmitTasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from tests.support.row_source import ListSource, NamedRow, chunks_of
 

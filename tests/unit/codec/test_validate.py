@@ -16,22 +16,19 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Command
 from coord.core.locks.commands import AcquireLock, CancelLockWait, RefreshLock, ReleaseLock
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession
-from coord.core.tasks.commands import (
-    CancelTask,
-    ClaimTasks,
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
     FailItem,
     FailTasks,
     HeartbeatItem,
     HeartbeatTasks,
-    PauseQueue,
-    RedriveQueue,
     ReleaseItem,
     ReleaseTasks,
-    RetryTask,
-    SubmitTasks,
 )
+from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.pb import lock_pb2
 from tests.support.codec_samples import SAMPLES

@@ -13,8 +13,8 @@ from coord.core.scheduling.commands import SetWorker
 from coord.core.scheduling.legacy import needs_text
 from coord.core.scheduling.needs import Demands, Needs, Term
 from coord.core.sessions.commands import CloseSession
-from coord.core.tasks.commands import SubmitTasks
-from coord.core.tasks.explain_worker import WorkerExplanation, explain_worker
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.explain.worker import WorkerExplanation, explain_worker
 from coord.core.tasks.spec import TaskSpec
 from tests.support.scheduling_world import SchedulingWorld, needs
 

@@ -41,8 +41,10 @@ from coord.core.domains import REGISTRY, text_of
 from coord.core.kv.commands import KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
-from coord.core.tasks.commands import Claimed, ClaimTasks, MatchTasks, SubmitTasks, WaitingClaim
-from coord.core.tasks.levels import CALLER_FIRST_LEVEL
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.legacy import CALLER_FIRST_LEVEL
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_identity import hash_of
 

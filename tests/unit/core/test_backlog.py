@@ -16,9 +16,8 @@ from coord.core.checks import check_delta, check_state, mark
 from coord.core.locks.commands import AcquireLock, RefreshLock
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened
 from coord.core.sessions.queries import list_sessions
-from coord.core.tasks.commands import (
-    CancelTask,
-    ClaimTasks,
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
     FailItem,
@@ -27,10 +26,10 @@ from coord.core.tasks.commands import (
     HeartbeatTasks,
     ReleaseItem,
     ReleaseTasks,
-    SubmitTasks,
-    TaskState,
 )
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_machine import new_machine
 
 START_MS = 1_000

@@ -17,23 +17,20 @@ from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.tenants import STRIDE, TASK, FairnessCharge
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    CancelTask,
-    ChargeTask,
-    ClaimTasks,
+from coord.core.tasks.attempts.spending import MAX_NAMES, Charges
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.limits import ChargeTask, TakeLimit
+from coord.core.tasks.commands.queues import SetQueue
+from coord.core.tasks.commands.reports import (
     CompleteItem,
     CompleteTasks,
     FailItem,
     FailTasks,
     ReleaseItem,
     ReleaseTasks,
-    RetryTask,
-    SetQueue,
-    SubmitTasks,
-    TakeLimit,
 )
+from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
-from coord.core.tasks.spending import MAX_NAMES, Charges
 from tests.support.core_rows import read_rows
 
 ESTIMATE = 100

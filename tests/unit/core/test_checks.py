@@ -19,16 +19,13 @@ from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.sessions.kinds import SESSION_TIMER
 from coord.core.state import State
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    SubmitTasks,
-    TaskState,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.domain import TASKS
-from coord.core.tasks.kinds import TASK, TASK_TIMER
+from coord.core.tasks.records import TASK, TASK_TIMER
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_machine import new_machine
 
 Q, R, L, M = map(in_default, "qrLM")

@@ -13,8 +13,8 @@ from coord.core.batch import Batch, Request
 from coord.core.checks import check_state
 from coord.core.children import jobs
 from coord.core.children.queries import relatives_of
-from coord.core.tasks.commands import CancelTask, Parent, SubmitTasks
-from coord.core.tasks.family import Family
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
+from coord.core.tasks.family import Family, Parent
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_scenario import CoreScenario
 

@@ -16,18 +16,12 @@ from coord.core.checks import check_delta, check_state, mark
 from coord.core.kv.commands import KvCompact, KvPut, KvRange, KvTxn
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    FailItem,
-    FailTasks,
-    RedriveQueue,
-    RetryTask,
-    SubmitTasks,
-    Submitted,
-    TaskChanged,
-    TaskState,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import RedriveQueue
+from coord.core.tasks.commands.reports import FailItem, FailTasks
+from coord.core.tasks.commands.submit import RetryTask, SubmitTasks, Submitted, TaskChanged
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 

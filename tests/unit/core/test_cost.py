@@ -20,14 +20,10 @@ from coord.core.cost import cost_us
 from coord.core.kv.commands import KvDelete, KvPut, KvRange, KvTxn
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    FailItem,
-    FailTasks,
-    PauseQueue,
-    RedriveQueue,
-    SubmitTasks,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue
+from coord.core.tasks.commands.reports import FailItem, FailTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.runtime.proposer import ProposerLimits
 from tests.support.core_machine import new_machine

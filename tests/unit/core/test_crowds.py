@@ -8,7 +8,8 @@ import pytest
 from coord.core.base.build import COMPILED
 from coord.core.scheduling.backlog import Backlog
 from coord.core.scheduling.commands import SetLimit
-from coord.core.tasks.commands import CompleteItem, CompleteTasks, SubmitTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_work import apply_all, work_of
 from tests.support.scheduling_world import SchedulingWorld, needs

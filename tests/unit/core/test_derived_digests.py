@@ -14,7 +14,7 @@ from coord.core.kv.commands import KvPut
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import SubmitTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 
 SPEC = TaskSpec("q", b"x", 3, "key", labels={"a": "é"}, needs=Needs(fairness_key="f"))

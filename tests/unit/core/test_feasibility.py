@@ -9,15 +9,9 @@ from coord.core.domains import REGISTRY, text_of
 from coord.core.scheduling.commands import DrainWorker, SetLimit
 from coord.core.scheduling.feasibility import MAX_STEPS
 from coord.core.scheduling.needs import Needs
-from coord.core.tasks.commands import (
-    CompleteItem,
-    CompleteTasks,
-    FailItem,
-    FailTasks,
-    SetQueue,
-    SubmitTasks,
-    Submitted,
-)
+from coord.core.tasks.commands.queues import SetQueue
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.commands.submit import SubmitTasks, Submitted
 from coord.core.tasks.spec import TaskSpec
 from tests.support.scheduling_world import SchedulingWorld, needs
 

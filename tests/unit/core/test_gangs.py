@@ -9,9 +9,10 @@ import pytest
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.scheduling.commands import DrainWorker, PauseLimit, SetLimit
 from coord.core.scheduling.needs import Needs
-from coord.core.tasks.commands import CancelTask, FailItem, FailTasks, SubmitTasks
-from coord.core.tasks.explain import Explanation, explain_task
-from coord.core.tasks.explain_worker import WorkerExplanation, explain_worker
+from coord.core.tasks.commands.reports import FailItem, FailTasks
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
+from coord.core.tasks.explain.task import Explanation, explain_task
+from coord.core.tasks.explain.worker import WorkerExplanation, explain_worker
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.validate import validate

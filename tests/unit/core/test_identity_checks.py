@@ -27,7 +27,8 @@ from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.state import State
-from coord.core.tasks.commands import ClaimTasks, SubmitTasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_identity import hash_of
 

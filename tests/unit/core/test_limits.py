@@ -30,21 +30,12 @@ from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Needs
 from coord.core.sessions.commands import OpenSession, SessionOpened
-from coord.core.tasks.commands import (
-    CancelTask,
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    FailItem,
-    FailTasks,
-    MatchTasks,
-    PauseQueue,
-    RedriveQueue,
-    ReturnLimit,
-    SubmitTasks,
-    TakeLimit,
-    WaitingClaim,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.limits import ReturnLimit, TakeLimit
+from coord.core.tasks.commands.match import MatchTasks, WaitingClaim
+from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.queries import TaskPage, list_tasks
 from coord.core.validate import validate
 from coord.core.waits.commands import SignalTask, WaitTask

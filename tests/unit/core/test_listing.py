@@ -18,10 +18,12 @@ from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.sessions.listing import session_step
 from coord.core.state import State
-from coord.core.tasks.commands import ClaimTasks, PauseQueue, SubmitTasks, TaskState
-from coord.core.tasks.listing import queue_step, task_step
-from coord.core.tasks.queries import list_tasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import PauseQueue
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.queries import list_tasks, queue_step, task_step
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_machine import new_machine
 
 

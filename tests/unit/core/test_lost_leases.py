@@ -12,22 +12,14 @@ from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened
-from coord.core.tasks.attempts import DEFAULT_MAX_LOST_LEASES, return_delay_ms
-from coord.core.tasks.commands import (
-    Claimed,
-    ClaimTasks,
-    FailItem,
-    FailTasks,
-    ReleaseItem,
-    ReleaseTasks,
-    RetryTask,
-    SubmitTasks,
-    Submitted,
-    TaskState,
-)
-from coord.core.tasks.explain import Explanation, explain_task
+from coord.core.tasks.attempts.retrying import DEFAULT_MAX_LOST_LEASES, return_delay_ms
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.reports import FailItem, FailTasks, ReleaseItem, ReleaseTasks
+from coord.core.tasks.commands.submit import RetryTask, SubmitTasks, Submitted
+from coord.core.tasks.explain.task import Explanation, explain_task
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_rows import read_rows
 
 TTL_MS = 1_000

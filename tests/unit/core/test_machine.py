@@ -21,7 +21,9 @@ from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.snapshot import FORMAT, LEVEL_FORMAT
-from coord.core.tasks.commands import CancelTask, ClaimTasks, RedriveQueue, SubmitTasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import RedriveQueue
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.queries import list_queues, list_tasks
 from coord.core.tasks.spec import TaskSpec
 from tests.support.core_machine import new_machine

@@ -14,8 +14,8 @@ from coord.core.batch import Batch, Reply
 from coord.core.domains import REGISTRY, text_of
 from coord.core.machine import Machine, before_level_2
 from coord.core.tasks.causes import error_text, stored_error_text
-from coord.core.tasks.commands import ItemOutcomes
-from coord.core.tasks.explain import explain_task
+from coord.core.tasks.commands.reports import ItemOutcomes
+from coord.core.tasks.explain.task import explain_task
 from coord.core.tasks.queries import list_tasks
 from tests.compat.varied_load import Load, Made
 

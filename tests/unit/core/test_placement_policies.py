@@ -16,7 +16,7 @@ from coord.core.scheduling.policies import (
     choose,
     takes_turns,
 )
-from coord.core.tasks.commands import DeleteQueue, SetQueue
+from coord.core.tasks.commands.queues import DeleteQueue, SetQueue
 from tests.support.scheduling_world import SchedulingWorld
 
 Q: Final = ("", "q")

@@ -18,18 +18,13 @@ from coord.core.domains import DOMAINS, REGISTRY
 from coord.core.kv.commands import KeyValue, KvDeleteReply, KvPutReply, KvRangeReply, KvTxnReply
 from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionKept, SessionOpened
-from coord.core.tasks.commands import (
-    Claimed,
-    ItemOutcome,
-    ItemOutcomes,
-    Matched,
-    Parent,
-    QueueDeleted,
-    Redriven,
-    Submitted,
-    TaskChanged,
-    WaitingClaim,
-)
+from coord.core.tasks.attempts.leases import ItemOutcome
+from coord.core.tasks.commands.claim import Claimed
+from coord.core.tasks.commands.match import Matched, WaitingClaim
+from coord.core.tasks.commands.queues import QueueDeleted, Redriven
+from coord.core.tasks.commands.reports import ItemOutcomes
+from coord.core.tasks.commands.submit import Submitted, TaskChanged
+from coord.core.tasks.family import Parent
 from coord.core.tasks.records import rank_key, serial_of, serial_of_rank, task_id_of
 
 SERIALS = st.integers(1, 2**63)

@@ -27,11 +27,14 @@ from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import OpenSession, SessionOpened
-from coord.core.tasks.commands import ClaimTasks, MatchTasks, Parent, SubmitTasks
-from coord.core.tasks.commits import Commit, CommittedItem
-from coord.core.tasks.digests import spec_digest
+from coord.core.tasks.attempts.spending import Charges
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.match import MatchTasks
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.family import Parent
+from coord.core.tasks.flows import Commit, CommittedItem
+from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.spec import TaskSpec
-from coord.core.tasks.spending import Charges
 from coord.core.workflows.commands import PutDefinition
 from tests.support.codec_samples import all_samples, bytes_of
 

@@ -15,18 +15,14 @@ from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    ClaimTasks,
-    CompleteItem,
-    CompleteTasks,
-    DeleteQueue,
-    QueueDeleted,
-    SubmitTasks,
-    TaskState,
-)
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.queues import DeleteQueue, QueueDeleted
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.queries import list_queues
 from coord.core.tasks.retention import RESULT_MS
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from tests.support.core_rows import read_rows
 
 FEW = Limits(max_expiries_per_batch=5)

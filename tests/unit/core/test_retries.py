@@ -19,23 +19,16 @@ from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import (
-    Claimed,
-    ClaimTasks,
-    ErrorClass,
-    FailItem,
-    FailTasks,
-    RedriveQueue,
-    SetQueue,
-    SubmitTasks,
-    TaskState,
-)
-from coord.core.tasks.digests import spec_digest
-from coord.core.tasks.levels import TRIMS
+from coord.core.tasks.attempts.retrying import MAX_OVERLOADS
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks
+from coord.core.tasks.commands.queues import RedriveQueue, SetQueue
+from coord.core.tasks.commands.reports import ErrorClass, FailItem, FailTasks
+from coord.core.tasks.commands.submit import SUBMIT, SubmitTasks
+from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.queries import get_task
 from coord.core.tasks.records import encode_task
-from coord.core.tasks.retrying import MAX_OVERLOADS
 from coord.core.tasks.spec import OnExhausted, TaskSpec
+from coord.core.tasks.states import TaskState
 
 MINUTE_MS = 60_000
 TOO_LONG_MS = LIMITS.max_duration_ms + 1
@@ -169,7 +162,7 @@ def test_new_options_are_a_part_of_what_was_asked_for(change: dict[str, int]) ->
     plain, other = TaskSpec("q", b""), TaskSpec("q", b"", **change)  # type: ignore[arg-type]
     assert spec_digest(plain) != spec_digest(other)
     command = SubmitTasks([plain, other])
-    for trim in TRIMS[SubmitTasks]:
+    for trim in SUBMIT.trims:
         trim.take_out(command)
     assert command.tasks[0] == command.tasks[1]
 

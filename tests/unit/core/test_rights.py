@@ -17,7 +17,8 @@ from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, SubmitTasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows import approval_gates
 from coord.core.workflows.definitions import Cleanup

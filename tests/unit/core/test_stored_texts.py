@@ -8,7 +8,7 @@ from coord.core.base.bounds import invalid, out_of_range
 from coord.core.base.phrases import duration_text
 from coord.core.base.refusal import Reason, Rejected, refuse, share_exceeded, stale_token
 from coord.core.domains import REGISTRY, text_of
-from coord.core.tasks.refusals import being_redriven, queue_not_found, task_not_found
+from coord.core.tasks.errors import being_redriven, queue_not_found, task_not_found
 
 
 def refusal(reason: Reason, **values: str) -> Rejected:

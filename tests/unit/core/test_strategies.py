@@ -14,9 +14,10 @@ from coord.core.cluster.commands import RaiseLevel
 from coord.core.cost import cost_us
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs, Strategy
-from coord.core.tasks.commands import SubmitTasks, TaskState
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.creation import MAX_REPLACED
 from coord.core.tasks.spec import TaskSpec
-from coord.core.tasks.strategies import MAX_REPLACED
+from coord.core.tasks.states import TaskState
 
 MOST_IN_ONE_SUBMIT = 250
 

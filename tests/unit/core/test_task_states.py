@@ -7,9 +7,16 @@ import pytest
 from coord.core.base.invariants import InvariantViolation
 from coord.core.batch import Batch, Request
 from coord.core.checks import check_delta, mark
-from coord.core.tasks.commands import SubmitTasks, TaskState
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
-from coord.core.tasks.states import COMPLETED, FINISHED, REACHABLE, SCHEDULED, TRANSITIONS
+from coord.core.tasks.states import (
+    COMPLETED,
+    FINISHED,
+    REACHABLE,
+    SCHEDULED,
+    TRANSITIONS,
+    TaskState,
+)
 from tests.support.core_machine import new_machine
 
 

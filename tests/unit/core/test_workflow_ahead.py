@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from coord.core.tasks.commands import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.workflows.ahead import opened_by
 from coord.core.workflows.commands import StartWorkflow
 from tests.support.core_scenario import CoreScenario

@@ -17,8 +17,9 @@ from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import ClaimTasks, CompleteItem, CompleteTasks, FailItem, FailTasks
-from coord.core.tasks.commits import Commit, CommittedItem
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
+from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.commands import PutDefinition, StartWorkflow

@@ -16,8 +16,9 @@ from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs, Strategy
-from coord.core.tasks.commands import CompleteItem, CompleteTasks, SubmitTasks
-from coord.core.tasks.commits import Commit
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.flows import Commit
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.checking import check_definition
 from coord.core.workflows.commands import PutDefinition, SignalWorkflow, StartWorkflow

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from coord.core.domains import REGISTRY
-from coord.core.tasks.commands import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from tests.support.core_workflows import WORKFLOWS, commit_of
 
 

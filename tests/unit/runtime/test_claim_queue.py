@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from coord.core.base.names import Name, in_default
-from coord.core.tasks.commands import Claimed, Matched
+from coord.core.tasks.commands.claim import Claimed
+from coord.core.tasks.commands.match import Matched
 from coord.runtime.claim_queue import Claimant, ClaimQueue, Gang, Kind, ParkedClaim, Survey
 from tests.support.waiting import eventually
 

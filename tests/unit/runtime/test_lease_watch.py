@@ -6,8 +6,10 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.tasks.commands import CancelTask, ClaimTasks, SubmitTasks, TaskState
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import TaskState
 from coord.runtime.lease_watch import Ending, LeaseWatch, Lost
 from tests.support.core_rows import read_view
 from tests.support.core_scenario import CoreScenario

@@ -15,7 +15,9 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Command, Reply
 from coord.core.kv.commands import KvCompact, KvDelete, KvPut, KvRange, KvTxn
 from coord.core.sessions.commands import KeepAlive, OpenSession, SessionKept
-from coord.core.tasks.commands import ClaimTasks, CompleteItem, CompleteTasks, SubmitTasks
+from coord.core.tasks.commands.claim import ClaimTasks
+from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.pb import session_pb2
 from coord.replication.port import (

@@ -11,8 +11,9 @@ from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.kv.commands import KvDelete, KvPut, KvTxn
 from coord.core.machine import Machine
-from coord.core.tasks.commands import SetQueue, SubmitTasks
-from coord.core.tasks.sizes import TASK_BYTES
+from coord.core.tasks.accounting import TASK_BYTES
+from coord.core.tasks.commands.queues import SetQueue
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.replication.port import Member
 from coord.rpc.status import etcd_refusal

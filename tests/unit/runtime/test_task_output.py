@@ -6,7 +6,7 @@ import asyncio
 
 from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset
 from coord.client.types import TaskState
-from coord.core.tasks.commands import CancelTask, RetryTask
+from coord.core.tasks.commands.submit import CancelTask, RetryTask
 from coord.runtime.output.kept import KeptOutput
 from coord.runtime.output.task_output import KEPT_S
 from tests.support.loop_clock import LoopClock

@@ -14,8 +14,7 @@ from coord.codec.tasks.commands import ClaimResponse, TaskKind
 from coord.core.base.refusal import session_not_found, session_required
 from coord.core.base.request import RequestId
 from coord.core.batch import Reply
-from coord.core.tasks.claiming import HandedOut
-from coord.core.tasks.commands import Claimed, ClaimTasks
+from coord.core.tasks.commands.claim import Claimed, ClaimTasks, HandedOut
 from coord.core.tasks.records import serial_of
 from coord.pb import task_pb2 as pb
 from coord.replication.port import ReplicationError

@@ -15,8 +15,7 @@ from coord.codec.scheduling import SchedulingKind
 from coord.core.base.names import Name
 from coord.core.base.request import RequestId
 from coord.core.scheduling.state import SchedulingEvent
-from coord.core.tasks.commands import LimitTaken, TakeLimit
-from coord.core.tasks.limit_uses import awaited, opens_in_ms
+from coord.core.tasks.commands.limits import LimitTaken, TakeLimit, awaited, opens_in_ms
 from coord.pb import scheduling_pb2 as pb
 from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, accepted

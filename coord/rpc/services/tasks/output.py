@@ -10,7 +10,7 @@ from coord.codec import wire
 from coord.codec.tasks.commands import item_error
 from coord.core.base.context import Caller
 from coord.core.base.refusal import Rejected
-from coord.core.tasks.access import HOLDS
+from coord.core.tasks.commands.shared import HOLDS
 from coord.core.tasks.queries import check_held
 from coord.pb import output_pb2 as pb
 from coord.pb import task_pb2

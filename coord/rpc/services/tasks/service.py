@@ -14,11 +14,12 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.children.queries import relatives_of
 from coord.core.tasks import queries
-from coord.core.tasks.commands import HeartbeatTasks, SubmitTasks, TaskState
-from coord.core.tasks.explain import explain_task
-from coord.core.tasks.listing import queue_step, task_step
-from coord.core.tasks.queue_stats import queue_stats
+from coord.core.tasks.commands.reports import HeartbeatTasks
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.explain.task import explain_task
+from coord.core.tasks.queries import queue_stats, queue_step, task_step
 from coord.core.tasks.records import serial_of
+from coord.core.tasks.states import TaskState
 from coord.pb import task_pb2 as pb
 from coord.rpc.call import Call, Handler, Method, read_method
 from coord.rpc.needs import named, queues_of, reads

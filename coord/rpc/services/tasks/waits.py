@@ -15,8 +15,8 @@ from typing import Final
 
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import EventKind
-from coord.core.tasks.commands import TaskState
 from coord.core.tasks.queries import TaskInfo, get_task, is_finished
+from coord.core.tasks.states import TaskState
 from coord.pb import task_pb2 as pb
 from coord.rpc.call import Call, Handler
 from coord.rpc.services.context import Backend

@@ -15,7 +15,7 @@ from coord.core.base.access import Need, Needs, Span, Spans, Thing, Verb
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
 from coord.core.state import State
-from coord.core.tasks.access import span_of_task
+from coord.core.tasks.commands.shared import span_of_task
 from coord.core.tasks.queries import check_held
 from coord.core.workflows import queries
 from coord.core.workflows.access import span_of_definition, span_of_workflow, works_on

@@ -19,14 +19,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "late-charge-adds-to-the-estimate",
-        "coord/core/tasks/charging.py",
+        "coord/core/tasks/commands/limits.py",
         "amount -= assumed",
         "pass",
         f"{_CORE}::test_a_late_report_replaces_the_estimates_of_a_use_and_of_the_tenant",
     ),
     mutant(
         "retry-is-free-outside-steps",
-        "coord/core/tasks/attempts.py",
+        "coord/core/tasks/attempts/retrying.py",
         "    end_attempt(ctx, task)",
         "    pass",
         f"{_CORE}::test_charges_add_up_however_leases_end",

@@ -36,7 +36,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "old-fencing-token-commits",
-        "coord/core/tasks/attempts.py",
+        "coord/core/tasks/attempts/leases.py",
         "lease is not None and token == task.token",
         "lease is not None and token <= task.token",
         _SCENARIOS,
@@ -106,7 +106,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "idempotency-key-not-kept",
-        "coord/core/tasks/handlers.py",
+        "coord/core/tasks/creation.py",
         "queue.known_keys.put(spec.idempotency_key, serial)",
         "pass",
         _SCENARIOS,
@@ -121,28 +121,28 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "retry-waits-a-step-too-long",
-        "coord/core/tasks/retrying.py",
+        "coord/core/tasks/attempts/retrying.py",
         "for _ in range(task.attempt - 1):",
         "for _ in range(task.attempt):",
         _SCENARIOS,
     ),
     mutant(
         "failed-task-gets-an-attempt-too-many",
-        "coord/core/tasks/attempts.py",
+        "coord/core/tasks/attempts/retrying.py",
         "elif task.attempt >= attempts_allowed",
         "elif task.attempt > attempts_allowed",
         _SCENARIOS,
     ),
     mutant(
         "lost-task-gets-an-attempt-too-many",
-        "coord/core/tasks/attempts.py",
+        "coord/core/tasks/attempts/leases.py",
         "= task.attempt >= task.options.max_attempts",
         "= task.attempt > task.options.max_attempts",
         _SCENARIOS,
     ),
     mutant(
         "given-back-task-loses-an-attempt",
-        "coord/core/tasks/attempts.py",
+        "coord/core/tasks/commands/reports.py",
         "task.attempt -= 1",
         "task.attempt -= 0",
         _SCENARIOS,
@@ -156,7 +156,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "paused-queue-hands-out",
-        "coord/core/tasks/claiming.py",
+        "coord/core/tasks/commands/claim.py",
         "if known is None or known.paused or known.deleting:",
         "if known is None:",
         _SCENARIOS,
@@ -198,7 +198,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "page-begins-with-the-last-task-again",
-        "coord/core/tasks/listing.py",
+        "coord/core/tasks/queries.py",
         "return index.between(after, None, (False, False))",
         "return index.between(after, None, (True, False))",
         "tests/unit/core/test_queries.py",

@@ -12,21 +12,21 @@ _UNIT: Final = "tests/unit/core/test_ordering.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "ageing-forgets-the-speed",
-        "coord/core/tasks/ranks.py",
+        "coord/core/tasks/queues/ranks.py",
         "weight, size = value + hints.weight, hints.size",
         "weight, size = hints.weight, value + hints.size",
         _UNIT,
     ),
     mutant(
         "sorting-anew-counts-a-task-twice",
-        "coord/core/tasks/reordering.py",
+        "coord/core/tasks/queues/chores.py",
         "rest.last = serial - 1",
         "rest.last = serial - 2",
         _MODEL,
     ),
     mutant(
         "second-change-of-the-order-is-lost",
-        "coord/core/tasks/reordering.py",
+        "coord/core/tasks/queues/chores.py",
         "if in_force(queue.order) != rest.after:",
         "if False:",
         _UNIT,

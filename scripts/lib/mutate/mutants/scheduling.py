@@ -20,14 +20,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "strategy-cancels-while-the-key-has-room",
-        "coord/core/tasks/strategies.py",
+        "coord/core/tasks/creation.py",
         "keyed.count(key) >= needs.concurrency_limit",
         "keyed.count(key) > 0",
         _SCENARIOS,
     ),
     mutant(
         "newest-task-makes-way",
-        "coord/core/tasks/keyed.py",
+        "coord/core/tasks/queues/indexes.py",
         "return min(",
         "return max(",
         _SCENARIOS,

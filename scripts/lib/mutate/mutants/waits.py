@@ -12,28 +12,28 @@ _SCENARIOS: Final = "tests/scenario/test_core_scenarios.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "late-signal-undoes-a-time-out",
-        "coord/core/waits/handlers.py",
+        "coord/core/waits/commands.py",
         "signal = None if is_over else",
         "signal = None if False else",
         _SCENARIOS,
     ),
     mutant(
         "signal-is-taken-twice",
-        "coord/core/waits/handlers.py",
+        "coord/core/waits/commands.py",
         "signals.unread[name].popleft()",
         "signals.unread[name].rotate()",
         _MODEL,
     ),
     mutant(
         "signal-does-not-wake",
-        "coord/core/waits/handlers.py",
+        "coord/core/waits/commands.py",
         "and command.name in wait.names",
         "and wait.names == (command.name,)",
         _MODEL,
     ),
     mutant(
         "wait-counts-as-an-attempt",
-        "coord/core/tasks/suspension.py",
+        "coord/core/tasks/attempts/suspension.py",
         "    task.attempt -= 1  # whoever takes it goes on with this one\n",
         "",
         _SCENARIOS,

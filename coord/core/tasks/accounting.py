@@ -1,0 +1,123 @@
+"""The memory that tasks and queues take (`coord.core.base.sizes`), and its running totals.
+
+The journal of a task (`coord.core.journal`) counts towards the task and its queue."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.sizes import labels_size
+from coord.core.cluster.settings import level_1_since
+from coord.core.scheduling.state import needs_size
+from coord.core.tasks.attempts.spending import spending_size
+from coord.core.tasks.queues.records import Queue, Tombstone
+from coord.core.tasks.records import Task
+from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.states import COMPLETED
+from coord.core.tasks.tables import TaskTables
+
+TASK_BYTES: Final = 900
+COMPLETED_TASK_BYTES: Final = 550
+TOMBSTONE_BYTES: Final = 400
+QUEUE_BYTES: Final = 3_800
+RETRIES_BYTES: Final = 500
+_NAMED_BYTES: Final = 100  # an idempotency key and its place in the index
+
+
+def tables_size(tables: TaskTables) -> int:
+    """Return all that tasks take."""
+    queues = len(tables.queues) * QUEUE_BYTES + len(tables.retries) * RETRIES_BYTES
+    return tables.tasks_size + queues
+
+
+def task_size(task: Task, *, compact: bool) -> int:
+    """A task; `compact` if it is completed and kept as such (`coord.core.tasks.retention`)."""
+    size = (
+        (COMPLETED_TASK_BYTES if compact else TASK_BYTES)
+        + len(task.payload)
+        + len(task.result)
+        + len(task.checkpoint)
+        + len(task.last_error)
+        + task.journal_size
+    )
+    if task.idempotency_key:
+        size += _NAMED_BYTES + len(task.idempotency_key)
+    if task.spending is not None:
+        size += spending_size(task.spending)
+    if task.needs is not None and not task.finished:
+        size += needs_size(task.needs)
+    return size + labels_size(task.labels) if task.labels else size
+
+
+def spec_size(spec: TaskSpec) -> int:
+    """A task that is about to be submitted."""
+    size = TASK_BYTES + len(spec.payload)
+    if spec.idempotency_key:
+        size += _NAMED_BYTES + len(spec.idempotency_key)
+    if spec.needs is not None:
+        size += needs_size(spec.needs)
+    return size + labels_size(tuple(spec.labels.items())) if spec.labels else size
+
+
+def tombstone_size(stone: Tombstone) -> int:
+    """Return the size of what is left of a task."""
+    return TOMBSTONE_BYTES + len(stone.idempotency_key)
+
+
+def is_compact(tables: TaskTables, task: Task) -> bool:
+    """Return whether a task is kept compactly (`coord.core.tasks.retention`). Those that completed
+    at level 0 are not."""
+    if task.state is not COMPLETED:
+        return False
+    since = tables.compact_after
+    if since is None:
+        since = tables.compact_after = level_1_since(tables.settings)
+    return since is not None and task.mod_revision > since
+
+
+def add_size(tables: TaskTables, queue: Queue, size: int) -> None:
+    """Of a task or a tombstone that came or, negative, went."""
+    queue.size += size
+    tables.tasks_size += size
+    if queue.use is not None:
+        queue.use.add(0, size)
+
+
+def take_off(tables: TaskTables, queue: Queue, task: Task) -> None:
+    """A task is forgotten."""
+    queue.size -= task.size
+    tables.tasks_size -= task.size
+    if queue.use is not None:
+        queue.use.add(-1, -task.size)
+
+
+def leave_journal(tables: TaskTables, task: Task) -> None:
+    """A task is forgotten, and the entries of its journal go a part at a time."""
+    if task.journal_size:
+        tables.left_journals.add(task.serial)
+        tables.left_journals_size += task.journal_size
+
+
+def resize(tables: TaskTables, queue: Queue, task: Task, size: int) -> None:
+    """A task takes so many bytes now."""
+    grown = size - task.size
+    if grown:
+        task.size = size
+        queue.size += grown
+        tables.tasks_size += grown
+        if queue.use is not None:
+            queue.use.add(0, grown)
+
+
+def grow_journal(tables: TaskTables, task: Task, grown: int) -> None:
+    """The journal of a task takes so many more bytes."""
+    task.journal_size += grown
+    grow_task(tables, task, grown)
+
+
+def grow_task(tables: TaskTables, task: Task, grown: int) -> None:
+    """A task in any state takes so many more bytes."""
+    queue = tables.queues[task.queue]
+    resize(tables, queue, task, task.size + grown)
+    if task.finished and task.flow is None and not task.kept and is_compact(tables, task):
+        queue.completed_size += grown

@@ -1,0 +1,227 @@
+"""Leases and timeouts: who holds a task, and what happens to a task when time passes or its holder
+is lost."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from coord.core.base.access import Thing, Verb
+from coord.core.base.context import Caller, Context
+from coord.core.base.holdings import SessionEnd
+from coord.core.base.refusal import Rejected, stale_token
+from coord.core.base.request import EventKind
+from coord.core.scheduling.affinity import opened
+from coord.core.scheduling.limits.breakers import Result
+from coord.core.scheduling.needs import Needs
+from coord.core.sessions.liveness import is_open
+from coord.core.tasks.attempts.reservations import gates_for
+from coord.core.tasks.attempts.retrying import (
+    end_failed_attempt,
+    give_up,
+    lost_leases_allowed,
+    return_delay_ms,
+    try_again,
+)
+from coord.core.tasks.attempts.suspension import resume
+from coord.core.tasks.causes import Cause, cause_of, note_cause
+from coord.core.tasks.errors import task_finished, task_not_claimed, task_not_found
+from coord.core.tasks.queues.ranks import change_needs
+from coord.core.tasks.records import TASK_TIMER, Lease, Task, serial_of
+from coord.core.tasks.states import DEAD, READY, SUSPENDED
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import (
+    announce_ready,
+    arm,
+    finish,
+    forget,
+    is_overdue,
+    leave,
+    wait_or_ready,
+)
+
+
+class ItemOutcome(NamedTuple):
+    """`rejected` None = done. `state` is the task's afterwards (0 = unknown task)."""
+
+    state: int
+    revision: int
+    rejected: Rejected | None = None
+
+
+def held_under(
+    ctx: Context, tables: TaskTables, task_id: str, token: int
+) -> tuple[Task, Lease] | ItemOutcome:
+    """The task for edit and its lease, if the token is the current one; else the refusal."""
+    serial = serial_of(task_id)
+    task = tables.tasks.get(serial)
+    if task is None or task.queue[0] != ctx.namespace:
+        return ItemOutcome(0, 0, task_not_found(task_id))
+    if ctx.caller is not None:
+        refused = check_holder(ctx.caller, tables, task, token)
+        if refused is not None:
+            return ItemOutcome(0, 0, refused)
+    lease = task.lease
+    if lease is not None and token == task.token:
+        return tables.tasks.edit(serial), lease
+    return ItemOutcome(int(task.state), task.mod_revision, not_held(task, token))
+
+
+def check_holder(caller: Caller, tables: TaskTables, task: Task, token: int) -> Rejected | None:
+    """Return the refusal of whoever is not the holder of a lease, and may not manage its queue. It
+    says nothing about the lease; and if the caller may not even work on the queue, nothing about
+    the task."""
+    if not caller.may(Verb.WORK, Thing.QUEUE, task.queue):
+        return task_not_found(task.task_id)
+    if task.lease is None:
+        return None
+    session = tables.sessions.sessions[task.lease.session_id]
+    if session.belongs_to(caller) or (
+        caller.ends_with(task.serial) and session.user == caller.user
+    ):
+        return None
+    if caller.may(Verb.MANAGE, Thing.QUEUE, task.queue):
+        return None
+    return stale_token(("task_id", task.task_id), token, 0)
+
+
+def not_held(task: Task, token: int) -> Rejected:
+    """Return the refusal for whoever shows a token under which the task is not held."""
+    if task.finished:
+        return task_finished(task)
+    if task.lease is not None:
+        return stale_token(("task_id", task.task_id), token, task.token)
+    if 0 < token <= task.token:
+        return stale_token(("task_id", task.task_id), token, 0)
+    return task_not_claimed(task, token)
+
+
+def note_progress(ctx: Context, task: Task, lease: Lease) -> None:
+    """The handler gets on, so its progress time-out starts again. The caller arms the task."""
+    if lease.progress_due_at_ms:
+        lease.progress_due_at_ms = ctx.now_ms + task.options.progress_timeout_ms
+
+
+def expire_task(ctx: Context, tables: TaskTables, serial: int) -> None:
+    """The timer of a task has run out."""
+    _task_due(ctx, tables, tables.tasks[serial])
+
+
+def settle_task(ctx: Context, tables: TaskTables, serial: int) -> None:
+    """Do everything that is overdue for one task."""
+    while (task := tables.tasks.get(serial)) is not None and task.queue[0] == ctx.namespace:
+        deadline = ctx.timers.deadline_of(TASK_TIMER, serial)
+        if deadline is not None and deadline <= ctx.now_ms:
+            _task_due(ctx, tables, task)
+        elif task.lease is not None and not is_open(ctx, tables.sessions, task.lease.session_id):
+            _lose_lease(ctx, tables, serial, Cause.SESSION_EXPIRED)
+        else:
+            return
+
+
+def _task_due(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """The strictest first: what kills the task before what ends one attempt."""
+    now_ms, serial, options, lease = ctx.now_ms, task.serial, task.options, task.lease
+    if task.finished:
+        forget(ctx, tables, serial)
+    elif 0 < task.dies_at_ms <= now_ms:
+        _time_out_task(ctx, tables, serial)
+    elif task.state is READY:
+        if is_overdue(ctx, task):
+            time_out_waiting(ctx, tables, task)
+        elif task.needs is not None:
+            _open_to_all(ctx, tables, task, task.needs)
+    elif task.state is SUSPENDED:
+        resume(ctx, tables, tables.queues.edit(task.queue), tables.tasks.edit(serial))
+    elif lease is None:
+        _time_has_come(ctx, tables, task)
+    elif 0 < lease.attempt_ends_at_ms <= now_ms:
+        _time_out_attempt(ctx, tables, serial, Cause.ATTEMPT_TIMEOUT, options.attempt_timeout_ms)
+    elif 0 < lease.progress_due_at_ms <= now_ms:
+        _time_out_attempt(ctx, tables, serial, Cause.NO_PROGRESS, options.progress_timeout_ms)
+    else:
+        _lose_lease(ctx, tables, serial, Cause.NO_HEARTBEAT, lease.ttl_ms)
+
+
+def _open_to_all(ctx: Context, tables: TaskTables, task: Task, needs: Needs) -> None:
+    """Let any worker take a task that has waited long enough for its own."""
+    task, queue = tables.tasks.edit(task.serial), tables.queues.edit(task.queue)
+    gates = gates_for(tables.scheduling, task)
+    change_needs(queue, task, tables.share_needs(opened(needs)), gates)
+    arm(ctx, task)
+    announce_ready(ctx, queue)
+
+
+def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """A scheduled task becomes ready once both its cluster time and its calendar time are here."""
+    task = tables.tasks.edit(task.serial)
+    if task.options.not_before_wall_ms > ctx.wall_ms:
+        task.ready_at_ms = 0
+        arm(ctx, task)
+        return
+    queue = tables.queues.edit(task.queue)
+    leave(ctx, tables, queue, task)
+    wait_or_ready(ctx, tables, queue, task, task.ready_at_ms)
+
+
+def lose_held(ctx: Context, tables: TaskTables, serial: int, end: SessionEnd) -> None:
+    """The session of the holder has ended."""
+    _lose_lease(ctx, tables, serial, cause_of(end))
+
+
+def _lose_lease(
+    ctx: Context, tables: TaskTables, serial: int, cause: Cause, value_ms: int = 0
+) -> None:
+    """The holder is gone: back to the queue, or dead if it has taken too many with it.
+
+    At level 0 a lost lease counts as an attempt, and the task is back at once."""
+    task = tables.tasks.edit(serial)
+    queue = tables.queues.edit(task.queue)
+    token = task.token
+    if task.lease is not None:
+        task.lease.result = Result.LOST
+    task.lost_leases += 1
+    note_cause(ctx, task, cause, value_ms)
+    queue.lost_leases_total += 1
+    if ctx.level < 1:
+        is_dead, delay_ms = task.attempt >= task.options.max_attempts, 0
+    else:
+        is_dead = task.lost_leases >= lost_leases_allowed(task)
+        delay_ms = return_delay_ms(serial, task.lost_leases)
+    if is_dead:
+        give_up(ctx, tables, queue, task)
+    else:
+        try_again(ctx, tables, queue, task, delay_ms)
+    ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, token)
+
+
+def _time_out_attempt(
+    ctx: Context, tables: TaskTables, serial: int, cause: Cause, value_ms: int
+) -> None:
+    """The holder took too long: a failed attempt, retried after the backoff."""
+    task = tables.tasks.edit(serial)
+    token = task.token
+    if task.lease is not None:
+        task.lease.result = Result.LOST
+    note_cause(ctx, task, cause, value_ms)
+    end_failed_attempt(ctx, tables, task, retryable=True, retry_after_ms=None)
+    ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, token)
+
+
+def time_out_waiting(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """Something has ended a ready task that nobody took in time: dead."""
+    if 0 < task.dies_at_ms <= ctx.now_ms:
+        _time_out_task(ctx, tables, task.serial)
+        return
+    task = tables.tasks.edit(task.serial)
+    note_cause(ctx, task, Cause.NOT_STARTED, task.options.schedule_to_start_timeout_ms)
+    finish(ctx, tables, tables.queues.edit(task.queue), task, DEAD)
+
+
+def _time_out_task(ctx: Context, tables: TaskTables, serial: int) -> None:
+    """The total time-out is over: dead, whatever it was doing."""
+    task = tables.tasks.edit(serial)
+    held_with = task.token if task.lease is not None else 0
+    note_cause(ctx, task, Cause.TOTAL_TIMEOUT, task.options.total_timeout_ms)
+    finish(ctx, tables, tables.queues.edit(task.queue), task, DEAD)
+    if held_with:
+        ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, held_with)

@@ -1,0 +1,129 @@
+"""The record of what a task has spent. `coord.core.tasks.commands.limits` counts the charges."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from coord.core.base.sizes import ITEM_BYTES
+from coord.core.base.table import GivenRow, Row
+
+CHARGES_LEVEL: Final = 8
+
+MAX_NAMES: Final = 32
+"""The number of different names that one task can charge."""
+
+_MAX_LEASES: Final = 8
+_MAX_ATTEMPTS: Final = 8
+_PART_BYTES: Final = 600
+
+Amounts = dict[str, int]
+
+
+class Charges(NamedTuple):
+    """The running totals of one lease, sorted by name. `new` is what no other run of the handler
+    repeats, such as the charges inside steps. `replayed` is what every run of an attempt charges
+    again, because it starts from the top."""
+
+    new: tuple[tuple[str, int], ...] = ()
+    replayed: tuple[tuple[str, int], ...] = ()
+
+
+def _first_attempt() -> dict[int, Amounts]:
+    return {0: {}}
+
+
+@dataclass(slots=True)
+class LeaseSpending:
+    """The charges under one lease."""
+
+    new: Amounts = field(default_factory=dict)  # the highest totals reported
+    drawn: Amounts = field(default_factory=dict)  # from the reservation, while the lease lasts
+    tokens: int = 0  # for the tenant's account, which is charged when the lease ends
+    # ---- the estimates that were charged when the lease ended; a late report replaces them
+    assumed: Amounts = field(default_factory=dict)
+    assumed_tokens: int = 0
+    ended_wall_ms: int = 0
+
+
+@dataclass(slots=True)
+class Spending:
+    """The charges of one task. Only the latest leases and attempts are kept, so reports with a
+    fencing token up to `horizon` come too late."""
+
+    names: list[str] = field(default_factory=list)  # all that the task has charged
+    uncounted: Amounts = field(default_factory=dict)  # what no budget or tenant was charged
+    leases: dict[int, LeaseSpending] = field(default_factory=dict)  # by fencing token
+    # The highest replayed totals of each attempt, by the last token before the attempt.
+    attempts: dict[int, Amounts] = field(default_factory=_first_attempt)
+    horizon: int = 0
+    # The costs that the task was submitted with, while its needs hold lower ones.
+    estimates: tuple[tuple[str, int], ...] = ()
+
+    def lease(self, token: int) -> LeaseSpending:
+        """Return the record of a lease, and create it if necessary."""
+        record = self.leases.setdefault(token, LeaseSpending())
+        if len(self.leases) > _MAX_LEASES:
+            oldest = min(self.leases)
+            del self.leases[oldest]
+            self.horizon = max(self.horizon, oldest)
+        return record
+
+    def replayed_in(self, token: int) -> Amounts:
+        """Return the replayed totals of the attempt that a lease belongs to."""
+        return self.attempts[max([before for before in self.attempts if before < token])]
+
+    def start_attempt(self, last_token: int) -> None:
+        """Count replayed charges from zero for leases after this one."""
+        self.attempts.setdefault(last_token, {})
+        if len(self.attempts) > _MAX_ATTEMPTS:
+            del self.attempts[min(self.attempts)]
+            self.horizon = max(self.horizon, min(self.attempts))
+
+
+def spending_size(spending: Spending) -> int:
+    """Return the size in memory: see `coord.core.base.sizes`."""
+    parts = [spending.names, spending.uncounted, *spending.attempts.values()]
+    for lease in spending.leases.values():
+        parts += [lease.new, lease.drawn, lease.assumed]
+    names = sum([ITEM_BYTES + len(name) for part in parts for name in part])
+    return names + _PART_BYTES * (1 + len(spending.leases))
+
+
+def spending_row(spending: Spending) -> Row:
+    """Encode the record as a part of its task's row."""
+    return (
+        tuple(spending.names),
+        _pairs(spending.uncounted),
+        tuple([(token, *_lease_row(one)) for token, one in sorted(spending.leases.items())]),
+        tuple([(token, _pairs(one)) for token, one in sorted(spending.attempts.items())]),
+        spending.horizon,
+        spending.estimates,
+    )
+
+
+def spending_in(row: GivenRow) -> Spending:
+    """Decode `spending_row`."""
+    names, uncounted, leases, attempts, horizon, estimates = row
+    return Spending(
+        list(names),
+        dict(uncounted),
+        {one[0]: _lease_in(one[1:]) for one in leases},
+        {token: dict(totals) for token, totals in attempts},
+        horizon,
+        _pairs(dict(estimates)),
+    )
+
+
+def _lease_row(one: LeaseSpending) -> Row:
+    ended = (_pairs(one.assumed), one.assumed_tokens, one.ended_wall_ms)
+    return (_pairs(one.new), _pairs(one.drawn), one.tokens, *ended)
+
+
+def _lease_in(row: GivenRow) -> LeaseSpending:
+    new, drawn, tokens, assumed, *ended = row
+    return LeaseSpending(dict(new), dict(drawn), tokens, dict(assumed), *ended)
+
+
+def _pairs(amounts: Amounts) -> tuple[tuple[str, int], ...]:
+    return tuple(sorted(amounts.items()))

@@ -1,0 +1,101 @@
+"""Tasks that nobody can claim for now: suspended by their handlers, or halted by their workflows.
+
+A handler that waits gives up its task and its slot. The same attempt continues when the task is
+claimed again; `coord.core.waits` decides when that is.
+
+When a workflow is paused or stopped, its flag takes effect immediately. Its tasks leave the backlog
+of their queue a few at a time, or when a claim reaches them."""
+
+from __future__ import annotations
+
+from coord.core.base.context import Context
+from coord.core.base.request import EventKind
+from coord.core.scheduling.limits.breakers import Result
+from coord.core.tasks.accounting import resize, task_size
+from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.flows import Halt
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.records import LastAttempt, Lease, Task, Wait
+from coord.core.tasks.states import READY, SUSPENDED
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import arm, cancel, enter, leave, wait_or_ready
+
+
+def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wait) -> None:
+    """CLAIMED to SUSPENDED. `task` comes from `edit`. Its worker is told that the lease is over, in
+    case the answer to its request is lost."""
+    queue, token = tables.queues.edit(task.queue), task.token
+    task.given_back = None
+    lease.result = Result.RETURNED  # it costs nothing yet; whoever ends the attempt settles it
+    leave(ctx, tables, queue, task)
+    task.last_attempt = LastAttempt(lease.worker, task.attempt, ctx.wall_ms, "")
+    task.wait = wait
+    task.ready_at_ms = wait.ends_at_ms
+    task.since_ms = ctx.now_ms
+    task.mod_revision = ctx.next_revision()
+    task.state = SUSPENDED
+    enter(ctx, tables, queue, task)
+    arm(ctx, task)
+    resize(tables, queue, task, task_size(task, compact=False))
+    ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, token)
+
+
+def resume(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """SUSPENDED back to its queue, where it has its old place. Both come from `edit`."""
+    leave(ctx, tables, queue, task)
+    task.attempt -= 1  # whoever takes it goes on with this one
+    wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
+
+
+def is_halted(tables: TaskTables, task: Task) -> bool:
+    """Return whether nobody gets a ready task."""
+    if task.flow is None or not tables.flows.halted:
+        return False
+    return bool(tables.flows.halt_of(task) != Halt.NONE)
+
+
+def halt_at_claim(ctx: Context, tables: TaskTables, task: Task) -> bool:
+    """Take a halted task that a claim has come upon out of its queue. Return False if this entry
+    has done enough."""
+    if not ctx.expiries_left:
+        return False
+    ctx.expiries_left -= 1
+    halt(ctx, tables, task)
+    return True
+
+
+def halt(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """Take a task whose workflow is halted out of its queue: cancel it if the workflow does not go
+    on; if it is ready, park it otherwise."""
+    queue = tables.queues.edit(task.queue)
+    how = tables.flows.halt_of(task)
+    if how == Halt.STOPPED:
+        stop_task(ctx, tables, task)
+    elif how == Halt.PAUSED and task.state is READY:
+        _park(ctx, tables, queue, tables.tasks.edit(task.serial))
+
+
+def stop_task(ctx: Context, tables: TaskTables, task: Task) -> None:
+    """Cancel an unfinished task because its workflow does not need it any more."""
+    task = tables.tasks.edit(task.serial)
+    note_cause(ctx, task, Cause.WORKFLOW_STOPPED)
+    cancel(ctx, tables, tables.queues.edit(task.queue), task)
+
+
+def _park(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """READY to SUSPENDED, because its workflow is paused. It keeps its place in the order."""
+    leave(ctx, tables, queue, task)
+    task.state, task.parked = SUSPENDED, True
+    task.ready_at_ms = 0
+    task.since_ms = ctx.now_ms
+    task.mod_revision = ctx.next_revision()
+    enter(ctx, tables, queue, task)
+    arm(ctx, task)
+    resize(tables, queue, task, task_size(task, compact=False))
+
+
+def unpark(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """SUSPENDED back to READY, because its workflow goes on."""
+    leave(ctx, tables, queue, task)
+    task.parked = False
+    wait_or_ready(ctx, tables, queue, task, ctx.now_ms)

@@ -1,0 +1,1 @@
+"""The commands about tasks and queues, each with its validation, cost and handler."""

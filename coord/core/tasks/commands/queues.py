@@ -1,0 +1,430 @@
+"""The commands of operators: configure, pause, redrive and delete queues, and set the quota of a
+namespace."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final, NamedTuple
+
+from coord.core.base.access import Access, Need, Thing, Verb
+from coord.core.base.bounds import check_namespace, check_range, invalid, too_large, validate_name
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.request import Done
+from coord.core.cluster.bounds import _MAX_QUOTA
+from coord.core.domain import CommandSpec
+from coord.core.scheduling.admission import charge_by, set_weights
+from coord.core.scheduling.policies import MAX_SPEED, MAX_SPEEDS, Order, OrderPolicy, Placement
+from coord.core.scheduling.state import forget_turns
+from coord.core.scheduling.tenants import MAX_WEIGHT, FairnessCharge
+from coord.core.state import State
+from coord.core.tasks import legacy
+from coord.core.tasks.attempts.retrying import forget_retries, note_resumed, set_retries_per_minute
+from coord.core.tasks.causes import Cause, note_cause
+from coord.core.tasks.commands.shared import named_queue, queue_in
+from coord.core.tasks.creation import queue_for_edit
+from coord.core.tasks.errors import being_deleted, being_redriven, queue_not_empty, queue_not_found
+from coord.core.tasks.queues.chores import forget_reorder, go_on_redriving, may_revive, set_order
+from coord.core.tasks.queues.quota import check_new_queues, kept_tasks, leave_namespace
+from coord.core.tasks.queues.records import MAX_RETRIES_PER_MINUTE, Queue, Redrive, RetentionPolicy
+from coord.core.tasks.records import serial_of_rank
+from coord.core.tasks.retention import arm_line, drop_first_stone, forget_first
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import announce_ready, cancel, forget, revive
+
+_REDRIVE_US: Final = 6
+
+_POLICIES: Final = frozenset(int(policy) for policy in RetentionPolicy)
+_POLICY_NAMES: Final = ", ".join(policy.name for policy in RetentionPolicy)
+_ORDERS: Final = frozenset(int(order) for order in OrderPolicy)
+_ORDER_NAMES: Final = ", ".join(order.name for order in OrderPolicy)
+_CHARGES: Final = frozenset(int(charge) for charge in FairnessCharge)
+_CHARGE_NAMES: Final = ", ".join(charge.name for charge in FairnessCharge)
+
+_MANAGES: Final = (Need(Verb.MANAGE, Thing.QUEUE, named_queue),)
+
+
+@dataclass(slots=True)
+class SetQueue:
+    """None, no speeds, and 0 for `policy` (a `RetentionPolicy`), `order`, `fairness_charge` and
+    `placement` leave as it is. A quota of 0 is none, and so are 0 retries a minute."""
+
+    queue: str
+    quota_tasks: int | None = None
+    quota_bytes: int | None = None
+    policy: int = 0
+    weights: dict[str, int] | None = None  # by tenant
+    retries_per_minute: int | None = None
+    order: int = 0  # an `OrderPolicy`
+    ageing_ms: int | None = None  # 0: none
+    speeds: tuple[int, ...] = ()
+    fairness_charge: int = 0  # a `FairnessCharge`
+    placement: int = 0  # a `PlacementPolicy`
+    placement_seed: int | None = None
+
+
+def _validate_set_queue(command: SetQueue, level: int) -> Rejected | None:
+    if command.policy and command.policy not in _POLICIES:
+        return invalid("retention_policy", f"retention_policy must be one of {_POLICY_NAMES}")
+    return (
+        validate_name("queue", command.queue)
+        or check_range("quota_tasks", command.quota_tasks or 0, 0, _MAX_QUOTA)
+        or check_range("quota_bytes", command.quota_bytes or 0, 0, _MAX_QUOTA)
+        or check_range(
+            "retries_per_minute", command.retries_per_minute or 0, 0, MAX_RETRIES_PER_MINUTE
+        )
+        or _validate_weights(command.weights or {})
+        or _validate_order(command)
+    )
+
+
+def _validate_order(command: SetQueue) -> Rejected | None:
+    if command.order and command.order not in _ORDERS:
+        return invalid("order", f"order must be one of {_ORDER_NAMES}")
+    if command.fairness_charge and command.fairness_charge not in _CHARGES:
+        return invalid("fairness_charge", f"fairness_charge must be one of {_CHARGE_NAMES}")
+    if len(command.speeds) > MAX_SPEEDS:
+        return too_large("speeds", len(command.speeds), MAX_SPEEDS, "items")
+    for speed in command.speeds:
+        refused = check_range("speeds", speed, 1, MAX_SPEED)
+        if refused is not None:
+            return refused
+    return check_range("ageing_ms", command.ageing_ms or 0, 0, LIMITS.max_duration_ms)
+
+
+def _validate_weights(weights: dict[str, int]) -> Rejected | None:
+    if len(weights) > LIMITS.max_weights:
+        return too_large("weights", len(weights), LIMITS.max_weights, "items")
+    for tenant, weight in weights.items():
+        refused = validate_name("weights name", tenant, empty_allowed=True) or check_range(
+            f"weights[{tenant}]", weight, 1, MAX_WEIGHT
+        )
+        if refused is not None:
+            return refused
+    return None
+
+
+def _set_queue(ctx: Context, tables: TaskTables, command: SetQueue) -> Rejected | Done:
+    """Sets what is given and leaves the rest. Makes the queue, so that one can have its quotas
+    before its first task."""
+    name = ctx.name(command.queue)
+    known = tables.queues.get(name)
+    if known is None:
+        refused = check_new_queues(ctx, tables, 1)
+        if refused is not None:
+            return refused
+    elif known.deleting:
+        return being_deleted(known)
+    queue = queue_for_edit(tables, name)
+    if command.quota_tasks is not None:
+        queue.quota_tasks = command.quota_tasks
+    if command.quota_bytes is not None:
+        queue.quota_bytes = command.quota_bytes
+    if command.policy:
+        queue.policy = RetentionPolicy(command.policy)
+    if command.weights is not None:
+        set_weights(tables.scheduling, queue.name, queue.ready, command.weights)
+    if command.retries_per_minute is not None:
+        set_retries_per_minute(ctx, tables, queue.name, command.retries_per_minute)
+    if command.fairness_charge:
+        queue.fairness_charge = command.fairness_charge
+        charge_by(queue.ready, command.fairness_charge)
+    if command.placement or command.placement_seed is not None:
+        _set_placement(ctx, tables, queue, command)
+    set_order(ctx, tables, queue, _wanted_order(queue.order, command))
+    return Done(ctx.next_revision())
+
+
+def _wanted_order(order: Order, command: SetQueue) -> Order:
+    ageing_ms = order.ageing_ms if command.ageing_ms is None else command.ageing_ms
+    speeds = tuple(sorted(set(command.speeds))) or order.speeds
+    return Order(command.order or order.policy, ageing_ms, speeds)
+
+
+def _set_placement(ctx: Context, tables: TaskTables, queue: Queue, command: SetQueue) -> None:
+    """Change how the queue chooses between workers that wait. With another policy, all of them
+    start level."""
+    policy, seed = queue.placement
+    if command.placement and command.placement != policy:
+        policy = command.placement
+        forget_turns(tables.scheduling, queue.name)
+    if command.placement_seed is not None:
+        seed = command.placement_seed
+    queue.placement = Placement(policy, seed)
+
+
+SET_QUEUE: Final = CommandSpec(
+    SetQueue,
+    _set_queue,
+    access=Access("coord.v1.Tasks/SetQueue", _MANAGES, queue_in),
+    validate=_validate_set_queue,
+    legacy_digest=legacy.set_queue_digest,
+    trims=legacy.SET_QUEUE_TRIMS,
+)
+
+
+@dataclass(slots=True)
+class PauseQueue:
+    queue: str
+    paused: bool
+
+
+def _validate_pause(command: PauseQueue, level: int) -> Rejected | None:
+    return validate_name("queue", command.queue)
+
+
+def _pause(ctx: Context, tables: TaskTables, command: PauseQueue) -> Rejected | Done:
+    """Stops or resumes handing out. Makes the queue, so that one can be paused before its start."""
+    name = ctx.name(command.queue)
+    known = tables.queues.get(name)
+    if known is not None and known.paused == command.paused:
+        return Done(ctx.revision)
+    if known is None and ctx.level:
+        refused = check_new_queues(ctx, tables, 1)
+        if refused is not None:
+            return refused
+    queue = queue_for_edit(tables, name)
+    queue.paused = command.paused
+    if not command.paused:
+        note_resumed(tables, name)
+    ctx.next_revision()
+    if queue.ready:
+        announce_ready(ctx, queue)
+    return Done(ctx.revision)
+
+
+PAUSE: Final = CommandSpec(
+    PauseQueue,
+    _pause,
+    access=Access("coord.v1.Tasks/PauseQueue", _MANAGES, queue_in),
+    validate=_validate_pause,
+    legacy_digest=legacy.PAUSE_DIGEST,
+)
+
+
+@dataclass(slots=True)
+class RedriveQueue:
+    queue: str
+    limit: int
+
+
+class Redriven(NamedTuple):
+    redriven: int
+    revision: int
+
+
+def _validate_redrive(command: RedriveQueue, level: int) -> Rejected | None:
+    return validate_name("queue", command.queue) or check_range(
+        "limit", command.limit, 1, LIMITS.max_list_items
+    )
+
+
+def _redrive_cost(state: State, namespace: str, command: RedriveQueue) -> int:
+    queue = state.queues.get((namespace, command.queue))
+    dead = 0 if queue is None else len(queue.dead)
+    at_once = state.limits.max_redriven_at_once if state.level >= 1 else command.limit
+    return min(command.limit, at_once, dead) * _REDRIVE_US
+
+
+def _redrive(ctx: Context, tables: TaskTables, command: RedriveQueue) -> Rejected | Redriven:
+    """Puts dead tasks of a queue back, in order of submission, up to the limit. From level 1 on,
+    the following entries do what is too much for this one."""
+    name = ctx.name(command.queue)
+    if name not in tables.queues:
+        return queue_not_found(command.queue)
+    if ctx.level >= 1 and name in tables.redrives:
+        return being_redriven(command.queue)
+    queue = tables.queues.edit(name)
+    serials = [serial for serial in islice(queue.dead, command.limit) if may_revive(tables, serial)]
+    at_once = ctx.limits.max_redriven_at_once
+    if ctx.level >= 1 and len(serials) > at_once:
+        rest = Redrive(name, serials[0], serials[-1], ctx.revision)
+        tables.redrives.insert(name, rest)
+        go_on_redriving(ctx, tables, name, at_once)
+        return Redriven(len(serials), ctx.revision)
+    for serial in serials:
+        revive(ctx, tables, queue, tables.tasks.edit(serial))
+    return Redriven(len(serials), ctx.revision)
+
+
+REDRIVE: Final = CommandSpec(
+    RedriveQueue,
+    _redrive,
+    access=Access("coord.v1.Tasks/Redrive", _MANAGES, queue_in),
+    validate=_validate_redrive,
+    cost=_redrive_cost,
+    legacy_digest=legacy.REDRIVE_DIGEST,
+)
+
+
+@dataclass(slots=True)
+class DeleteQueue:
+    """`force` cancels unfinished tasks. `limit`: so much in one step."""
+
+    queue: str
+    force: bool
+    limit: int
+
+
+class QueueDeleted(NamedTuple):
+    """One step of it. `remaining` 0: the queue is gone."""
+
+    deleted: int
+    remaining: int
+    revision: int
+
+
+def _validate_delete(command: DeleteQueue, level: int) -> Rejected | None:
+    return validate_name("queue", command.queue) or check_range(
+        "limit", command.limit, 1, LIMITS.max_batch_items
+    )
+
+
+def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected | QueueDeleted:
+    """Takes up to `limit` tasks, or what is left of them, out of a queue, and the queue itself once
+    there are no more. From the first call on it takes and hands out nothing."""
+    name = ctx.name(command.queue)
+    queue = tables.queues.get(name)
+    if queue is None:
+        return queue_not_found(command.queue)
+    if queue.unfinished and not command.force:
+        return queue_not_empty(queue, queue.unfinished)
+    queue = tables.queues.edit(name)
+    queue.deleting = True
+    ctx.next_revision()
+    deleted = _cancel_some(ctx, tables, queue, command.limit)
+    deleted += _forget_ended(ctx, tables, queue, command.limit - deleted)
+    deleted += _forget_completed(ctx, tables, queue, command.limit - deleted)
+    remaining = kept_tasks(queue) + queue.stones
+    if queue.ready.tenants is not None:
+        remaining += queue.ready.tenants.clear(command.limit - deleted)
+    if not remaining:
+        forget_reorder(tables, name)
+        leave_namespace(tables, tables.queues.remove(name))
+        forget_retries(tables, name)
+        forget_turns(tables.scheduling, name)
+    return QueueDeleted(deleted, remaining, ctx.revision)
+
+
+def _cancel_some(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
+    """Ends unfinished tasks and forgets them, those that run last."""
+    ready = queue.ready
+    # Builds of the levels below know no lanes.
+    ranks = ready.some_ranks(at_most) if ctx.level >= 3 else ready.first_ranks(at_most)
+    serials = [serial_of_rank(rank) for rank in ranks]
+    serials += islice(queue.scheduled, at_most - len(serials))
+    serials += islice(queue.suspended, at_most - len(serials))
+    if len(serials) < at_most and queue.claimed:
+        serials += sorted(queue.claimed)[: at_most - len(serials)]
+    for serial in serials:
+        task = tables.tasks.edit(serial)
+        note_cause(ctx, task, Cause.QUEUE_DELETED)
+        cancel(ctx, tables, queue, task)
+        forget(ctx, tables, serial)
+    return len(serials)
+
+
+def _forget_ended(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
+    """The dead, the cancelled, and what completed at level 0."""
+    serials = list(islice(queue.dead, at_most))
+    serials += islice(queue.cancelled, at_most - len(serials))
+    retained = sum(len(line.rows) for line in queue.retained.values())
+    if len(serials) < at_most and len(queue.completed) > retained + _kept_for_others(queue):
+        old = filter(tables.finished.__contains__, queue.completed)
+        serials += islice(old, at_most - len(serials))
+    for serial in serials:
+        forget(ctx, tables, serial)
+    return len(serials)
+
+
+def _forget_completed(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
+    done = 0
+    for retention_ms in sorted(queue.retained):  # a restored node has them in another order
+        line = queue.retained[retention_ms]
+        while line.rows and done < at_most:
+            forget_first(tables, queue, line, leave_stone=False, early=False)
+            done += 1
+        while line.stones and done < at_most:
+            drop_first_stone(tables, queue, line)
+            done += 1
+        arm_line(ctx, tables, queue, retention_ms)
+    if done < at_most and len(queue.completed) == _kept_for_others(queue):
+        done += _forget_kept(ctx, tables, queue, at_most - done)
+    return done
+
+
+def _kept_for_others(queue: Queue) -> int:
+    return queue.kept_by_flows + queue.kept_by_parents
+
+
+def _forget_kept(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
+    """Forget completed tasks that are kept for workflows or parents: these lose their results."""
+    serials = list(islice(queue.completed, at_most))
+    for serial in serials:
+        forget(ctx, tables, serial)
+    return len(serials)
+
+
+DELETE_QUEUE: Final = CommandSpec(
+    DeleteQueue,
+    _delete,
+    access=Access("coord.v1.Tasks/DeleteQueue", _MANAGES, queue_in),
+    validate=_validate_delete,
+    legacy_digest=legacy.DELETE_QUEUE_DIGEST,
+)
+
+
+@dataclass(slots=True)
+class SetNamespaceQuota:
+    """Limit what the tasks of a namespace take together; 0 is without a bound."""
+
+    namespace: str
+    tasks: int
+    bytes: int
+
+
+def _namespace(command: SetNamespaceQuota) -> str:
+    return command.namespace
+
+
+def _validate_namespace_quota(command: SetNamespaceQuota, level: int) -> Rejected | None:
+    return (
+        check_namespace(command.namespace)
+        or check_range("tasks", command.tasks, 0, LIMITS.max_tasks)
+        or check_range("bytes", command.bytes, 0, _MAX_QUOTA)
+    )
+
+
+def _set_namespace_quota(
+    ctx: Context, tables: TaskTables, command: SetNamespaceQuota
+) -> Rejected | Done:
+    """Set how many tasks and bytes a namespace may have; 0 is without a bound."""
+    name, quotas = command.namespace, tables.namespace_quotas
+    quota, known = (command.tasks, command.bytes), quotas.get(command.namespace)
+    if quota == (known or (0, 0)):
+        return Done(ctx.revision)
+    if known is None:
+        if len(quotas) >= ctx.limits.max_namespace_quotas:
+            return limit_exceeded("namespaces_with_quotas", ctx.limits.max_namespace_quotas)
+        quotas.insert(name, quota)
+    elif any(quota):
+        quotas.replace(name, quota)
+    else:
+        quotas.remove(name)
+    return Done(ctx.next_revision())
+
+
+SET_NAMESPACE_QUOTA: Final = CommandSpec(
+    SetNamespaceQuota,
+    _set_namespace_quota,
+    # A namespace does not set its own quota.
+    access=Access(
+        "coord.v1.Cluster/SetNamespaceQuota", (Need(Verb.MANAGE, Thing.CLUSTER),), _namespace
+    ),
+    validate=_validate_namespace_quota,
+    legacy_digest=legacy.NAMESPACE_QUOTA_DIGEST,
+)
+
+COMMANDS: Final = (SET_QUEUE, PAUSE, REDRIVE, DELETE_QUEUE, SET_NAMESPACE_QUOTA)

@@ -1,0 +1,345 @@
+"""The commands with which a holder reports on its tasks: heartbeat, complete, fail and release.
+
+The items of a batch are independent: each is checked and applied before the next."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from coord.core.base.access import Access
+from coord.core.base.bounds import (
+    check_bytes,
+    check_duration,
+    check_items,
+    check_range,
+    check_utf8_size,
+    invalid,
+    validate_name,
+)
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
+from coord.core.domain import CommandSpec
+from coord.core.scheduling.limits.breakers import Result
+from coord.core.scheduling.needs import check_charges
+from coord.core.state import State
+from coord.core.tasks import legacy
+from coord.core.tasks.accounting import resize, task_size
+from coord.core.tasks.attempts.leases import ItemOutcome, held_under, note_progress, settle_task
+from coord.core.tasks.attempts.reservations import waive_estimates
+from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, end_failed_attempt
+from coord.core.tasks.causes import note_error
+from coord.core.tasks.commands.shared import HOLDS, ITEM_US, validate_lease
+from coord.core.tasks.errors import not_in_workflow
+from coord.core.tasks.flows import MAP_ITEM_US, Commit
+from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.states import COMPLETED
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import arm, finish, requeue
+from coord.core.tasks.versioning import clear_rejections, reject_payload
+from coord.core.workflows.checking import check_commit
+
+_MAX_REASON: Final = 1_024
+_NODE_US: Final = 50  # that a commit adds
+
+
+class ItemOutcomes(NamedTuple):
+    """One per item of the batch, in order."""
+
+    items: tuple[ItemOutcome, ...]
+
+
+def _settle_items(ctx: Context, tables: TaskTables, command: _Report) -> None:
+    """The tasks that their holder names."""
+    for item in command.items:
+        settle_task(ctx, tables, serial_of(item.task_id))
+
+
+def _items_cost(state: State, namespace: str, command: _Report) -> int:
+    return len(command.items) * ITEM_US
+
+
+def _done(task: Task) -> ItemOutcome:
+    return ItemOutcome(int(task.state), task.mod_revision)
+
+
+@dataclass(slots=True)
+class HeartbeatItem:
+    task_id: str
+    fencing_token: int
+    checkpoint: bytes | None = None
+    progress_permille: int | None = None
+
+
+@dataclass(slots=True)
+class HeartbeatTasks:
+    items: list[HeartbeatItem]
+
+
+def _validate_heartbeat(command: HeartbeatTasks, level: int) -> Rejected | None:
+    return check_items("items", command.items, _validate_heartbeat_item)
+
+
+def _validate_heartbeat_item(item: HeartbeatItem) -> Rejected | None:
+    refused = validate_lease(item.task_id, item.fencing_token)
+    if refused:
+        return refused
+    if item.checkpoint is not None and len(item.checkpoint) > LIMITS.max_payload_bytes:
+        return check_bytes("checkpoint", item.checkpoint, LIMITS.max_payload_bytes)
+    if item.progress_permille is not None:
+        return check_range("progress_permille", item.progress_permille, 0, 1_000)
+    return None
+
+
+def _heartbeat(ctx: Context, tables: TaskTables, command: HeartbeatTasks) -> ItemOutcomes:
+    """Renews leases. Takes a revision only when it stores something with the task."""
+    return ItemOutcomes(tuple([_heartbeat_item(ctx, tables, item) for item in command.items]))
+
+
+def _heartbeat_item(ctx: Context, tables: TaskTables, item: HeartbeatItem) -> ItemOutcome:
+    held = held_under(ctx, tables, item.task_id, item.fencing_token)
+    if isinstance(held, ItemOutcome):
+        return held
+    task, lease = held
+    lease.expires_at_ms = ctx.now_ms + lease.ttl_ms
+    if item.checkpoint is not None:
+        task.checkpoint = item.checkpoint
+        size = task_size(task, compact=False)
+        resize(tables, tables.queues[task.queue], task, size)
+    if item.progress_permille is not None:
+        task.progress_permille = item.progress_permille
+        note_progress(ctx, task, lease)
+    if item.checkpoint is not None or item.progress_permille is not None:
+        task.mod_revision = ctx.next_revision()
+    arm(ctx, task)
+    return _done(task)
+
+
+HEARTBEAT: Final = CommandSpec(
+    HeartbeatTasks,
+    _heartbeat,
+    access=Access("coord.v1.Tasks/Heartbeat", HOLDS),
+    validate=_validate_heartbeat,
+    settle=_settle_items,
+    cost=_items_cost,
+    legacy_digest=legacy.heartbeat_digest,
+)
+
+
+@dataclass(slots=True)
+class CompleteItem:
+    task_id: str
+    fencing_token: int
+    result: bytes
+    charges: dict[str, int] | None = None
+    commit: Commit | None = None  # from level 6 on
+
+
+@dataclass(slots=True)
+class CompleteTasks:
+    items: list[CompleteItem]
+
+
+def _validate_complete(command: CompleteTasks, level: int) -> Rejected | None:
+    return check_items("items", command.items, _validate_complete_item)
+
+
+def _validate_complete_item(item: CompleteItem) -> Rejected | None:
+    refused = validate_lease(item.task_id, item.fencing_token) or check_bytes(
+        "result", item.result, LIMITS.max_payload_bytes
+    )
+    if refused is None and item.commit is not None:
+        refused = check_commit(item.commit)
+    return refused if item.charges is None else refused or check_charges(item.charges)
+
+
+def _complete_cost(state: State, namespace: str, command: CompleteTasks) -> int:
+    commits = [item.commit for item in command.items if item.commit is not None]
+    items = sum([len(commit.items) for commit in commits])
+    nodes = sum([len(commit.children) for commit in commits])
+    return _items_cost(state, namespace, command) + items * MAP_ITEM_US + nodes * _NODE_US
+
+
+def _complete(ctx: Context, tables: TaskTables, command: CompleteTasks) -> ItemOutcomes:
+    """Commits results."""
+    return ItemOutcomes(tuple([_complete_item(ctx, tables, item) for item in command.items]))
+
+
+def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> ItemOutcome:
+    held = held_under(ctx, tables, item.task_id, item.fencing_token)
+    if isinstance(held, ItemOutcome):
+        return held
+    task, lease = held
+    if task.flow is not None:
+        refused = item.commit and tables.flows.check_commit(ctx, task, item.commit)
+        if refused:
+            return ItemOutcome(int(task.state), task.mod_revision, refused)
+        tables.flows.commit(ctx, task, lease, item.commit)
+    elif item.commit is not None:
+        return ItemOutcome(int(task.state), task.mod_revision, not_in_workflow(task))
+    task.result = item.result
+    lease.result, lease.charges = Result.SUCCESS, item.charges
+    finish(ctx, tables, tables.queues.edit(task.queue), task, COMPLETED)
+    return _done(task)
+
+
+COMPLETE: Final = CommandSpec(
+    CompleteTasks,
+    _complete,
+    access=Access("coord.v1.Tasks/Complete", HOLDS),
+    validate=_validate_complete,
+    settle=_settle_items,
+    cost=_complete_cost,
+    legacy_digest=legacy.complete_digest,
+    trims=legacy.COMPLETE_TRIMS,
+)
+
+
+class ErrorClass(IntEnum):
+    """The kind of error that has ended an attempt. Numbers are those of coord.v1.ErrorClass."""
+
+    UNKNOWN = 0
+    PERMANENT = 1
+    TRANSIENT = 2
+    OVERLOAD = 3
+
+
+_PERMANENT: Final = int(ErrorClass.PERMANENT)
+_OVERLOAD: Final = int(ErrorClass.OVERLOAD)
+_ERROR_CLASSES: Final = frozenset(int(one) for one in ErrorClass)
+_ERROR_CLASS_NAMES: Final = ", ".join(one.name for one in ErrorClass)
+
+
+@dataclass(slots=True)
+class FailItem:
+    task_id: str
+    fencing_token: int
+    error: str
+    retryable: bool
+    retry_after_ms: int | None = None
+    charges: dict[str, int] | None = None
+    fault: bool = False  # of what the limits of the task protect
+    error_class: int = 0  # an `ErrorClass`; if it is known, it decides about the two before
+
+
+@dataclass(slots=True)
+class FailTasks:
+    items: list[FailItem]
+
+
+def _validate_fail(command: FailTasks, level: int) -> Rejected | None:
+    return check_items("items", command.items, _validate_fail_item)
+
+
+def _validate_fail_item(item: FailItem) -> Rejected | None:
+    refused = validate_lease(item.task_id, item.fencing_token) or check_utf8_size(
+        "error", item.error, LIMITS.max_error_bytes
+    )
+    if refused is None and item.retry_after_ms is not None:
+        refused = check_duration("retry_after_ms", item.retry_after_ms)
+    if refused is None and item.error_class not in _ERROR_CLASSES:
+        refused = invalid("error_class", f"error_class must be one of {_ERROR_CLASS_NAMES}")
+    return refused if item.charges is None else refused or check_charges(item.charges)
+
+
+def _fail(ctx: Context, tables: TaskTables, command: FailTasks) -> ItemOutcomes:
+    """Ends attempts with an error: another one after the backoff, or the dead letter."""
+    return ItemOutcomes(tuple([_fail_item(ctx, tables, item) for item in command.items]))
+
+
+def _fail_item(ctx: Context, tables: TaskTables, item: FailItem) -> ItemOutcome:
+    held = held_under(ctx, tables, item.task_id, item.fencing_token)
+    if isinstance(held, ItemOutcome):
+        return held
+    task, lease = held
+    note_error(task, item.error)
+    retryable, fault = item.retryable, item.fault
+    lease.charges = item.charges
+    if item.error_class:
+        retryable = item.error_class != _PERMANENT
+        fault = retryable
+        if item.error_class == _OVERLOAD and task.overloads < MAX_OVERLOADS:
+            task.overloads += 1
+            waive_estimates(ctx, task, lease)
+    lease.result = Result.FAILURE if fault else Result.NONE
+    end_failed_attempt(ctx, tables, task, retryable, item.retry_after_ms)
+    return _done(task)
+
+
+FAIL: Final = CommandSpec(
+    FailTasks,
+    _fail,
+    access=Access("coord.v1.Tasks/Fail", HOLDS),
+    validate=_validate_fail,
+    settle=_settle_items,
+    cost=_items_cost,
+    legacy_digest=legacy.fail_digest,
+    trims=legacy.FAIL_TRIMS,
+)
+
+
+@dataclass(slots=True)
+class ReleaseItem:
+    task_id: str
+    fencing_token: int
+    delay_ms: int = 0
+    reason: str = ""
+    rejected_by: str = ""  # see `coord.core.tasks.versioning`; from level 8 on
+
+
+@dataclass(slots=True)
+class ReleaseTasks:
+    items: list[ReleaseItem]
+
+
+def _validate_release(command: ReleaseTasks, level: int) -> Rejected | None:
+    return check_items("items", command.items, _validate_release_item)
+
+
+def _validate_release_item(item: ReleaseItem) -> Rejected | None:
+    return (
+        validate_lease(item.task_id, item.fencing_token)
+        or check_duration("delay_ms", item.delay_ms)
+        or validate_name("rejected_by", item.rejected_by, empty_allowed=True)
+    )
+
+
+def _release(ctx: Context, tables: TaskTables, command: ReleaseTasks) -> ItemOutcomes:
+    """Gives tasks back; the attempt does not count."""
+    return ItemOutcomes(tuple([_release_item(ctx, tables, item) for item in command.items]))
+
+
+def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOutcome:
+    held = held_under(ctx, tables, item.task_id, item.fencing_token)
+    if isinstance(held, ItemOutcome):
+        return held
+    task, lease = held
+    task.attempt -= 1
+    lease.result = Result.RETURNED
+    if item.reason and ctx.level >= 1:
+        task.given_back = (lease.worker, item.reason[:_MAX_REASON], ctx.wall_ms)
+    delay_ms = item.delay_ms
+    if item.rejected_by:
+        delay_ms = max(delay_ms, reject_payload(ctx, tables, task, lease, item.rejected_by))
+    else:
+        clear_rejections(ctx, tables, task)
+    requeue(ctx, tables, tables.queues.edit(task.queue), task, delay_ms)
+    return _done(task)
+
+
+RELEASE: Final = CommandSpec(
+    ReleaseTasks,
+    _release,
+    access=Access("coord.v1.Tasks/Release", HOLDS),
+    validate=_validate_release,
+    settle=_settle_items,
+    cost=_items_cost,
+    legacy_digest=legacy.release_digest,
+    trims=legacy.RELEASE_TRIMS,
+)
+
+_Report = HeartbeatTasks | CompleteTasks | FailTasks | ReleaseTasks
+
+COMMANDS: Final = (HEARTBEAT, COMPLETE, FAIL, RELEASE)

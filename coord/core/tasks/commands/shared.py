@@ -1,0 +1,87 @@
+"""Access rules, checks and costs that several commands share.
+
+A command that names a task needs a right on that task's queue. The command of a holder needs only
+the right to work on some queue beforehand. Whether the caller holds each task, and may still work
+on its queue, is checked with the lease (`coord.core.tasks.attempts.leases`). So a refused item does
+not affect the others, and reveals nothing about the task."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any, Final
+
+from coord.core.base.access import SOME_NAME, Need, Span, Thing, Verb, only
+from coord.core.base.bounds import MAX_TOKEN, check_range, validate_name
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
+from coord.core.scheduling.needs import Needs
+from coord.core.state import State
+from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.records import serial_of
+from coord.core.tasks.tables import TaskTables
+
+ITEM_US: Final = 15  # the cost of one item of a batch
+LIMIT_KEY_US: Final = 15  # the cost of one key of a limit
+
+
+def span_of_task(state: State, namespace: str, task_id: str) -> Span:
+    """Return the queue of a task, or of what is left of it. A task that nobody knows here touches
+    no queue: the caller learns that there is none."""
+    serial = serial_of(task_id)
+    task = state.tasks.get(serial) or state.tombstones.get(serial)
+    if task is None or task.queue[0] != namespace:
+        return SOME_NAME
+    return only(task.queue[1])
+
+
+def _of_holder(state: State, namespace: str, command: Any) -> Iterable[Span]:
+    """Return what the holder of a lease needs beforehand."""
+    return (SOME_NAME,)
+
+
+def _named_task(state: State, namespace: str, command: Any) -> Iterable[Span]:
+    return (span_of_task(state, namespace, command.task_id),)
+
+
+def named_queue(state: State, namespace: str, command: Any) -> Iterable[Span]:
+    return (only(command.queue),)
+
+
+def limits_in(needs: Needs | None) -> list[str]:
+    """Return the names of the limits that a task needs."""
+    demands = None if needs is None else needs.demands
+    return [] if demands is None else [name for name, _ in demands.limits]
+
+
+def limits_of_task(state: State, namespace: str, task_id: str) -> list[str]:
+    """Return the names of the limits that a task was submitted with."""
+    task = state.tasks.get(serial_of(task_id))
+    return [] if task is None or task.queue[0] != namespace else limits_in(task.needs)
+
+
+def task_id_in(command: Any) -> str:
+    task_id: str = command.task_id
+    return task_id
+
+
+def queue_in(command: Any) -> str:
+    queue: str = command.queue
+    return queue
+
+
+HOLDS: Final = (Need(Verb.WORK, Thing.QUEUE, _of_holder),)
+"""What commands need that show the fencing token of a task."""
+SUBMITS: Final = (Need(Verb.SUBMIT, Thing.QUEUE, _named_task),)
+"""What commands need that act on a task for its submitter."""
+
+
+def validate_lease(task_id: str, fencing_token: int) -> Rejected | None:
+    if not task_id or len(task_id) > LIMITS.max_name_bytes or not task_id.isascii():
+        return validate_name("task_id", task_id)
+    return check_range("fencing_token", fencing_token, 0, MAX_TOKEN)
+
+
+def settle_named(ctx: Context, tables: TaskTables, command: Any) -> None:
+    """Bring up to date the task that a command names."""
+    settle_task(ctx, tables, serial_of(command.task_id))

@@ -1,0 +1,365 @@
+"""The commands of submitters: submit, cancel and retry tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, fields
+from typing import Final, NamedTuple
+
+from coord.core.base.access import Access, Need, Span, Thing, Verb, only
+from coord.core.base.bounds import check_items, check_utf8_size, invalid, too_large, validate_name
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
+from coord.core.domain import CommandSpec, always
+from coord.core.scheduling.gangs import in_gang
+from coord.core.scheduling.versions import AppVersion
+from coord.core.state import State
+from coord.core.tasks import legacy
+from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.causes import note_error
+from coord.core.tasks.commands.shared import (
+    LIMIT_KEY_US,
+    SUBMITS,
+    limits_in,
+    settle_named,
+    task_id_in,
+    validate_lease,
+)
+from coord.core.tasks.creation import (
+    MAX_REPLACED,
+    check_parent,
+    create_task,
+    link_to,
+    queue_for_edit,
+    replaced_by_each,
+)
+from coord.core.tasks.errors import task_finished, task_not_finished, task_not_found
+from coord.core.tasks.family import Parent
+from coord.core.tasks.queues.quota import Digests, check_gang, check_pins, check_submit
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.turns import blocks_key
+from coord.core.tasks.records import Task, serial_of, task_id_of
+from coord.core.tasks.spec import TaskSpec, check_spec
+from coord.core.tasks.states import CANCELLED, DEAD
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import cancel, revive, unblock_key
+from coord.core.tasks.versioning import pinned_needs, version_of_parent
+
+_TASK_US: Final = 12
+_VIEW_US: Final = 5  # for each task and each speed of its queue but the first
+_CHILD_US: Final = 6  # its link to its parent
+_OPTIONS_US: Final = 6
+_LABEL_US: Final = 3
+_NEEDS_US: Final = 12  # a concurrency key of its own, say
+_AFFINITY_US: Final = 12
+_STRATEGY_US: Final = 20
+_CANCEL_US: Final = 15
+_LOOKS_US: Final = 10_000  # at workers: coord.core.scheduling.feasibility
+
+_STRATEGY_WEIGHT: Final = 4  # it may end another task, and counts as so many labels
+_AFFINITY_WEIGHT: Final = 2
+
+_MAY_DIFFER_IN_GANG: Final = frozenset({"payload", "idempotency_key", "labels"})
+_GANG_FIELDS: Final = tuple(
+    [one.name for one in fields(TaskSpec) if one.name not in _MAY_DIFFER_IN_GANG]
+)
+
+
+@dataclass(slots=True)
+class SubmitTasks:
+    tasks: list[TaskSpec]
+    refuse_infeasible: bool = False  # see `coord.core.scheduling.feasibility`
+    gang: bool = False  # all of them begin at once: see `coord.core.scheduling.gangs`
+    parent: Parent | None = None  # from level 8 on
+    version: str = ""  # of the submitter; from level 8 on
+
+
+class Submitted(NamedTuple):
+    """One (task_id, revision, existed) per task, in order."""
+
+    tasks: tuple[tuple[str, int, bool], ...]
+
+
+def _submitted_queues(state: State, namespace: str, command: SubmitTasks) -> Iterable[Span]:
+    return [only(queue) for queue in {spec.queue for spec in command.tasks}]
+
+
+def _submitted_limits(state: State, namespace: str, command: SubmitTasks) -> Iterable[Span]:
+    return {only(name) for spec in command.tasks for name in limits_in(spec.needs)}
+
+
+def _first_queue(command: SubmitTasks) -> str:
+    return command.tasks[0].queue if command.tasks else ""
+
+
+def _validate_submit(command: SubmitTasks, level: int) -> Rejected | None:
+    refused = check_items("tasks", command.tasks, check_spec)
+    if refused is None and level >= 1:
+        refused = _validate_label_count(command)
+    if refused is None and command.gang:
+        refused = _validate_gang(command.tasks)
+    if refused is None and command.parent is not None:
+        refused = validate_lease(command.parent.task_id, command.parent.fencing_token)
+    if refused is None and command.version:
+        refused = validate_name("version", command.version)
+    return refused
+
+
+def _validate_gang(tasks: list[TaskSpec]) -> Rejected | None:
+    """All tasks of a gang need the same, so that any free slots will do."""
+    first, most = tasks[0], LIMITS.max_gang_tasks
+    if not 2 <= len(tasks) <= most:
+        return invalid("gang", f"a gang has 2 to {most} tasks, not {len(tasks)}")
+    for position, task in enumerate(tasks):
+        for field in _GANG_FIELDS:
+            if getattr(task, field) != getattr(first, field):
+                why = "a gang may differ in payload, idempotency_key and labels only"
+                return invalid(f"tasks[{position}].{field}", f"tasks[{position}].{field}: {why}")
+    needs = first.needs
+    if needs is not None and needs.affinity_key:
+        return invalid("gang", "tasks of a gang begin on any workers, so they have no affinity_key")
+    if needs is None or not needs.concurrency_key:
+        return None
+    if needs.concurrency_strategy:
+        return invalid("gang", "tasks of a gang have the concurrency strategy QUEUE")
+    if needs.concurrency_limit < len(tasks):
+        return invalid(
+            "gang",
+            f"concurrency_limit is {needs.concurrency_limit}, so a gang of {len(tasks)} tasks with "
+            "one concurrency_key could never begin",
+        )
+    return None
+
+
+def _validate_label_count(command: SubmitTasks) -> Rejected | None:
+    """Each of them costs a fifth of a task."""
+    count = 0
+    for spec in command.tasks:
+        if spec.idempotency_key:
+            count += 1
+        if spec.labels:
+            count += len(spec.labels)
+        needs = spec.needs
+        if needs is not None:
+            count += _STRATEGY_WEIGHT if needs.concurrency_strategy else 0
+            count += _AFFINITY_WEIGHT if needs.affinity_key else 0
+    limit = LIMITS.max_batch_labels
+    if count <= limit:
+        return None
+    return too_large("labels and idempotency keys of all tasks", count, limit, "items")
+
+
+def _submit_cost(state: State, namespace: str, command: SubmitTasks) -> int:
+    labels = sum([len(spec.labels) for spec in command.tasks])
+    needs = sum([spec.needs is not None for spec in command.tasks])
+    special = sum([spec.max_attempts != 0 or spec.delay_ms != 0 for spec in command.tasks])
+    queue = state.queues.get((namespace, command.tasks[0].queue)) if command.tasks else None
+    each = _TASK_US if queue is None else _TASK_US + len(queue.ready.views) * _VIEW_US
+    each += _CHILD_US if command.parent is not None else 0
+    looks = _LOOKS_US if command.refuse_infeasible else 0
+    options = special * _OPTIONS_US + labels * _LABEL_US + needs * _NEEDS_US
+    known = len(command.tasks) * each + options + looks
+    return known + _keys_cost(state, namespace, command) if needs else known
+
+
+def _keys_cost(state: State, namespace: str, command: SubmitTasks) -> int:
+    """Affinity keys, keys of limits, and the strategies of concurrency keys, which may cancel other
+    tasks."""
+    affinity = count = waiting = limited = 0
+    has_keys = len(state.parts["scheduling"].keyed) > 0
+    for spec in command.tasks:
+        needs = spec.needs
+        if has_keys and needs is not None and needs.demands is not None:
+            limited += len(needs.demands.limits)
+        affinity += needs is not None and needs.affinity_key != ""
+        if needs is not None and needs.concurrency_strategy:
+            queue = state.queues.get((namespace, spec.queue))
+            count += 1
+            if queue is not None:
+                waiting += len(queue.keyed.waiting.get(needs.concurrency_key, ()))
+    strategies = count * _STRATEGY_US + min(waiting, MAX_REPLACED) * _CANCEL_US
+    return affinity * _AFFINITY_US + strategies + limited * LIMIT_KEY_US
+
+
+def _settle_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> None:
+    """The tasks whose idempotency keys are submitted again, and the oldest ones of concurrency keys
+    whose strategy looks at them; and the parent."""
+    if command.parent is not None:
+        settle_task(ctx, tables, serial_of(command.parent.task_id))
+    for spec in command.tasks:
+        queue, needs = tables.queues.get(ctx.name(spec.queue)), spec.needs
+        if queue is None:
+            continue
+        if spec.idempotency_key in queue.known_keys:
+            settle_task(ctx, tables, queue.known_keys[spec.idempotency_key])
+        if needs is not None and needs.concurrency_strategy:
+            key = needs.concurrency_key
+            if queue.keyed.count(key):
+                settle_task(ctx, tables, queue.keyed.oldest(key))
+
+
+def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:
+    """Accepts every task of the batch, or none; each takes a revision, which is also its id."""
+    digests = _admit(ctx, tables, command) if ctx.level else {}  # level 0 accepts everything
+    if isinstance(digests, Rejected):
+        return digests
+    submitted, parent = [], command.parent
+    gang = len(command.tasks) if command.gang else 0
+    needs = in_gang(command.tasks[0].needs, ctx.revision + 1, gang) if gang else None
+    replaced = replaced_by_each(len(command.tasks))
+    queue: Queue | None = None
+    for spec in command.tasks:
+        if queue is None or spec.queue != queue.name[1]:  # mostly, all go to one queue
+            queue = queue_for_edit(tables, ctx.name(spec.queue))
+        known = queue.known_keys.get(spec.idempotency_key) if spec.idempotency_key else None
+        if known is not None:
+            submitted.append((task_id_of(known), known, True))
+            continue
+        digest = digests.get((spec.queue, spec.idempotency_key), 0) if digests else 0
+        link = None if parent is None else link_to(tables, parent, is_workflow=False)
+        own = needs or spec.needs
+        if tables.scheduling.versions.exist:
+            run = version_of_parent(tables, parent)
+            own = pinned_needs(tables, queue.name, spec.type, own, run, command.version)
+            needs = needs and own  # a gang has one version
+        serial = create_task(ctx, tables, queue, spec, own, digest, replaced, link=link)
+        submitted.append((task_id_of(serial), serial, False))
+    return Submitted(tuple(submitted))
+
+
+def _admit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Digests:
+    """Return why a submit is refused, or the digests of its new tasks that have a key."""
+    specs, refuse_infeasible = command.tasks, command.refuse_infeasible
+    checked = check_parent(ctx, tables, command.parent) or check_submit(
+        ctx, tables, specs, refuse_infeasible
+    )
+    if isinstance(checked, Rejected):
+        return checked
+    refused = check_gang(ctx, tables, specs, refuse_infeasible) if command.gang else None
+    if refused is None and (command.version or tables.scheduling.versions.exist):
+        refused = _admit_versions(ctx, tables, command)
+    return checked if refused is None else refused
+
+
+def _admit_versions(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | None:
+    """Return why the tasks of a submit cannot get versions, or None. In that case, record that the
+    submitter's version handles them."""
+    queues = tuple(dict.fromkeys([spec.queue for spec in command.tasks]))
+    for queue in queues:
+        refused = check_pins(ctx, tables.queues.get(ctx.name(queue)))
+        if refused is not None:
+            return refused
+    if not command.version:
+        return None
+    types = tuple(dict.fromkeys([spec.type for spec in command.tasks]))
+    declared = AppVersion(command.version, queues, types)
+    found = tables.scheduling.versions.declare(ctx, declared, Verb.SUBMIT)
+    return found if isinstance(found, Rejected) else None
+
+
+SUBMIT: Final = CommandSpec(
+    SubmitTasks,
+    submit,
+    access=Access(
+        "coord.v1.Tasks/Submit",
+        (
+            Need(Verb.SUBMIT, Thing.QUEUE, _submitted_queues),
+            Need(Verb.USE, Thing.LIMIT, _submitted_limits),
+        ),
+        _first_queue,
+    ),
+    validate=_validate_submit,
+    settle=_settle_submit,
+    cost=_submit_cost,
+    grows=always,
+    legacy_digest=legacy.submit_digest,
+    trims=legacy.SUBMIT_TRIMS,
+)
+
+
+@dataclass(slots=True)
+class CancelTask:
+    task_id: str
+    reason: str = ""
+
+
+class TaskChanged(NamedTuple):
+    state: int
+    revision: int
+
+
+def _changed(task: Task) -> TaskChanged:
+    return TaskChanged(int(task.state), task.mod_revision)
+
+
+def _validate_cancel(command: CancelTask, level: int) -> Rejected | None:
+    return validate_name("task_id", command.task_id) or check_utf8_size(
+        "reason", command.reason, LIMITS.max_error_bytes
+    )
+
+
+def _cancel(ctx: Context, tables: TaskTables, command: CancelTask) -> Rejected | TaskChanged:
+    """Ends an unfinished task; its holder's token is refused from now on. Cancelling a cancelled
+    task is done already. A dead task can be cancelled only while it blocks an ordered key."""
+    task = tables.task_here(ctx, command.task_id)
+    if task is None:
+        return task_not_found(command.task_id)
+    if task.state is CANCELLED:
+        return _changed(task)
+    if task.finished and not blocks_key(task):
+        return task_finished(task)
+    task = tables.tasks.edit(task.serial)
+    if command.reason and not (task.finished and task.flow is not None):
+        note_error(task, command.reason)
+    end = unblock_key if task.finished else cancel
+    end(ctx, tables, tables.queues.edit(task.queue), task)
+    return _changed(task)
+
+
+CANCEL: Final = CommandSpec(
+    CancelTask,
+    _cancel,
+    access=Access("coord.v1.Tasks/Cancel", SUBMITS, task_id_in),
+    validate=_validate_cancel,
+    settle=settle_named,
+    legacy_digest=legacy.CANCEL_DIGEST,
+)
+
+
+@dataclass(slots=True)
+class RetryTask:
+    task_id: str
+
+
+def _validate_retry(command: RetryTask, level: int) -> Rejected | None:
+    return validate_name("task_id", command.task_id)
+
+
+def _retry(ctx: Context, tables: TaskTables, command: RetryTask) -> Rejected | TaskChanged:
+    """Puts one dead or cancelled task back in its queue with fresh attempts."""
+    task = tables.task_here(ctx, command.task_id)
+    if task is None:
+        return task_not_found(command.task_id)
+    if not task.finished:
+        return task_not_finished(task)
+    if task.state not in {DEAD, CANCELLED}:
+        return task_finished(task)
+    refused = None if task.flow is None else tables.flows.check_retry(task)
+    if refused is not None:
+        return refused
+    task = tables.tasks.edit(task.serial)
+    revive(ctx, tables, tables.queues.edit(task.queue), task)
+    return _changed(task)
+
+
+RETRY: Final = CommandSpec(
+    RetryTask,
+    _retry,
+    access=Access("coord.v1.Tasks/Retry", SUBMITS, task_id_in),
+    validate=_validate_retry,
+    settle=settle_named,
+    legacy_digest=legacy.RETRY_DIGEST,
+)
+
+COMMANDS: Final = (SUBMIT, CANCEL, RETRY)

@@ -1,0 +1,265 @@
+"""What holds one ready task: each part of the admission predicate that has no room for it.
+
+The answer is empty, or names only the order, exactly if some worker of its queue could be handed a
+task of its kind now. The work is bounded, however many workers and tasks there are."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Final
+
+from coord.core.auth.grants import Grants
+from coord.core.base.access import Thing, Verb
+from coord.core.base.names import Name, end_of
+from coord.core.base.phrases import counted
+from coord.core.scheduling.admission import limits_room, worker_room
+from coord.core.scheduling.blockers import (
+    BEHIND,
+    LIMIT,
+    ORDER,
+    PAUSE,
+    Blocker,
+    Obstructed,
+    behind_gang,
+    held_by_key,
+    held_by_limit,
+    held_in_line,
+    misplaced,
+    obstructions,
+    waits_for,
+)
+from coord.core.scheduling.gangs import gang_before, gang_blockers, is_held_back
+from coord.core.scheduling.lanes import SchedulingClass
+from coord.core.scheduling.limits.limits import Moment
+from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.queries import moment
+from coord.core.scheduling.state import SchedulingTables
+from coord.core.sessions.liveness import is_open
+from coord.core.sessions.tables import held_by
+from coord.core.state import State
+from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.turns import line_of_task
+from coord.core.tasks.records import TASK, Task, task_id_of
+from coord.core.tasks.transitions import pinned_until_ms
+
+MAX_WORKERS_SEEN: Final = 2_000
+_MAX_TASKS_SEEN: Final = 4_000
+_MAX_CLASSES_COUNTED: Final = 64
+_SHOWN: Final = 5
+
+
+def workers_of(state: State, queue: Name) -> list[int]:
+    """The open sessions that work for a queue, the first ones if there are very many."""
+    ids = state.session_tables.workers_by_queue.get(queue, {})
+    ctx, tables = state.ctx, state.session_tables
+    return [one for one in islice(ids, MAX_WORKERS_SEEN) if is_open(ctx, tables, one)]
+
+
+def sees(caller: Grants | None, queue: Name) -> bool:
+    """Return whether somebody may know about the tasks of a queue; None is for all queues."""
+    return caller is None or caller.may(Verb.READ, Thing.QUEUE, queue)
+
+
+def blockers_of(
+    state: State,
+    queue: Queue,
+    task: Task,
+    workers: list[int],
+    now_ms: int,
+    ahead: int,
+    caller: Grants | None = None,
+) -> list[Blocker]:
+    """Return what holds a ready task. `ahead` tasks of its kind come first. Only tasks that the
+    `caller` may see are named."""
+    found = paused(queue)
+    found += _placement(state, queue, task, workers, now_ms)
+    if task.needs is not None:
+        found += turn_blockers(state, queue, task) or _key(state, queue, task.needs)
+        found += _limits(state, queue, task, moment(state, now_ms), caller)
+    if not found:
+        at = moment(state, now_ms)
+        found = _gang(state, queue, task, at) or _order(state, queue, task, workers, ahead)
+    if not found and queue.ready.gangs:
+        found = _behind_gang(state, queue, task, workers, moment(state, now_ms))
+    return [one._replace(since_ms=task.since_ms) for one in found]
+
+
+def blocked_count(state: State, queue: Queue, now_ms: int) -> int | None:
+    """Return how many ready tasks their keys or limits hold now, each kind of tasks by itself.
+
+    None if there are too many kinds to look at."""
+    backlog = queue.ready
+    if backlog.only is not None:
+        return 0
+    if len(backlog.special) > _MAX_CLASSES_COUNTED:
+        return None
+    tables: SchedulingTables = state.parts["scheduling"]
+    at, blocked = moment(state, now_ms), 0
+    for one in backlog.special.values():
+        demands, takeable = one.key[1], backlog.takeable_in(one)
+        blocked += backlog.blocked_in(one)
+        if demands is not None:
+            blocked += max(0, takeable - limits_room(tables, queue.name[0], demands, at))
+    return blocked
+
+
+def paused(queue: Queue) -> list[Blocker]:
+    """Return what holds all tasks of a queue."""
+    name = queue.name[1]
+    if queue.deleting:
+        why = f"queue {name!a} is being deleted"
+        return [Blocker(PAUSE, name, "QUEUE_BEING_DELETED", why, "never")]
+    if queue.paused:
+        why = f"queue {name!a} is paused"
+        return [Blocker(PAUSE, name, "QUEUE_PAUSED", why, "the queue is resumed")]
+    return []
+
+
+def _class_of(queue: Queue, task: Task) -> SchedulingClass:
+    return queue.ready.classes[task.type, None if task.needs is None else task.needs.demands]
+
+
+def _placement(
+    state: State, queue: Queue, task: Task, workers: list[int], now_ms: int
+) -> list[Blocker]:
+    tables: SchedulingTables = state.parts["scheduling"]
+    one = _class_of(queue, task)
+    owner = 0 if one.pins is None else one.pins.owner(one.key)
+    if owner and task.needs is not None:
+        if worker_room(tables, owner, one) and has_free_slot(state, owner):
+            return []
+        left_ms = max(0, pinned_until_ms(task) - max(now_ms, state.now_ms))
+        return [waits_for(state.sessions[owner].name, task.needs.affinity_key, left_ms)]
+    for session_id in workers:
+        if worker_room(tables, session_id, one):
+            return []
+    found = misplaced(tables, queue.name[1], one.key, workers)
+    if len(workers) == MAX_WORKERS_SEEN:
+        found[-1] = found[-1]._replace(why=f"{found[-1].why} (further workers were not checked)")
+    return found
+
+
+def turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
+    """Return what holds a task that waits for its turn at an ordered key."""
+    if task.needs is None or not task.needs.waits_turn:
+        return []
+    line = line_of_task(queue, task.needs)
+    holder, ahead = state.tasks[line.holders.first()], line.waiting.rank(task.serial)
+    key, flows, workflow = task.needs.concurrency_key, state.task_tables.flows, ""
+    if holder.finished and holder.flow is not None and flows.check_retry(holder) is not None:
+        workflow = flows.place_of(holder).workflow_id
+    return [held_in_line(key, holder.task_id, holder.state.name.lower(), ahead, workflow)]
+
+
+def _key(state: State, queue: Queue, needs: Needs) -> list[Blocker]:
+    if queue.ready.key_has_room(needs):
+        return []
+    key = needs.concurrency_key
+    running = _some_running(
+        state, queue, lambda one: one.needs is not None and one.needs.concurrency_key == key
+    )
+    return [held_by_key(key, needs.concurrency_limit, running)]
+
+
+def _limits(
+    state: State, queue: Queue, task: Task, at: Moment, caller: Grants | None
+) -> list[Blocker]:
+    demands = None if task.needs is None else task.needs.demands
+    if demands is None:
+        return []
+    tables: SchedulingTables = state.parts["scheduling"]
+    keys = [gate.key.name for gate in gates_for(tables, task)]
+    found = obstructions(tables, queue.name[0], demands, at, keys)
+    return [held_by_limit(one, _holders(state, queue, one, caller)) for one in found]
+
+
+def _holders(state: State, queue: Queue, one: Obstructed, caller: Grants | None) -> list[str]:
+    """Some tasks that use a full limit, or a full key of it, as far as the caller may see them."""
+    if one.obstacle.kind != LIMIT:
+        return []
+    tables: SchedulingTables = state.parts["scheduling"]
+    limit = one.limit.name
+
+    def uses(task: Task) -> bool:
+        names = [name for name, _ in held_limits(task)]
+        uses_it = limit in names and one.key in (None, key_for(tables, limit, task))
+        return uses_it and sees(caller, task.queue)
+
+    return _some_running(state, queue, uses, everywhere=True)
+
+
+def _some_running(
+    state: State, queue: Queue, matches: Callable[[Task], bool], *, everywhere: bool = False
+) -> list[str]:
+    """The ids of some running tasks that match, from this queue first. `everywhere`: also
+    from the other queues of its namespace."""
+    found: list[int] = []
+    for serial in islice(_running(state, queue, everywhere), _MAX_TASKS_SEEN):
+        if serial and matches(state.tasks[serial]):
+            found.append(serial)
+            if len(found) == _SHOWN:
+                break
+    return [task_id_of(serial) for serial in sorted(found)]
+
+
+def _running(state: State, queue: Queue, everywhere: bool) -> Iterator[int]:
+    """The serials of running tasks; a 0 for each further queue, since it takes work as well."""
+    yield from queue.claimed
+    if everywhere:
+        namespace = queue.name[0]
+        for name in state.queues.keys_between((namespace, ""), end_of(namespace)):
+            yield 0
+            if name != queue.name:
+                yield from state.queues[name].claimed
+
+
+def _gang(state: State, queue: Queue, task: Task, at: Moment) -> list[Blocker]:
+    """Why a gang does not begin although each of its tasks could."""
+    demands = None if task.needs is None else task.needs.demands
+    if demands is None or not demands.gang:
+        return []
+    tables: SchedulingTables = state.parts["scheduling"]
+    return gang_blockers(tables, queue.name, queue.ready, _class_of(queue, task), at)
+
+
+def _behind_gang(
+    state: State, queue: Queue, task: Task, workers: list[int], at: Moment
+) -> list[Blocker]:
+    """Why a task waits although workers have free slots: all that could take it keep these."""
+    tables: SchedulingTables = state.parts["scheduling"]
+    one, ready = _class_of(queue, task), queue.ready
+    gang = gang_before(tables, queue.name, ready, ready.next_in(one), at)
+    if gang is None:
+        return []
+    able = [worker for worker in workers if worker_room(tables, worker, one)]
+    if not all(is_held_back(tables, worker, gang) for worker in able):
+        return []
+    return [behind_gang(queue.name[1], ready.takeable_in(gang))]
+
+
+def _order(state: State, queue: Queue, task: Task, workers: list[int], ahead: int) -> list[Blocker]:
+    """Why it is not running although it may: its turn has not come."""
+    name = queue.name[1]
+    if ahead:
+        when = "1 earlier task is assigned" if ahead == 1 else f"{ahead} earlier tasks are assigned"
+        return [Blocker(ORDER, name, BEHIND, behind(ahead), when)]
+    tables, one = state.parts["scheduling"], _class_of(queue, task)
+    able = [worker for worker in workers if worker_room(tables, worker, one)]
+    if any(has_free_slot(state, worker) for worker in able):
+        return []
+    why = f"no slot is free on the {counted(len(able), 'eligible worker')}"
+    return [Blocker(ORDER, name, "NO_FREE_SLOT", why, "a slot becomes free")]
+
+
+def behind(ahead: int) -> str:
+    """Say that so many tasks come first."""
+    tasks = "1 task is" if ahead == 1 else f"{ahead} tasks are"
+    return f"{tasks} ahead of it in the queue"
+
+
+def has_free_slot(state: State, session_id: int) -> bool:
+    """Return whether a worker has fewer tasks than slots, as far as it says how many it has."""
+    session = state.sessions[session_id]
+    return not session.slots or len(held_by(session, TASK)) < session.slots

@@ -1,0 +1,306 @@
+"""Why a task is not running."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from coord.core.auth.grants import Grants
+from coord.core.base.names import DEFAULT_NAMESPACE
+from coord.core.base.phrases import counted, duration_text
+from coord.core.base.refusal import Rejected
+from coord.core.children.queries import Relatives, held_by_ancestors, relatives_of
+from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
+from coord.core.scheduling.versions import version_in
+from coord.core.state import State
+from coord.core.tasks.attempts.reservations import gates_for
+from coord.core.tasks.attempts.retrying import attempts_allowed, lost_leases_allowed
+from coord.core.tasks.causes import error_text, is_start_timeout, is_total_timeout
+from coord.core.tasks.errors import task_not_found
+from coord.core.tasks.explain.blockers import behind, blockers_of, sees, workers_of
+from coord.core.tasks.family import child_in_signal
+from coord.core.tasks.queries import TaskInfo, get_task
+from coord.core.tasks.queues.ranks import rank_of
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.turns import blocks_key
+from coord.core.tasks.records import Task, serial_of, task_id_of
+from coord.core.tasks.states import TaskState
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.versioning import rejections_of
+
+_SHOWN_STUCK: Final = 5
+_SAID_APART: Final = frozenset({"QUEUE_PAUSED", BEHIND, NO_WORKERS})  # also without a blocker
+
+
+class Explanation(NamedTuple):
+    """As coord.v1.ExplainTaskResponse shows it. The reason of each blocker is among the `reasons`.
+
+    `reasons`: FINISHED, RUNNING, BACKOFF, DELAYED, NOT_BEFORE, QUEUE_PAUSED, BEHIND, NO_WORKERS or
+    NEXT; what stands first in the way comes first. For a dead task, FINISHED is followed by
+    ATTEMPTS_USED, LOST_LEASES, PERMANENT_ERROR, NOT_STARTED or TOTAL_TIMEOUT. A suspended task has
+    WAITING (for a signal), SLEEPING or WORKFLOW_PAUSED. A waiting task that a
+    worker has given back with a reason has GIVEN_BACK; where handlers that do not end keep slots of
+    its workers, it has STUCK_SLOTS. A child that needs a concurrency key or limit held by its
+    parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED. A task with a charge that counted
+    nowhere has UNCOUNTED_CHARGE. A task whose payload a worker has rejected has PARKED, and one
+    that is pinned to a version without workers has VERSION."""
+
+    state: TaskState
+    summary: str
+    reasons: tuple[str, ...]
+    ahead: int
+    ready_in_ms: int
+    workers: int
+    blocked_by: tuple[Blocker, ...] = ()
+    relatives: Relatives = Relatives()
+
+
+def explain_task(
+    state: State,
+    task_id: str,
+    now_ms: int = 0,
+    namespace: str = DEFAULT_NAMESPACE,
+    caller: Grants | None = None,
+) -> Explanation | Rejected:
+    """Why the task is where it is, or TASK_NOT_FOUND. Other tasks are named only if the
+    `caller` may see them."""
+    info = get_task(state, task_id, now_ms, namespace)
+    task = state.tasks.get(serial_of(task_id))
+    if isinstance(info, Rejected):
+        return info
+    if task is None:
+        return task_not_found(task_id)
+    queue = state.queues[task.queue]
+    workers = workers_of(state, queue.name)
+    ahead, blockers = 0, []
+    if task.state is TaskState.SUSPENDED and not task.parked:
+        blockers = _awaited(info)
+    elif task.state is TaskState.READY:
+        ahead = _ahead_of(state.task_tables, queue, task)
+        blockers = blockers_of(state, queue, task, workers, now_ms, ahead, caller)
+        blockers += held_by_ancestors(state, task, now_ms, caller)
+    if task.finished:
+        found = _finished(state.level, task)
+    elif task.state is TaskState.CLAIMED:
+        found = [_running(info, attempts_allowed(state.level, task))]
+    elif task.state is TaskState.SUSPENDED:
+        found = [_parked(info) if task.parked else _suspended(info)]
+    else:
+        found = _waiting(state, queue, task, info, ahead, blockers)
+        if not workers:
+            found.append((NO_WORKERS, no_workers(queue.name[1])))
+        found += _stuck_workers(state, workers, caller)
+        found += _version_without_workers(state, task)
+    relatives = relatives_of(state, task.serial, caller)
+    found += _blocked_children(state, task, relatives, now_ms, caller)
+    found += _uncounted(task) + _blocking(task)
+    reasons = tuple(dict.fromkeys(reason for reason, _ in found))
+    summary = f"Task {task_id}: {'; '.join(said for _, said in found)}."
+    ready_in_ms, count = info.ready_in_ms, len(workers)
+    held = tuple(blockers)
+    return Explanation(task.state, summary, reasons, ahead, ready_in_ms, count, held, relatives)
+
+
+def _blocked_children(
+    state: State, task: Task, relatives: Relatives, now_ms: int, caller: Grants | None
+) -> list[tuple[str, str]]:
+    """Return what to say about the first child that needs a key or limit held by this task."""
+    for child in () if task.finished else relatives.children:
+        if not child.is_workflow:
+            for one in held_by_ancestors(state, state.tasks[serial_of(child.id)], now_ms, caller):
+                return [("CHILD_BLOCKED", f"its child {child.id} cannot start: {one.why}")]
+    return []
+
+
+def _blocking(task: Task) -> list[tuple[str, str]]:
+    if task.needs is None or not blocks_key(task):
+        return []
+    key = task.needs.concurrency_key
+    return [("BLOCKS_KEY", f"it blocks ordered key {key!a} until it is retried or cancelled")]
+
+
+def _uncounted(task: Task) -> list[tuple[str, str]]:
+    if task.spending is None or not task.spending.uncounted:
+        return []
+    charges = [f"{amount} to {name!a}" for name, amount in sorted(task.spending.uncounted.items())]
+    said = f"it charged {', '.join(charges)}, but no budget of that name applies to it"
+    return [("UNCOUNTED_CHARGE", f"{said} (create one with `coord limit set NAME --budget N`)")]
+
+
+def _stuck_workers(
+    state: State, workers: list[int], caller: Grants | None
+) -> list[tuple[str, str]]:
+    """Return what to say about workers of the queue whose slots hang."""
+    sessions = [state.sessions[session_id] for session_id in workers]
+    hanging = [one for one in sessions if one.stuck]
+    if not hanging:
+        return []
+    slots = sum(one.slots for one in hanging)
+    stuck = [task_id for one in hanging for task_id in one.stuck]
+    shown = stuck if caller is None else [one for one in stuck if _may_name(state, one, caller)]
+    some = ", ".join(shown[:_SHOWN_STUCK]) or "other tasks"
+    more = ", ..." if shown and len(stuck) > len(shown[:_SHOWN_STUCK]) else ""
+    said = f"stuck handlers of {some}{more} occupy {len(stuck)} of {slots} slots on "
+    return [("STUCK_SLOTS", f"{said}{hanging[0].name!a}" + (" and others" if hanging[1:] else ""))]
+
+
+def _may_name(state: State, task_id: str, caller: Grants) -> bool:
+    task = state.tasks.get(serial_of(task_id))
+    return task is not None and sees(caller, task.queue)
+
+
+def _finished(level: int, task: Task) -> list[tuple[str, str]]:
+    if task.state is TaskState.COMPLETED:
+        return [("FINISHED", "it has completed")]
+    error = _first_line(error_text(task))
+    if task.state is TaskState.CANCELLED:
+        return [("FINISHED", f"it was cancelled ({error})" if error else "it was cancelled")]
+    return [("FINISHED", "it is dead"), _cause_of_death(level, task, error)]
+
+
+def _cause_of_death(level: int, task: Task, error: str) -> tuple[str, str]:
+    most = attempts_allowed(level, task)
+    lost = f", {task.lost_leases} with a lost lease" if task.lost_leases else ""
+    met = f", {task.overloads} ended by overload" if task.overloads else ""
+    tried = f"{task.attempt} of {most} attempts used{lost}{met}"
+    last = f"last error: {error}" if error else "no error reported"
+    if is_start_timeout(task):
+        return "NOT_STARTED", f"{error} after it became ready; {tried}"
+    if is_total_timeout(task):
+        return "TOTAL_TIMEOUT", f"{error}; {tried}"
+    if level >= 1 and task.lost_leases >= lost_leases_allowed(task):
+        return "LOST_LEASES", (
+            f"it lost {counted(task.lost_leases, 'lease')}, the maximum allowed ({tried}); {last}"
+        )
+    if task.attempt >= most:
+        return "ATTEMPTS_USED", f"it ran out of attempts ({tried}); {last}"
+    return "PERMANENT_ERROR", f"its worker reported a non-retryable error ({tried}); {last}"
+
+
+def _running(info: TaskInfo, most: int) -> tuple[str, str]:
+    who = info.worker or f"session {info.session_id}"
+    return (
+        "RUNNING",
+        f"attempt {info.attempt} of {most} is running on {who}, and its lease expires in "
+        f"{duration_text(info.lease_remaining_ms)}",
+    )
+
+
+def _awaited(info: TaskInfo) -> list[Blocker]:
+    """Return the signals that end the wait of a suspended task."""
+    why = "its handler is waiting for this signal"
+    when = f"the signal is sent: coord task signal {info.task_id}"
+    return [
+        Blocker(
+            "dependency",
+            child,
+            "WAITING",
+            "its handler is waiting for this child",
+            "the child finishes",
+        )
+        if (child := child_in_signal(name))
+        else Blocker("dependency", name, "WAITING", why, f"{when} {name}")
+        for name in info.waits_for
+    ]
+
+
+def _parked(info: TaskInfo) -> tuple[str, str]:
+    paused = "" if info.place is None else ascii(info.place.workflow_id)
+    return "WORKFLOW_PAUSED", f"workflow {paused} or one of its parents is paused"
+
+
+def _suspended(info: TaskInfo) -> tuple[str, str]:
+    children = [child for name in info.waits_for if (child := child_in_signal(name))]
+    names = " or ".join(ascii(name) for name in info.waits_for if not child_in_signal(name))
+    awaited = [f"its child {' or '.join(children)}"] if children else []
+    awaited += [f"the signal {names}"] if names else []
+    if not awaited:
+        return "SLEEPING", f"its handler is sleeping for another {duration_text(info.ready_in_ms)}"
+    most = f" (times out in {duration_text(info.ready_in_ms)})" if info.ready_in_ms else ""
+    return "WAITING", f"its handler is waiting for {' or '.join(awaited)}{most}"
+
+
+def _waiting(
+    state: State, queue: Queue, task: Task, info: TaskInfo, ahead: int, blockers: list[Blocker]
+) -> list[tuple[str, str]]:
+    found = []
+    if task.state is TaskState.SCHEDULED:
+        found.append(_scheduled(state, task, info))
+    if task.given_back is not None:
+        if rejections_of(task) is None:
+            found.append(_given_back(state, task.given_back))
+        else:
+            found.append(_rejected(task.given_back, version_in(task.needs)))
+    if queue.paused:
+        found.append(("QUEUE_PAUSED", _paused(state, queue)))
+    if task.state is TaskState.READY:
+        held = [(one.reason, one.why) for one in blockers if one.reason not in _SAID_APART]
+        found += held
+        if ahead:
+            found.append((BEHIND, behind(ahead)))
+        elif not held and not queue.paused:
+            found.append(("NEXT", "it is next in its queue"))
+    return found
+
+
+def _retry_budget(state: State, task: Task) -> str:
+    retries = state.task_tables.retries.get(task.queue)
+    if retries is None or retries.rate is None:
+        return ""
+    return f"; its queue allows at most {retries.rate.count} retries per minute"
+
+
+def _paused(state: State, queue: Queue) -> str:
+    """The words for a paused queue, with the task that has paused it."""
+    said = f"queue {queue.name[1]!a} is paused"
+    retries = state.task_tables.retries.get(queue.name)
+    if retries is None or not retries.paused_by:
+        return said
+    said += f" because {task_id_of(retries.paused_by)} ran out of attempts"
+    task = state.tasks.get(retries.paused_by)
+    error = "" if task is None else _first_line(error_text(task))
+    return f"{said} (last error: {error})" if error else said
+
+
+def _first_line(error: str) -> str:
+    return error.strip().partition("\n")[0][:200]
+
+
+def _given_back(state: State, given_back: tuple[str, str, int]) -> tuple[str, str]:
+    worker, reason, at_wall_ms = given_back
+    ago_s = max(0, state.wall_ms - at_wall_ms) // 1_000
+    return "GIVEN_BACK", f"worker {worker or '(unnamed)'} released it {ago_s} s ago: {reason}"
+
+
+def _rejected(given_back: tuple[str, str, int], version: str) -> tuple[str, str]:
+    worker, reason, _ = given_back
+    remedy = "after a rollback or a fix"
+    if version:
+        remedy = f"once `coord deployment move` moves it off version {version!a}"
+    said = f"it is parked because on worker {worker or '(unnamed)'} {reason}"
+    return PARKED, f"{said}; this does not use an attempt, and it resumes {remedy}"
+
+
+def _version_without_workers(state: State, task: Task) -> list[tuple[str, str]]:
+    version = version_in(task.needs)
+    if not version or state.task_tables.scheduling.versions.use_of(task.queue[0], version).workers:
+        return []
+    said = f"it is pinned to version {version!a}, which has no workers"
+    return [("VERSION", f"{said}: start one, or use `coord deployment move`")]
+
+
+def _scheduled(state: State, task: Task, info: TaskInfo) -> tuple[str, str]:
+    if task.options.not_before_wall_ms > state.wall_ms:
+        return "NOT_BEFORE", f"it is scheduled to start in {duration_text(info.ready_in_ms)}"
+    if error := error_text(task):
+        tried = (
+            f"it will be retried in {duration_text(info.ready_in_ms)} because attempt "
+            f"{task.attempt} failed"
+        )
+        return "BACKOFF", f"{tried} ({error[:200]}){_retry_budget(state, task)}"
+    return "DELAYED", f"it is delayed for another {duration_text(info.ready_in_ms)}"
+
+
+def _ahead_of(tables: TaskTables, queue: Queue, task: Task) -> int:
+    """Return how many ready tasks like this one the queue hands out before it."""
+    gates = gates_for(tables.scheduling, task)
+    return queue.ready.ahead_of(task.type, task.needs, rank_of(queue, task), gates)

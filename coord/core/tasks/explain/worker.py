@@ -1,0 +1,184 @@
+"""Why a worker is given nothing: for each of its queues, what holds the ready tasks from it."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final, NamedTuple
+
+from coord.core.base.names import DEFAULT_NAMESPACE
+from coord.core.base.phrases import counted
+from coord.core.base.refusal import Rejected
+from coord.core.scheduling.admission import room_for, worker_room
+from coord.core.scheduling.blockers import (
+    AFFINITY,
+    MISPLACED,
+    PARKED,
+    PLACEMENT,
+    Blocker,
+    behind_gang,
+    has_rejected,
+    held_by_key,
+    held_by_limit,
+    obstructions,
+    obstructions_of_key,
+)
+from coord.core.scheduling.gangs import gang_before, gang_blockers, is_held_back
+from coord.core.scheduling.lanes import SchedulingClass
+from coord.core.scheduling.limits.limits import Moment
+from coord.core.scheduling.placement import (
+    has_it,
+    is_draining,
+    lacks_it,
+    offer_of,
+    unmet_conditions,
+)
+from coord.core.scheduling.queries import WorkerInfo, get_worker, moment
+from coord.core.scheduling.state import SchedulingTables
+from coord.core.state import State
+from coord.core.tasks.explain.blockers import has_free_slot, paused
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.records import serial_of_rank
+
+_MAX_CLASSES_SEEN: Final = 4_096  # of all queues together
+_MAX_BLOCKERS: Final = 20  # of each queue
+
+
+class QueueForWorker(NamedTuple):
+    """As coord.v1.QueueForWorker shows it."""
+
+    queue: str
+    ready: int
+    takeable: int
+    blocked_by: tuple[Blocker, ...] = ()
+
+
+class WorkerExplanation(NamedTuple):
+    """As coord.v1.ExplainWorkerResponse shows it."""
+
+    summary: str
+    queues: tuple[QueueForWorker, ...]
+
+
+def explain_worker(
+    state: State, session_id: int, now_ms: int = 0, namespace: str = DEFAULT_NAMESPACE
+) -> WorkerExplanation | Rejected:
+    """Why a worker has nothing to do, or SESSION_NOT_FOUND."""
+    info = get_worker(state, session_id, namespace)
+    if isinstance(info, Rejected):
+        return info
+    at, left = moment(state, now_ms), _MAX_CLASSES_SEEN
+    queues = []
+    for name in dict.fromkeys(info.queues):
+        queue = state.queues.get((namespace, name))
+        if queue is None:
+            queues.append(QueueForWorker(name, 0, 0))
+            continue
+        queues.append(_look_at(state, queue, session_id, at, left))
+        left = max(0, left - len(queue.ready.classes))
+    who = info.name or f"session {session_id}"
+    return WorkerExplanation(f"Worker {who}: {_summary(state, info, queues)}.", tuple(queues))
+
+
+def _summary(state: State, info: WorkerInfo, queues: list[QueueForWorker]) -> str:
+    ready = sum([one.ready for one in queues])
+    takeable = sum([one.takeable for one in queues])
+    if info.draining:
+        return "it is draining, so it receives no new tasks"
+    if not info.queues:
+        return "it does not serve any queue"
+    if not ready:
+        return "its queues have no ready tasks"
+    if not takeable:
+        reasons = [blocker.why for one in queues for blocker in one.blocked_by]
+        more = f" (and {len(reasons) - 1} more reasons)" if len(reasons) > 1 else ""
+        return f"it can claim 0 of {ready} ready tasks: {reasons[0]}{more}"
+    if not has_free_slot(state, info.session_id):
+        return (
+            f"all of its {info.slots} slots are in use; otherwise it could claim "
+            f"{counted(takeable, 'ready task')}"
+        )
+    return f"it can claim {takeable} of {ready} ready tasks now"
+
+
+def _look_at(
+    state: State, queue: Queue, session_id: int, at: Moment, most_classes: int
+) -> QueueForWorker:
+    backlog, (namespace, name) = queue.ready, queue.name
+    ready, held = len(backlog), paused(queue)
+    if held or not ready:
+        return QueueForWorker(name, ready, 0, tuple(held))
+    tables: SchedulingTables = state.parts["scheduling"]
+    takeable = 0
+    found: dict[tuple[str, str], Blocker] = {}
+    for one in islice(backlog.classes.values(), most_classes):
+        room = room_for(tables, namespace, backlog, one, session_id, at)
+        if room and backlog.gangs:
+            gang = gang_before(tables, queue.name, backlog, backlog.next_in(one), at)
+            if gang is not None and is_held_back(tables, session_id, gang):
+                room, size = 0, backlog.takeable_in(gang)
+                found["order", name] = behind_gang(name, size)
+        takeable += room
+        if not room and len(found) < _MAX_BLOCKERS:
+            since_ms = _ready_since_ms(state, one)
+            for blocker in _blockers(tables, queue, one, session_id, at):
+                found.setdefault((blocker.kind, blocker.name), blocker._replace(since_ms=since_ms))
+    return QueueForWorker(name, ready, takeable, tuple(found.values()))
+
+
+def _ready_since_ms(state: State, one: SchedulingClass) -> int:
+    """Since when a task of a class has been ready."""
+    lane = next(iter(one.lanes.values()))
+    return state.tasks[serial_of_rank(lane.ranks.first())].since_ms
+
+
+def _blockers(
+    tables: SchedulingTables, queue: Queue, one: SchedulingClass, session_id: int, at: Moment
+) -> list[Blocker]:
+    """Return what keeps all tasks of a class from a worker."""
+    found: list[Blocker] = []
+    if not worker_room(tables, session_id, one):
+        found += _unsuited(tables, one, session_id)
+    demands = one.key[1]
+    if demands is not None:
+        held = obstructions(tables, queue.name[0], demands, at)
+        found += [held_by_limit(each, ()) for each in held]
+    if not queue.ready.takeable_in(one):
+        found += _full_keys(tables, one, at)
+    if demands is not None and demands.gang and not found:
+        found += gang_blockers(tables, queue.name, queue.ready, one, at)
+    return found
+
+
+def _unsuited(tables: SchedulingTables, one: SchedulingClass, session_id: int) -> list[Blocker]:
+    if is_draining(tables, session_id):
+        why = "the worker is draining"
+        return [Blocker(PLACEMENT, "draining", MISPLACED, why, "it stops draining")]
+    if one.pins is not None and one.pins.owner(one.key) not in {0, session_id}:
+        why, when = "other workers own their affinity keys", "the tasks have waited long enough"
+        return [Blocker(PLACEMENT, "affinity", AFFINITY, why, when)]
+    if has_rejected(tables, session_id, one.key):
+        why, when = (
+            "its handler has rejected their payloads",
+            "a worker with different code claims them",
+        )
+        return [Blocker(PLACEMENT, "payload", PARKED, why, when)]
+    found = []
+    for kind, name, wanted, _, _ in unmet_conditions(one.key, [offer_of(tables, session_id)]):
+        why, when = lacks_it(kind, name, wanted), has_it(kind, name, wanted)
+        found.append(Blocker(PLACEMENT, name, MISPLACED, f"it {why}", f"the worker {when}"))
+    return found
+
+
+def _full_keys(tables: SchedulingTables, one: SchedulingClass, at: Moment) -> list[Blocker]:
+    """The blockers of keys without room: concurrency keys, and those of limits."""
+    found = []
+    for lane in islice(one.lanes.values(), _MAX_BLOCKERS):
+        for gate in lane.gates:
+            name = gate.key.name
+            if isinstance(name, str):
+                found += [] if gate.room else [held_by_key(name, gate.amount, ())]
+            elif name[0] in tables.limits:
+                limit = tables.limits[name[0]]
+                held = obstructions_of_key(tables, limit, at, gate.amount, name)
+                found += [held_by_limit(each, ()) for each in held]
+    return found
