@@ -1,0 +1,1 @@
+"""Deployments: how operators route and move runs between versions of an application."""

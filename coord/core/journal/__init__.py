@@ -1,0 +1,1 @@
+"""Journals of tasks: steps that need not run again, and effects that must not happen twice."""

@@ -1,0 +1,1 @@
+"""Scheduling: which ready task a worker may take, and when."""

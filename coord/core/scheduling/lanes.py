@@ -6,9 +6,8 @@ many of them may run now, and the lanes at the gate are notified when that chang
 A class keeps its lanes in order only while it has several. The lanes of a tenant share one place,
 which is that of their first task. A lane that waits for a key without room has no place.
 
-A key that opens or closes puts each of its lanes in another place.
-If very many lanes wait for one key, they form a *section* of their class, which has an order of its
-own and opens and closes as a whole.
+A key that opens or closes puts each of its lanes in another place. If very many lanes wait for one
+key, they form a *section* of their class, which has its own order and opens and closes as a whole.
 
 The same key may be needed in very many queues, or together with very many other keys. Then even its
 sections are too many to be told, and they stand *aside*: claims look at them in their class."""
