@@ -23,7 +23,7 @@ from coord.pb import task_pb2 as pb
 from coord.replication.port import Member
 from coord.rpc import paging
 from coord.rpc.services import context as backend
-from coord.rpc.services.tasks import waits as task_waits
+from coord.rpc.services.tasks import waits
 from tests.support.rpc import FollowerReplicator, LocalNode, local_node
 from tests.support.virtual_time import now_s, on_virtual_time
 from tests.support.waiting import eventually
@@ -136,7 +136,7 @@ async def test_what_is_asked_for_after_the_time_does_not_wait() -> None:
 async def test_results_that_do_not_fit_together_are_fetched_apart(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(task_waits, "_MAX_BYTES", 20_000)
+    monkeypatch.setattr(waits, "_MAX_BYTES", 20_000)
     specs = [TaskSpec("q", bytes(5_000)) for _ in range(20)]
     ids = [task.task_id for task in await client.tasks.submit_many(specs)]
     tasks = await client.tasks.wait(ids, timeout_ms=1_500)
@@ -149,13 +149,13 @@ async def test_a_wait_looks_at_each_task_once_however_often_it_is_woken(
     node: LocalNode, client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looked_at: list[str] = []
-    is_finished = task_waits.is_finished
+    is_finished = waits.is_finished
 
     def noted(state: Any, task_id: str, namespace: str) -> bool | None:
         looked_at.append(task_id)
         return is_finished(state, task_id, namespace)
 
-    monkeypatch.setattr(task_waits, "is_finished", noted)
+    monkeypatch.setattr(waits, "is_finished", noted)
     ids = await ids_of(client, 200)
     waiting = asyncio.create_task(client.tasks.wait(ids))
     await eventually(lambda: len(node.server.watches) == 200)
@@ -209,7 +209,7 @@ async def test_tasks_come_in_the_order_in_which_they_end(node: LocalNode, client
 async def test_the_ends_of_more_tasks_than_fit_in_one_call(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(task_waits, "_MAX_BYTES", 2_000)
+    monkeypatch.setattr(waits, "_MAX_BYTES", 2_000)
     ids = await ids_of(client, WAIT_CHUNK + 50)
     claimed = await client.tasks.claim(["q"], max_tasks=1_000)
     await client.tasks.complete_many([(task, bytes(100)) for task in claimed])

@@ -10,7 +10,7 @@ from coord.client.context import ClientContext
 from coord.client.journal_types import JournalEntry
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import checked, groups, item_results, journal_entry, size_of
-from coord.client.tasks.methods import COMPLETE, FAIL, HEARTBEAT, RELEASE, SUSPEND
+from coord.client.tasks.methods import COMPLETE, FAIL, HEARTBEAT, RELEASE
 from coord.client.transport.channel import ClientMethod, Rep, Req
 from coord.client.transport.errors import CoordError
 from coord.client.transport.retry import Deadline
@@ -18,6 +18,8 @@ from coord.client.types import ClaimedTask, ErrorClass, HeartbeatItem, ItemResul
 from coord.pb import common_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 from coord.pb.workflow_pb2 import Commit
+
+SUSPEND = ClientMethod("/coord.v1.Waits/Suspend", wait_pb2.SuspendRequest, wait_pb2.SuspendResponse)
 
 
 class Write(Protocol):

@@ -9,13 +9,7 @@ from typing import Any
 
 from coord.client.context import ClientContext
 from coord.client.scheduling_types import QueueStats
-from coord.client.tasks.methods import (
-    DELETE_QUEUE,
-    LIST_QUEUES,
-    PAUSE_QUEUE,
-    QUEUE_STATS,
-    SET_QUEUE,
-)
+from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
 from coord.client.transport.stale import Stale
 from coord.client.types import (
@@ -27,6 +21,15 @@ from coord.client.types import (
 )
 from coord.pb import common_pb2
 from coord.pb import task_pb2 as pb
+
+_SERVICE = "/coord.v1.Tasks/"
+LIST_QUEUES = ClientMethod(
+    _SERVICE + "ListQueues", pb.ListQueuesRequest, pb.ListQueuesResponse, alone=True
+)
+QUEUE_STATS = ClientMethod(_SERVICE + "QueueStats", pb.QueueStatsRequest, pb.QueueStatsResponse)
+PAUSE_QUEUE = ClientMethod(_SERVICE + "PauseQueue", pb.PauseQueueRequest, pb.PauseQueueResponse)
+SET_QUEUE = ClientMethod(_SERVICE + "SetQueue", pb.SetQueueRequest, pb.SetQueueResponse)
+DELETE_QUEUE = ClientMethod(_SERVICE + "DeleteQueue", pb.DeleteQueueRequest, pb.DeleteQueueResponse)
 
 PAGE_QUEUES = 1_000
 

@@ -28,20 +28,10 @@ from coord.client.tasks.convert import (
 )
 from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
-from coord.client.tasks.methods import (
-    CANCEL_TASK,
-    EXPLAIN,
-    FORK_TASK,
-    GET_TASK,
-    LIST_TASKS,
-    REDRIVE,
-    RETRY_TASK,
-    SIGNAL,
-    SUBMIT,
-)
 from coord.client.tasks.waiting import Ends, Waiting
 from coord.client.tasks.work import MAX_SLOTS, Work
 from coord.client.tasks.work_link import WorkTerms
+from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError, DeadlineError
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
@@ -60,6 +50,19 @@ from coord.client.types import (
 from coord.client.values import data_of
 from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
+
+_SERVICE = "/coord.v1.Tasks/"
+SUBMIT = ClientMethod(_SERVICE + "Submit", pb.SubmitRequest, pb.SubmitResponse)
+GET_TASK = ClientMethod(_SERVICE + "Get", pb.GetTaskRequest, pb.GetTaskResponse)
+LIST_TASKS = ClientMethod(_SERVICE + "List", pb.ListTasksRequest, pb.ListTasksResponse, alone=True)
+CANCEL_TASK = ClientMethod(_SERVICE + "Cancel", pb.CancelTaskRequest, pb.CancelTaskResponse)
+RETRY_TASK = ClientMethod(_SERVICE + "Retry", pb.RetryTaskRequest, pb.RetryTaskResponse)
+REDRIVE = ClientMethod(_SERVICE + "Redrive", pb.RedriveRequest, pb.RedriveResponse)
+EXPLAIN = ClientMethod(_SERVICE + "Explain", pb.ExplainTaskRequest, pb.ExplainTaskResponse)
+SIGNAL = ClientMethod("/coord.v1.Waits/Signal", wait_pb2.SignalRequest, wait_pb2.SignalResponse)
+FORK_TASK = ClientMethod(
+    "/coord.v1.Journal/Fork", journal_pb2.ForkTaskRequest, journal_pb2.ForkTaskResponse
+)
 
 _Submits = Batcher[pb.TaskSpec, SubmittedTask]
 

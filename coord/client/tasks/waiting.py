@@ -9,7 +9,6 @@ from collections.abc import AsyncGenerator, Collection, Sequence
 from coord import clock
 from coord.client.context import ClientContext
 from coord.client.tasks.convert import task_from
-from coord.client.tasks.methods import WAIT_TASK, WAIT_TASKS
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     CoordError,
@@ -20,6 +19,13 @@ from coord.client.transport.errors import (
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.types import Task
 from coord.pb import task_pb2 as pb
+
+WAIT_TASKS = ClientMethod(
+    "/coord.v1.Tasks/Wait", pb.WaitTasksRequest, pb.WaitTasksResponse, alone=True
+)
+# One task is not large, so callers that wait for one each share a stream: they hear of ends that
+# come together in one message, and go on together.
+WAIT_TASK = ClientMethod("/coord.v1.Tasks/Wait", pb.WaitTasksRequest, pb.WaitTasksResponse)
 
 _Method = ClientMethod[pb.WaitTasksRequest, pb.WaitTasksResponse]
 WAIT_CHUNK = 500  # task ids per call

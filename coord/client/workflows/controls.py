@@ -5,19 +5,26 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from coord.client.transport.channel import ClientMethod
 from coord.client.values import data_of
 from coord.client.workflow_types import (
     FactValue,
     NodeState,
     WorkflowState,
 )
-from coord.client.workflows import methods
 from coord.client.workflows.convert import (
     fact_messages,
 )
 from coord.client.workflows.stored import StoredDefinitions
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
+
+CONTROL_WORKFLOW = ClientMethod(
+    "/coord.v1.Workflows/Control", pb.ControlWorkflowRequest, pb.ControlWorkflowResponse
+)
+CONTROL_NODE = ClientMethod(
+    "/coord.v1.Workflows/ControlNode", pb.ControlNodeRequest, pb.ControlNodeResponse
+)
 
 
 class Controls(StoredDefinitions):
@@ -94,9 +101,7 @@ class Controls(StoredDefinitions):
                 header=header, id=workflow_id, control=control, reason=reason, grace_ms=grace_ms
             )
 
-        return WorkflowState(
-            (await self._core.write(methods.CONTROL_WORKFLOW, build, timeout_ms)).state
-        )
+        return WorkflowState((await self._core.write(CONTROL_WORKFLOW, build, timeout_ms)).state)
 
     async def _control_node(
         self,
@@ -112,4 +117,4 @@ class Controls(StoredDefinitions):
                 header=header, id=workflow_id, node=node, control=control, reason=reason, **given
             )
 
-        return NodeState((await self._core.write(methods.CONTROL_NODE, build, timeout_ms)).state)
+        return NodeState((await self._core.write(CONTROL_NODE, build, timeout_ms)).state)

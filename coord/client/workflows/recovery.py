@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from coord.client.context import ClientContext
+from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError, FailedPreconditionError
 from coord.client.transport.retry import end_of_wait
 from coord.client.workflow_types import (
@@ -15,7 +16,6 @@ from coord.client.workflow_types import (
     Workflow,
     WorkflowState,
 )
-from coord.client.workflows import methods
 from coord.client.workflows.convert import (
     version_message,
 )
@@ -28,6 +28,13 @@ from coord.client.workflows.stored import StoredDefinitions
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
+
+REDRIVE_WORKFLOW = ClientMethod(
+    "/coord.v1.Workflows/Redrive", pb.RedriveWorkflowRequest, pb.RedriveWorkflowResponse
+)
+FORK_WORKFLOW = ClientMethod(
+    "/coord.v1.Workflows/Fork", pb.ForkWorkflowRequest, pb.StartWorkflowResponse
+)
 
 _CLEANUP_WAIT_MS: Final = 10_000
 _RETRIED_AT_ONCE: Final = 200  # dead tasks of one node
@@ -77,7 +84,7 @@ async def redrive(
     def build(header: common_pb2.RequestHeader) -> pb.RedriveWorkflowRequest:
         return pb.RedriveWorkflowRequest(header=header, id=workflow_id, reason=reason)
 
-    request = partial(core.write, methods.REDRIVE_WORKFLOW, build, timeout_ms)
+    request = partial(core.write, REDRIVE_WORKFLOW, build, timeout_ms)
     try:
         return (await after_cleanup(workflows, request, timeout_ms)).redriven
     except CoordError as error:
@@ -110,5 +117,5 @@ async def fork(
         whole.MergeFrom(request)
         return whole
 
-    reply = await core.write(methods.FORK_WORKFLOW, build, timeout_ms)
+    reply = await core.write(FORK_WORKFLOW, build, timeout_ms)
     return StartedWorkflow(reply.id, reply.existed)

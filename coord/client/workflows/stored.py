@@ -6,12 +6,12 @@ import builtins
 from typing import Final
 
 from coord.client.context import ClientContext
+from coord.client.transport.channel import ClientMethod
 from coord.client.transport.stale import Stale
 from coord.client.workflow_types import (
     DefinitionInfo,
     StoredDefinition,
 )
-from coord.client.workflows import methods
 from coord.client.workflows.convert import (
     definition_from,
 )
@@ -21,6 +21,20 @@ from coord.client.workflows.definitions import (
 )
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
+
+_SERVICE = "/coord.v1.Workflows/"
+PUT_DEFINITION = ClientMethod(
+    _SERVICE + "PutDefinition", pb.PutDefinitionRequest, pb.PutDefinitionResponse
+)
+GET_DEFINITION = ClientMethod(
+    _SERVICE + "GetDefinition", pb.GetDefinitionRequest, pb.GetDefinitionResponse, alone=True
+)
+LIST_DEFINITIONS = ClientMethod(
+    _SERVICE + "ListDefinitions", pb.ListDefinitionsRequest, pb.ListDefinitionsResponse, alone=True
+)
+DELETE_DEFINITION = ClientMethod(
+    _SERVICE + "DeleteDefinition", pb.DeleteDefinitionRequest, pb.DeleteDefinitionResponse
+)
 
 _PAGE: Final = 1_000
 
@@ -48,7 +62,7 @@ class StoredDefinitions:
         def build(header: common_pb2.RequestHeader) -> pb.PutDefinitionRequest:
             return pb.PutDefinitionRequest(header=header, definition=definition)
 
-        reply = await self._core.write(methods.PUT_DEFINITION, build, timeout_ms)
+        reply = await self._core.write(PUT_DEFINITION, build, timeout_ms)
         return StoredDefinition(reply.digest, reply.version)
 
     async def get_definition(
@@ -57,7 +71,7 @@ class StoredDefinitions:
         """Return a definition by digest, or the latest one with a given name. Raises NotFoundError
         if it does not exist."""
         request = pb.GetDefinitionRequest(definition=definition)
-        reply = await self._core.read(methods.GET_DEFINITION, request, timeout_ms, stale=stale)
+        reply = await self._core.read(GET_DEFINITION, request, timeout_ms, stale=stale)
         return definition_from(reply.info, reply.definition)
 
     async def list_definitions(
@@ -79,7 +93,7 @@ class StoredDefinitions:
                 limit=min(limit - len(found), _PAGE),
                 after_name=found[-1].name if found else after,
             )
-            reply = await self._core.ask(methods.LIST_DEFINITIONS, request, deadline, stale)
+            reply = await self._core.ask(LIST_DEFINITIONS, request, deadline, stale)
             found += [definition_from(one) for one in reply.definitions]
             if not reply.more or not reply.definitions or len(found) >= limit:
                 return found
@@ -91,4 +105,4 @@ class StoredDefinitions:
         def build(header: common_pb2.RequestHeader) -> pb.DeleteDefinitionRequest:
             return pb.DeleteDefinitionRequest(header=header, digest=digest)
 
-        await self._core.write(methods.DELETE_DEFINITION, build, timeout_ms)
+        await self._core.write(DELETE_DEFINITION, build, timeout_ms)

@@ -8,6 +8,7 @@ from typing import Final, Protocol
 
 from coord.client.context import ClientContext
 from coord.client.deployment_types import UpgradeResult
+from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import DefiniteError, FailedPreconditionError
 from coord.client.workflow_types import (
     Between,
@@ -18,13 +19,16 @@ from coord.client.workflow_types import (
     Workflow,
     WorkflowState,
 )
-from coord.client.workflows import methods
 from coord.client.workflows.convert import version_message
 from coord.client.workflows.definitions import NewDefinition, definition_of, version_of
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
 from coord.workflow.places import in_places
+
+UPGRADE_WORKFLOW = ClientMethod(
+    "/coord.v1.Workflows/Upgrade", pb.UpgradeWorkflowRequest, pb.UpgradeWorkflowResponse
+)
 
 _ALL: Final = 1 << 62
 _UPGRADABLE: Final = (WorkflowState.RUNNING, WorkflowState.PAUSED)
@@ -142,4 +146,4 @@ class Upgrade:
                 header=header, id=workflow_id, definition=digest, version=self._version
             )
 
-        return (await self._core.write(methods.UPGRADE_WORKFLOW, build, self._timeout_ms)).digest
+        return (await self._core.write(UPGRADE_WORKFLOW, build, self._timeout_ms)).digest

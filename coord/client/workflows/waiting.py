@@ -8,13 +8,18 @@ from typing import Final
 
 from coord import clock
 from coord.client.context import ClientContext
+from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import DeadlineError, FailedPreconditionError, NotFoundError
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.client.workflow_types import NodeState, Workflow, WorkflowNode
-from coord.client.workflows import methods
 from coord.client.workflows.convert import workflow_from
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.problems import did_you_mean
+
+# Shared: workflows that end together are heard of together, and their callers go on together.
+WAIT_WORKFLOW = ClientMethod(
+    "/coord.v1.Workflows/Wait", pb.WaitWorkflowRequest, pb.GetWorkflowResponse
+)
 
 _LONGEST_PAUSE_MS: Final = 2_000  # of a watch
 
@@ -75,7 +80,7 @@ class Waiter:
             without_nodes=True,
             for_handlers=for_handlers,
         )
-        read = self.core.read(methods.WAIT_WORKFLOW, request, self.timeout_ms, wait_ms=wait_ms)
+        read = self.core.read(WAIT_WORKFLOW, request, self.timeout_ms, wait_ms=wait_ms)
         return workflow_from((await read).workflow)
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
+from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     FailedPreconditionError,
     NotFoundError,
@@ -31,7 +32,7 @@ from coord.client.workflow_types import (
     WorkflowNode,
     WorkflowState,
 )
-from coord.client.workflows import methods, recovery
+from coord.client.workflows import recovery
 from coord.client.workflows.controls import Controls
 from coord.client.workflows.convert import (
     event_from,
@@ -53,6 +54,29 @@ from coord.client.workflows.waiting import Waiter
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.bundle import Bundle
+
+_SERVICE = "/coord.v1.Workflows/"
+START_WORKFLOW = ClientMethod(_SERVICE + "Start", pb.StartWorkflowRequest, pb.StartWorkflowResponse)
+GET_WORKFLOW = ClientMethod(
+    _SERVICE + "Get", pb.GetWorkflowRequest, pb.GetWorkflowResponse, alone=True
+)
+LIST_WORKFLOWS = ClientMethod(
+    _SERVICE + "List", pb.ListWorkflowsRequest, pb.ListWorkflowsResponse, alone=True
+)
+NODE_RESULTS = ClientMethod(
+    _SERVICE + "Results", pb.NodeResultsRequest, pb.NodeResultsResponse, alone=True
+)
+HISTORY = ClientMethod(_SERVICE + "History", pb.HistoryRequest, pb.HistoryResponse, alone=True)
+EXPLAIN_WORKFLOW = ClientMethod(
+    _SERVICE + "Explain", pb.ExplainWorkflowRequest, pb.ExplainWorkflowResponse, alone=True
+)
+SIGNAL_WORKFLOW = ClientMethod(
+    _SERVICE + "Signal", pb.SignalWorkflowRequest, pb.SignalWorkflowResponse
+)
+DECIDE = ClientMethod(_SERVICE + "Decide", pb.DecideRequest, pb.DecideResponse)
+LIST_APPROVALS = ClientMethod(
+    _SERVICE + "ListApprovals", pb.ListApprovalsRequest, pb.ListApprovalsResponse, alone=True
+)
 
 _PAGE: Final = 1_000
 
@@ -112,7 +136,7 @@ class Workflows(Controls):
             )
 
         try:
-            reply = await self._core.write(methods.START_WORKFLOW, build, timeout_ms)
+            reply = await self._core.write(START_WORKFLOW, build, timeout_ms)
         except (NotFoundError, FailedPreconditionError) as error:
             # For an id that exists, the cluster cannot compare the name of an unknown digest.
             is_new = isinstance(error, NotFoundError) or error.metadata.get("field") == "definition"
@@ -127,7 +151,7 @@ class Workflows(Controls):
                     denied.reason,
                     denied.metadata,
                 ) from None
-            reply = await self._core.write(methods.START_WORKFLOW, build, timeout_ms)
+            reply = await self._core.write(START_WORKFLOW, build, timeout_ms)
         return StartedWorkflow(reply.id, reply.existed)
 
     async def get(
@@ -151,7 +175,7 @@ class Workflows(Controls):
                 after_node=nodes[-1].name if nodes else "",
                 limit=_PAGE,
             )
-            reply = await self._core.ask(methods.GET_WORKFLOW, request, deadline, stale)
+            reply = await self._core.ask(GET_WORKFLOW, request, deadline, stale)
             nodes += reply.workflow.nodes
             if not reply.more_nodes:
                 return workflow_from(reply.workflow, nodes)
@@ -188,7 +212,7 @@ class Workflows(Controls):
                 limit=min(limit - len(found), _PAGE),
                 before_revision=found[-1].create_revision if found else before,
             )
-            reply = await self._core.ask(methods.LIST_WORKFLOWS, request, deadline, stale)
+            reply = await self._core.ask(LIST_WORKFLOWS, request, deadline, stale)
             found += [workflow_from(one) for one in reply.workflows]
             if not reply.more or not reply.workflows or len(found) >= limit:
                 return found
@@ -301,7 +325,7 @@ class Workflows(Controls):
                 task_id="" if task is None else task.task_id,
                 fencing_token=0 if task is None else task.fencing_token,
             )
-            reply = await self._core.read(methods.NODE_RESULTS, request, timeout_ms, stale=stale)
+            reply = await self._core.read(NODE_RESULTS, request, timeout_ms, stale=stale)
             for one in reply.results:
                 yield one.result if one.HasField("result") else None
             first += len(reply.results)
@@ -329,7 +353,7 @@ class Workflows(Controls):
                 after_number=found[-1].number if found else after,
                 limit=min(limit - len(found), _PAGE),
             )
-            reply = await self._core.ask(methods.HISTORY, request, deadline, stale)
+            reply = await self._core.ask(HISTORY, request, deadline, stale)
             found += [event_from(event) for event in reply.events]
             if not reply.more or not reply.events or len(found) >= limit:
                 return found
@@ -344,7 +368,7 @@ class Workflows(Controls):
         """Explain what the nodes that are neither finished nor running are waiting for. Covers up
         to 100 nodes."""
         request = pb.ExplainWorkflowRequest(id=workflow_id)
-        reply = await self._core.read(methods.EXPLAIN_WORKFLOW, request, timeout_ms, stale=stale)
+        reply = await self._core.read(EXPLAIN_WORKFLOW, request, timeout_ms, stale=stale)
         return explanation_from(reply)
 
     async def approvals(
@@ -364,7 +388,7 @@ class Workflows(Controls):
         request = pb.ListApprovalsRequest(name=name)
         while True:
             request.limit = min(limit - len(found), _PAGE)
-            reply = await self._core.ask(methods.LIST_APPROVALS, request, deadline, stale)
+            reply = await self._core.ask(LIST_APPROVALS, request, deadline, stale)
             found += [pending_from(one) for one in reply.pending]
             if not reply.next_revision or len(found) >= limit:
                 return found
@@ -391,7 +415,7 @@ class Workflows(Controls):
             signal = pb.WorkflowSignal(name=name, value=data, id=unique_id)
             return pb.SignalWorkflowRequest(header=header, id=workflow_id, signal=signal)
 
-        return not (await self._core.write(methods.SIGNAL_WORKFLOW, build, timeout_ms)).existed
+        return not (await self._core.write(SIGNAL_WORKFLOW, build, timeout_ms)).existed
 
     async def wait_for_approval(
         self,
@@ -434,7 +458,7 @@ class Workflows(Controls):
                 header=header, id=workflow_id, node=node, approve=approve, answer=data, by=by
             )
 
-        return NodeState((await self._core.write(methods.DECIDE, build, timeout_ms)).state)
+        return NodeState((await self._core.write(DECIDE, build, timeout_ms)).state)
 
     async def retry(
         self, workflow_id: str, node: str, reason: str = "", *, timeout_ms: int | None = None

@@ -20,7 +20,7 @@ from coord.client import (
     UnavailableError,
 )
 from coord.client.kv import PUT, RANGE
-from coord.client.tasks.methods import SUBMIT
+from coord.client.tasks.tasks import SUBMIT
 from coord.client.transport import retry as retry_module
 from tests.support.client import FakeNode, fake_cluster, hang, lose_reply, never_applied, refuse
 from tests.support.virtual_time import now_s, on_virtual_time

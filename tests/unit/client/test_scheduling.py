@@ -26,7 +26,9 @@ from coord.client import (
 from coord.client.limits import DELETE_LIMIT, LIST_LIMITS, PAUSE_LIMIT, SET_LIMIT
 from coord.client.offers import SET_WORKER
 from coord.client.session import OPEN_SESSION
-from coord.client.tasks.methods import COMPLETE, FAIL, SET_QUEUE, SUBMIT
+from coord.client.tasks.methods import COMPLETE, FAIL
+from coord.client.tasks.queues import SET_QUEUE
+from coord.client.tasks.tasks import SUBMIT
 from coord.client.types import TaskHandle
 from coord.client.workers import DRAIN_WORKER, EXPLAIN_WORKER, LIST_WORKERS
 from coord.pb import scheduling_pb2 as pb

@@ -18,9 +18,10 @@ from coord.client import (
 )
 from coord.client.kv import PUT
 from coord.client.locks import ACQUIRE
-from coord.client.tasks.methods import SUBMIT, WAIT_TASKS
+from coord.client.tasks.tasks import SUBMIT
+from coord.client.tasks.waiting import WAIT_TASKS
 from coord.client.transport.stream import CALLS_PATH, CallStream
-from coord.client.workflows.methods import WAIT_WORKFLOW
+from coord.client.workflows.waiting import WAIT_WORKFLOW
 from coord.pb import stream_pb2, task_pb2
 from tests.support.client import FakeNode, fake_cluster, lose_reply, refuse
 from tests.support.virtual_time import on_virtual_time

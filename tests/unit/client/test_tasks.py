@@ -22,7 +22,8 @@ from coord.client import (
     UnavailableError,
 )
 from coord.client.tasks.batching import MAX_BATCH_ITEMS, Batcher
-from coord.client.tasks.methods import CLAIM, COMPLETE, HEARTBEAT, RELEASE, SUBMIT
+from coord.client.tasks.methods import CLAIM, COMPLETE, HEARTBEAT, RELEASE
+from coord.client.tasks.tasks import SUBMIT
 from coord.client.transport.errors import BusyError, ClientClosedError
 from coord.client.transport.retry import Deadline
 from tests.support.client import FakeNode, fake_cluster, hang, lose_reply, refuse
