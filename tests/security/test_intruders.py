@@ -11,10 +11,10 @@ from typing import Any, Final
 
 import pytest
 
+from coord.codec.row import PROTO_METHODS
 from coord.core.domains import REGISTRY
 from coord.core.journal import commands as journal_handlers
 from coord.pb import output_pb2, stream_pb2, work_pb2
-from tests.security.test_every_method import served
 from tests.support.intruders import (
     Fields,
     Known,
@@ -79,7 +79,7 @@ def beyond_status(known: Known) -> Cases:
 
 def test_every_command_and_method_has_a_case() -> None:
     tried = {path_of(method) for method, _ in all_cases(SAMPLE)}
-    assert {f"/{path}" for path, _ in served()} == tried | NO_RIGHT_NEEDED | STREAMS
+    assert set(PROTO_METHODS) == tried | NO_RIGHT_NEEDED | STREAMS
     untried = {
         kind for kind, spec in REGISTRY.commands.items() if f"/{spec.access.action}" not in tried
     }
