@@ -13,7 +13,7 @@ from coord.codec import kv as etcd
 from coord.codec.kv import KvKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.kv.commands import KvRange, SortTarget
+from coord.core.kv.reads import KvRange, SortTarget
 from coord.pb import etcd_rpc_pb2 as pb
 
 ENTRIES = 5

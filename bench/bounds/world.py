@@ -12,7 +12,7 @@ from coord.codec.row import Kind
 from coord.codec.tasks.commands import TaskKind
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.kv.commands import KvPut
+from coord.core.kv.writes import KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession, SessionOpened
 from coord.pb import task_pb2

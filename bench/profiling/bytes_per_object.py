@@ -27,7 +27,7 @@ from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState
-from coord.core.kv.commands import KvCompact, KvPut
+from coord.core.kv.writes import KvCompact, KvPut
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetLimit

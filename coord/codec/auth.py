@@ -9,22 +9,18 @@ from google.protobuf.message import Message
 
 from coord.codec.lookup import Lookup, header_only
 from coord.codec.row import Counted, Kind, row_of
-from coord.core.auth.commands import (
-    Bootstrap,
+from coord.core.auth.audit import RecordAudit
+from coord.core.auth.grants import BUILT_IN
+from coord.core.auth.queries import get_user
+from coord.core.auth.records import AuditNote, AuditRecord, Binding, Role, Rule, Token, User
+from coord.core.auth.tokens import (
     CreateToken,
-    DeleteRole,
-    DeleteUser,
-    PutRole,
-    PutUser,
-    RecordAudit,
     RevokeCertificate,
     RevokeToken,
     TokenCreated,
     UseJoinToken,
 )
-from coord.core.auth.queries import get_user
-from coord.core.auth.records import AuditNote, AuditRecord, Binding, Role, Rule, Token, User
-from coord.core.auth.roles import BUILT_IN
+from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
 from coord.core.base.access import Span
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import Done

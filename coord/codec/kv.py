@@ -9,26 +9,11 @@ from coord.codec.errors import DecodeError
 from coord.codec.row import Counted, Kind, row_of
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import Done
-from coord.core.kv.bounds import TOO_MANY_OPS
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KeyValue,
-    KvCompact,
-    KvCompare,
-    KvDelete,
-    KvDeleteReply,
-    KvNothing,
-    KvOp,
-    KvPut,
-    KvPutReply,
-    KvRange,
-    KvRangeReply,
-    KvTxn,
-    KvTxnReply,
-    SortOrder,
-    SortTarget,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.keys import KeyValue
+from coord.core.kv.reads import KvRange, KvRangeReply, SortOrder, SortTarget
+from coord.core.kv.transactions import TOO_MANY_OPS, KvNothing, KvOp, KvTxn, KvTxnReply
+from coord.core.kv.writes import KvCompact, KvDelete, KvDeleteReply, KvPut, KvPutReply
 from coord.pb import etcd_kv_pb2 as kv_pb
 from coord.pb import etcd_rpc_pb2 as pb
 

@@ -17,7 +17,7 @@ from coord.codec import kv, wire
 from coord.codec.kinds import ETCD_KINDS, ROWS
 from coord.codec.lookup import Lookup
 from coord.codec.row import KindRow
-from coord.core.kv.commands import KvRangeReply
+from coord.core.kv.reads import KvRangeReply
 from coord.pb import common_pb2
 from coord.pb import etcd_rpc_pb2 as etcd_pb
 

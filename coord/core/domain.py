@@ -19,7 +19,7 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.sentences import Case, Earlier, Sentence
 from coord.core.base.timers import Timers
 from coord.core.batch import Reply
-from coord.core.sessions.tables import LetGo
+from coord.core.sessions.state import LetGo
 from coord.core.state import State
 
 MakeTables = Callable[[Limits, Mapping[str, Any]], Any]
@@ -66,7 +66,7 @@ class Trim(NamedTuple):
 
 class Holding(NamedTuple):
     """The way an ending session releases one kind of key: see
-    `coord.core.sessions.tables.Release`."""
+    `coord.core.sessions.state.Release`."""
 
     let_go: LetGo
     by_key: bool

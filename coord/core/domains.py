@@ -8,7 +8,7 @@ from typing import Final
 from coord.core.auth.domain import AUTH
 from coord.core.base.refusal import Rejected
 from coord.core.children.jobs import CHILDREN
-from coord.core.cluster.domain import CLUSTER
+from coord.core.cluster.commands import CLUSTER
 from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
 from coord.core.journal.commands import JOURNAL
@@ -16,7 +16,7 @@ from coord.core.kv.domain import KV
 from coord.core.locks.commands import LOCKS
 from coord.core.registry import Registry
 from coord.core.scheduling.commands import SCHEDULING
-from coord.core.sessions.domain import SESSIONS
+from coord.core.sessions.commands import SESSIONS
 from coord.core.tasks.domain import TASKS
 from coord.core.waits.commands import WAITS
 from coord.core.workflows.domain import WORKFLOWS

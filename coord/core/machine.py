@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from coord.core.auth.guard import Guard
+from coord.core.auth.authorize import Guard
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Rejected, session_not_found

@@ -18,7 +18,7 @@ from coord.core.domain import (
     Domain,
     Due,
 )
-from coord.core.sessions.tables import Release
+from coord.core.sessions.state import Release
 from coord.core.state import State
 
 

@@ -18,8 +18,7 @@ from coord.core.base.request import Event
 from coord.core.base.table import Table
 from coord.core.kv.store import KvStore
 from coord.core.locks.state import Lock, LockTables, Waiter
-from coord.core.sessions.records import KeptReply, NonceKey, Session
-from coord.core.sessions.tables import SessionTables
+from coord.core.sessions.state import KeptReply, NonceKey, Session, SessionTables
 from coord.core.tasks.queues.records import Queue, Redrive, Tombstone
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables

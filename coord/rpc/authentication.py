@@ -28,7 +28,7 @@ from coord.core.auth.queries import (
     principal_of_secret,
     user_behind,
 )
-from coord.core.auth.tables import auth_tables
+from coord.core.auth.state import auth_tables
 from coord.core.base.principal import ANONYMOUS, INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.state import State
 from coord.ratelimit import LogLimiter, Rates

@@ -18,7 +18,7 @@ from typing import Final
 from coord.core.account import state_size
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Command
-from coord.core.cluster.settings import quota_bytes
+from coord.core.cluster.state import quota_bytes
 from coord.core.domains import REGISTRY
 from coord.core.state import State
 from coord.replication.port import Member

@@ -10,18 +10,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from coord.core.auth.authorize import authorize
-from coord.core.auth.commands import (
-    Bootstrap,
-    CreateToken,
-    DeleteRole,
-    DeleteUser,
-    PutRole,
-    PutUser,
-    RevokeToken,
-    TokenCreated,
-)
+from coord.core.auth.grants import BUILT_IN
 from coord.core.auth.records import Binding, Rule
-from coord.core.auth.roles import BUILT_IN
+from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
+from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
 from coord.core.base.access import Need, Span, Thing, Verb
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import INTERNAL, Principal

@@ -14,16 +14,10 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.checks import check_delta, check_state, mark
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KvCompact,
-    KvCompare,
-    KvDelete,
-    KvPut,
-    KvRange,
-    KvTxn,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.reads import KvRange
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvCompact, KvDelete, KvPut
 from coord.core.locks.commands import AcquireLock, CancelLockWait, RefreshLock, ReleaseLock
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened

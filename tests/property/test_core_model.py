@@ -19,8 +19,8 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from coord.core.auth.commands import Bootstrap, PutUser
 from coord.core.auth.records import Binding
+from coord.core.auth.users import Bootstrap, PutUser
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal

@@ -12,22 +12,14 @@ from hypothesis import strategies as st
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KvCompact,
-    KvCompare,
-    KvDelete,
-    KvOp,
-    KvPut,
-    KvRange,
-    KvTxn,
-    SortOrder,
-    SortTarget,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.reads import KvRange, SortOrder, SortTarget
 from coord.core.kv.store import KvStore
+from coord.core.kv.transactions import KvOp, KvTxn
+from coord.core.kv.writes import KvCompact, KvDelete, KvPut
 from coord.core.validate import validate
 from tests.support.effort import examples, seeds
+from tests.support.kv_commands import apply_to
 from tests.support.kv_model import DumbKv
 
 KEYS = [b"a", b"aa", b"ab", b"b", b"b\0", b"c", b"\xff", b"\0"]
@@ -112,12 +104,11 @@ def test_every_reply_and_every_past_state_is_the_models(
             assert outcome(store.range(command, revision)) == model.range(command)
         elif validate(command, level) is None:  # type: ignore[arg-type]
             before = dict(model.now)
-            reply, changed = store.apply(command, revision + 1, level)  # type: ignore[arg-type]
+            reply, changed = apply_to(store, command, revision + 1, level)
             assert outcome(reply) == model.apply(command)  # type: ignore[arg-type]
-            revision += changed
+            revision += bool(changed)
             assert revision == model.revision
-            touched = set(store.changed_keys)
-            assert bool(touched) == changed
+            touched = set(changed)
             assert {k for k in before | model.now if before.get(k) != model.now.get(k)} <= touched
             store.check(level)
     for past in range(max(1, model.compacted), model.revision + 1):
@@ -141,14 +132,14 @@ def test_bounded_history_answers_or_refuses_and_never_lies(
     model, store, revision = DumbKv(level), KvStore(replace(LIMITS, kv_history_revisions=bound)), 1
     for command in commands:
         if validate(command, level) is None:
-            reply, changed = store.apply(command, revision + 1, level)
+            reply, changed = apply_to(store, command, revision + 1, level)
             if not (isinstance(reply, Rejected) and reply.reason is Reason.REVISION_COMPACTED):
                 model.apply(command)
-            revision += changed
+            revision += bool(changed)
             store.check(level)
             # A read within a transaction may name a revision that the model still has.
             model.compacted = store.compacted
-            model.first = store._history.first
+            model.first = store.history.first
     assert revision - store.compacted >= min(bound, revision - 1)
     for past in range(1, revision + 1):
         read = KvRange(b"\0", b"\0", revision=past)
@@ -164,7 +155,7 @@ def test_a_store_rebuilt_from_its_rows_is_the_same(
     store, revision = KvStore(), 1
     for command in commands:
         if validate(command, level) is None:
-            revision += store.apply(command, revision + 1, level)[1]
+            revision += bool(apply_to(store, command, revision + 1, level)[1])
     other = KvStore()
     for old, new in zip(store.tables(), other.tables(), strict=True):
         new.load(old.row(key) for key in old)
@@ -174,8 +165,8 @@ def test_a_store_rebuilt_from_its_rows_is_the_same(
     for past in range(revision + 2):
         read = KvRange(b"\0", b"\0", revision=past)
         assert other.range(read, revision) == store.range(read, revision)
-    assert other.apply(KvPut(b"n", b"1"), revision + 1, level) == store.apply(
-        KvPut(b"n", b"1"), revision + 1, level
+    assert apply_to(other, KvPut(b"n", b"1"), revision + 1, level) == apply_to(
+        store, KvPut(b"n", b"1"), revision + 1, level
     )
 
 
@@ -211,13 +202,13 @@ def test_the_largest_transactions_are_the_models(seed: int, level: int) -> None:
     for _ in range(12):
         command = block(rng)
         assert validate(command) is None
-        reply, changed = store.apply(command, revision + 1, level)
+        reply, changed = apply_to(store, command, revision + 1, level)
         if outcome(reply) is Reason.TOO_LARGE:
             assert level
             assert not changed
             continue
         assert reply == model.apply(command)
-        revision += changed
+        revision += bool(changed)
         assert revision == model.revision
     store.check(level)
     for past in range(1, revision + 1):

@@ -15,7 +15,7 @@ from chaos.sim.plan import make_plan
 from chaos.sim.world import World
 from coord.codec.envelope import BatchCache
 from coord.core import machine as core_machine
-from coord.core.auth.tables import AuthTables
+from coord.core.auth.state import AuthTables
 from coord.core.base.build import COMPILED
 from coord.core.base.context import Context
 from coord.core.base.levels import HIGHEST_LEVEL

@@ -5,24 +5,17 @@ from __future__ import annotations
 
 import pytest
 
-from coord.core.auth.commands import Bootstrap, PutRole, PutUser
 from coord.core.auth.records import Binding, Rule
+from coord.core.auth.users import Bootstrap, PutRole, PutUser
 from coord.core.base.access import Span
 from coord.core.base.principal import INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KvCompact,
-    KvCompare,
-    KvDelete,
-    KvOp,
-    KvPut,
-    KvRange,
-    KvTxn,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.reads import KvRange
+from coord.core.kv.transactions import KvOp, KvTxn
+from coord.core.kv.writes import KvCompact, KvDelete, KvPut
 from coord.core.machine import Machine
 
 EVE = Principal("user", "eve")

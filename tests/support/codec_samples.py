@@ -8,19 +8,10 @@ from __future__ import annotations
 from google.protobuf.message import Message
 
 from coord.codec.kinds import CommandKind as K
-from coord.core.auth.commands import (
-    Bootstrap,
-    CreateToken,
-    DeleteRole,
-    DeleteUser,
-    PutRole,
-    PutUser,
-    RecordAudit,
-    RevokeCertificate,
-    RevokeToken,
-    UseJoinToken,
-)
+from coord.core.auth.audit import RecordAudit
 from coord.core.auth.records import AuditNote, Binding, Rule
+from coord.core.auth.tokens import CreateToken, RevokeCertificate, RevokeToken, UseJoinToken
+from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
 from coord.core.base.access import Span
 from coord.core.base.principal import Principal
 from coord.core.base.request import RequestId
@@ -29,26 +20,12 @@ from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KvCompact,
-    KvCompare,
-    KvDelete,
-    KvPut,
-    KvRange,
-    KvTxn,
-    SortOrder,
-    SortTarget,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.reads import KvRange, SortOrder, SortTarget
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvCompact, KvDelete, KvPut
 from coord.core.locks.commands import AcquireLock, CancelLockWait, RefreshLock, ReleaseLock
-from coord.core.scheduling.commands import (
-    DeleteLimit,
-    DrainWorker,
-    PauseLimit,
-    SetLimit,
-    SetWorker,
-)
+from coord.core.scheduling.commands import DeleteLimit, DrainWorker, PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession

@@ -8,23 +8,12 @@ from typing import Any
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KvCompact,
-    KvCompare,
-    KvDelete,
-    KvPut,
-    KvTxn,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvCompact, KvDelete, KvPut
 from coord.core.locks.commands import AcquireLock, CancelLockWait, RefreshLock, ReleaseLock
 from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
-from coord.core.scheduling.commands import (
-    DeleteLimit,
-    PauseLimit,
-    SetLimit,
-    SetWorker,
-)
+from coord.core.scheduling.commands import DeleteLimit, PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import Demands, Needs, Op, Strategy, Term
 from coord.core.sessions.commands import OpenSession

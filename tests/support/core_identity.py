@@ -10,20 +10,11 @@ from __future__ import annotations
 from hashlib import sha256
 from typing import Any
 
-from coord.core.auth.commands import (
-    Bootstrap,
-    CreateToken,
-    DeleteRole,
-    DeleteUser,
-    PutRole,
-    PutUser,
-    RecordAudit,
-    RevokeCertificate,
-    RevokeToken,
-    UseJoinToken,
-)
+from coord.core.auth.audit import RecordAudit
 from coord.core.auth.queries import list_audit, list_tokens, list_users, principal_of_secret
 from coord.core.auth.records import AuditNote, Binding, Rule
+from coord.core.auth.tokens import CreateToken, RevokeCertificate, RevokeToken, UseJoinToken
+from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
 from coord.core.base.access import Span
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.state import State

@@ -7,16 +7,11 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from coord.core.auth.commands import (
-    Bootstrap,
-    CreateToken,
-    PutRole,
-    PutUser,
-    RecordAudit,
-    RevokeCertificate,
-)
+from coord.core.auth.audit import RecordAudit
 from coord.core.auth.queries import list_audit
 from coord.core.auth.records import AuditNote
+from coord.core.auth.tokens import CreateToken, RevokeCertificate
+from coord.core.auth.users import Bootstrap, PutRole, PutUser
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.principal import INTERNAL

@@ -8,23 +8,11 @@ from collections.abc import Iterator
 from coord.core.base.refusal import Reason
 from coord.core.base.request import Done
 from coord.core.batch import Command
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KeyValue,
-    KvCompact,
-    KvCompare,
-    KvDelete,
-    KvDeleteReply,
-    KvOp,
-    KvPut,
-    KvPutReply,
-    KvRange,
-    KvRangeReply,
-    KvTxn,
-    KvTxnReply,
-    SortOrder,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.keys import KeyValue
+from coord.core.kv.reads import KvRange, KvRangeReply, SortOrder
+from coord.core.kv.transactions import KvOp, KvTxn, KvTxnReply
+from coord.core.kv.writes import KvCompact, KvDelete, KvDeleteReply, KvPut, KvPutReply
 
 State = dict[bytes, KeyValue]
 

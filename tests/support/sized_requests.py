@@ -6,23 +6,19 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from coord.core.auth.commands import CreateToken, PutRole, PutUser, RecordAudit
+from coord.core.auth.audit import RecordAudit
 from coord.core.auth.records import AuditNote, Binding, Rule
+from coord.core.auth.tokens import CreateToken
+from coord.core.auth.users import PutRole, PutUser
 from coord.core.base.access import ALL_NAMES
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.core.batch import Command
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KvCompare,
-    KvDelete,
-    KvOp,
-    KvPut,
-    KvTxn,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.transactions import KvOp, KvTxn
+from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.locks.commands import AcquireLock
 from coord.core.scheduling.commands import PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term

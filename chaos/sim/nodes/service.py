@@ -26,7 +26,7 @@ from coord.core.batch import Applied
 from coord.core.cost import cost_us
 from coord.core.domain import Domain
 from coord.core.domains import DOMAINS
-from coord.core.kv.commands import KvRange, KvRangeReply
+from coord.core.kv.reads import KvRange, KvRangeReply
 from coord.core.machine import Machine
 from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks

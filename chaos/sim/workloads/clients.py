@@ -35,7 +35,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.journal.commands import JournalWritten
 from coord.core.journal.state import EntryState
-from coord.core.kv.commands import KvTxnReply
+from coord.core.kv.transactions import KvTxnReply
 from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionOpened
 from coord.core.tasks.commands.claim import Claimed

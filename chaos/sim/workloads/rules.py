@@ -22,14 +22,8 @@ from chaos.sim.plan import RULES_LEVEL, SimPlan
 from coord.codec.auth import AuthKind
 from coord.codec.envelope import EnvelopeItem
 from coord.codec.row import Kind
-from coord.core.auth.commands import (
-    Bootstrap,
-    CreateToken,
-    DeleteUser,
-    PutUser,
-    RevokeToken,
-    TokenCreated,
-)
+from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
+from coord.core.auth.users import Bootstrap, DeleteUser, PutUser
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.base.refusal import Reason, Rejected

@@ -7,24 +7,71 @@ same holds for what needs no right, such as one's own tokens, once a user has ha
 
 from __future__ import annotations
 
-from typing import Final
+from dataclasses import dataclass
+from typing import Any, Final
 
 from coord.audit_chain import NO_HASH, chain_hash
-from coord.core.auth.commands import RecordAudit
-from coord.core.auth.kinds import AUDIT_TIMER
+from coord.core.auth import legacy
+from coord.core.auth.grants import MANAGES_SECURITY
 from coord.core.auth.records import AuditNote, AuditRecord
-from coord.core.auth.tables import DONE, MAX_REFUSALS, AuthTables
+from coord.core.auth.state import AUDIT_TIMER, DONE, MAX_REFUSALS, AuthTables
+from coord.core.base.access import Access
+from coord.core.base.bounds import too_large
 from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
 from coord.core.base.principal import Principal
+from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
+from coord.core.domain import CommandSpec
+from coord.core.state import State
 
 _SHARED_MS: Final = 60_000
 _MAX_TEXT: Final = 256
 _REMOVED_AT_ONCE: Final = 10
 _SHARES: Final = 50
 _SHARES_LEVEL: Final = 7
+_NOTE_US: Final = 25
+
 _MORE: Final = AuditNote("", "", "more", "", "refused")
 """What stands for refusals beyond those that get a record."""
+
+
+@dataclass(slots=True)
+class RecordAudit:
+    """Append what a node has seen to the audit log. Only nodes propose this."""
+
+    notes: tuple[AuditNote, ...]
+
+
+def never_audited(command: Any) -> bool:
+    """Return False, for a command whose handler appends the audit records itself."""
+    return False
+
+
+def _validate_record(command: RecordAudit, level: int) -> Rejected | None:
+    if len(command.notes) > LIMITS.max_audit_notes:
+        return too_large("notes", len(command.notes), LIMITS.max_audit_notes, "items")
+    return None
+
+
+def _record_cost(state: State, namespace: str, command: RecordAudit) -> int:
+    return len(command.notes) * _NOTE_US
+
+
+def _record_audit(ctx: Context, tables: AuthTables, command: RecordAudit) -> Done:
+    for note in command.notes:
+        append(ctx, tables, note)
+    return Done(ctx.revision)
+
+
+RECORD_AUDIT: Final = CommandSpec(
+    RecordAudit,
+    _record_audit,
+    access=Access("record", MANAGES_SECURITY, audited=never_audited),
+    validate=_validate_record,
+    cost=_record_cost,
+    legacy_digest=legacy.record_audit_digest,
+)
 
 
 def append_or_count(ctx: Context, tables: AuthTables, note: AuditNote) -> None:
@@ -34,13 +81,6 @@ def append_or_count(ctx: Context, tables: AuthTables, note: AuditNote) -> None:
     if ctx.level >= _SHARES_LEVEL and tables.records_by_user.get(note.user, 0) >= share:
         note = AuditNote("", note.user, _MORE.action, "", "counted")
     append(ctx, tables, note)
-
-
-def record_audit(ctx: Context, tables: AuthTables, command: RecordAudit) -> Done:
-    """Append what a node has seen."""
-    for note in command.notes:
-        append(ctx, tables, note)
-    return Done(ctx.revision)
 
 
 def append(ctx: Context, tables: AuthTables, note: AuditNote) -> None:

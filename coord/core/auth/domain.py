@@ -1,84 +1,71 @@
-"""Identity: who may do what, and who has done what."""
+"""The auth domain: users, roles, tokens and the audit log."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from coord.core.auth.access import ACCESS
-from coord.core.auth.audit import forget_old, record_audit
-from coord.core.auth.bounds import BOUNDS
-from coord.core.auth.checks import check
-from coord.core.auth.commands import (
-    Bootstrap,
-    CreateToken,
-    DeleteRole,
-    DeleteUser,
-    PutRole,
-    PutUser,
-    RecordAudit,
-    RevokeCertificate,
-    RevokeToken,
-    TokenCreated,
-    UseJoinToken,
+from coord.core.auth.audit import RECORD_AUDIT, arm_audit, forget_old
+from coord.core.auth.errors import SENTENCES
+from coord.core.auth.invariants import check
+from coord.core.auth.state import (
+    AUDIT_TIMER,
+    LEASE_TIMER,
+    REVOCATION_TIMER,
+    TOKEN_TIMER,
+    AuthTables,
+    make_tables,
+    tables_size,
 )
-from coord.core.auth.cost import COSTS
-from coord.core.auth.digests import DIGESTS
-from coord.core.auth.handlers import (
-    bootstrap,
-    delete_role,
-    delete_user,
-    forget_revocation,
-    put_role,
-    put_user,
-    rebuild,
-    revoke_certificate,
-)
-from coord.core.auth.kinds import AUDIT_TIMER, LEASE_TIMER, REVOCATION_TIMER, TOKEN_TIMER
-from coord.core.auth.levels import TRIMS
-from coord.core.auth.sentences import SENTENCES
-from coord.core.auth.tables import AuthTables, make_tables
 from coord.core.auth.tokens import (
-    create_token,
-    expire_token,
+    CREATE_TOKEN,
+    REVOKE_CERTIFICATE,
+    REVOKE_TOKEN,
+    USE_JOIN_TOKEN,
+    TokenCreated,
+    arm_token,
+    end_token,
+    forget_revocation,
     look_at_lease,
-    revoke_token,
-    use_join_token,
 )
+from coord.core.auth.users import BOOTSTRAP, DELETE_ROLE, DELETE_USER, PUT_ROLE, PUT_USER
+from coord.core.base.context import Context
 from coord.core.base.replies import ReplyKind
-from coord.core.domain import domain_of_tables
+from coord.core.domain import Domain
 
 
-def _size(tables: AuthTables) -> int:
-    return tables.size
+def _rebuild(ctx: Context, tables: AuthTables) -> None:
+    """Rebuild the data that is derived from the rows."""
+    tables.rebuild()
+    for token in tables.tokens.values():
+        arm_token(ctx, token)
+    for key, until_wall_ms in tables.revocations.items():
+        if until_wall_ms:
+            ctx.wall_timers.arm(REVOCATION_TIMER, key, until_wall_ms)
+    arm_audit(ctx, tables)
 
 
-AUTH: Final = domain_of_tables(
+AUTH: Final = Domain(
     "auth",
     tables=make_tables,
-    handlers={
-        PutUser: put_user,
-        DeleteUser: delete_user,
-        PutRole: put_role,
-        DeleteRole: delete_role,
-        CreateToken: create_token,
-        RevokeToken: revoke_token,
-        UseJoinToken: use_join_token,
-        RevokeCertificate: revoke_certificate,
-        Bootstrap: bootstrap,
-        RecordAudit: record_audit,
-    },
-    access=ACCESS,
-    bounds=BOUNDS,
-    digests=DIGESTS,
-    trims=TRIMS,
-    rebuild=rebuild,
+    commands=(
+        PUT_USER,
+        DELETE_USER,
+        PUT_ROLE,
+        DELETE_ROLE,
+        BOOTSTRAP,
+        CREATE_TOKEN,
+        REVOKE_TOKEN,
+        USE_JOIN_TOKEN,
+        REVOKE_CERTIFICATE,
+        RECORD_AUDIT,
+    ),
+    rebuild=_rebuild,
     check=check,
-    size=_size,
+    size=tables_size,
     sentences=SENTENCES,
     replies={50: ReplyKind(TokenCreated)},
-    costs=COSTS,
     due={
-        TOKEN_TIMER: expire_token,
+        TOKEN_TIMER: end_token,
         LEASE_TIMER: look_at_lease,
         REVOCATION_TIMER: forget_revocation,
         AUDIT_TIMER: forget_old,

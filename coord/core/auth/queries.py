@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 
 from coord.core.auth.authorize import valid_grants
+from coord.core.auth.grants import BUILT_IN
 from coord.core.auth.records import (
     AuditRecord,
     Binding,
@@ -15,8 +16,7 @@ from coord.core.auth.records import (
     User,
     serial_in,
 )
-from coord.core.auth.roles import BUILT_IN
-from coord.core.auth.tables import auth_tables
+from coord.core.auth.state import auth_tables
 from coord.core.base.paging import page_limit
 from coord.core.base.principal import TOKEN, Principal
 from coord.core.state import State

@@ -1,39 +1,124 @@
-"""Tokens: how they are made, used to join, revoked, and how they end.
+"""The commands that create, use and revoke tokens, and the one that revokes certificates.
 
-The state holds only hashes of secrets. What a token can make is never more than what it may do
-itself, unless it manages security: the new one has its roles or fewer of them, and ends with it."""
+The state holds only the hashes of secrets. Users may create and revoke their own tokens, so those
+two handlers check the caller's rights themselves. Unless a token manages security, a token that it
+creates has the same roles or fewer, and ends with it."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from dataclasses import dataclass
+from typing import Final, NamedTuple
 
-from coord.core.auth.commands import CreateToken, RevokeToken, TokenCreated, UseJoinToken
-from coord.core.auth.grants import Grants
-from coord.core.auth.kinds import LEASE_TIMER, TOKEN_TIMER
-from coord.core.auth.last_admin import check_tokens_needed
-from coord.core.auth.records import Token, TokenKind, serial_in
-from coord.core.auth.refusals import (
+from coord.core.auth import legacy
+from coord.core.auth.errors import (
     join_refused,
     role_not_found,
     secret_used,
     token_not_found,
     user_not_found,
 )
-from coord.core.auth.roles import BUILT_IN
-from coord.core.auth.tables import AuthTables
-from coord.core.base.access import Thing, Verb
+from coord.core.auth.grants import BUILT_IN, MANAGES_SECURITY, Grants, caller_in
+from coord.core.auth.records import RevocationKey, Revoked, Token, TokenKind, serial_in
+from coord.core.auth.state import (
+    LEASE_TIMER,
+    REVOCATION_TIMER,
+    TOKEN_TIMER,
+    AuthTables,
+    auth_tables,
+    check_admins_left,
+    is_lasting,
+)
+from coord.core.base.access import Access, Thing, Verb
+from coord.core.base.bounds import (
+    MAX_TOKEN,
+    check_range,
+    check_utf8_size,
+    invalid,
+    too_large,
+    validate_name,
+)
 from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, denied, limit_exceeded
 from coord.core.base.request import Done
+from coord.core.domain import CommandSpec, always
+from coord.core.state import State
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
 from coord.core.tasks.records import serial_of
 
-LOGIN_MS: Final = 12 * 3_600_000
-JOIN_MS: Final = 3_600_000
+_HASH_BYTES: Final = 32
+_HEXADECIMAL: Final = frozenset("0123456789abcdef")
+_MAX_SERIAL: Final = 40  # digits: 20 bytes, by RFC 5280
+_CERTIFICATE_MS: Final = 3_660 * 86_400_000  # how long a revocation holds if nobody says it
 _LINEAGE_LEVEL: Final = 7  # from which on tokens know their makers, and those of tasks are confined
+_DEFAULT_MS: Final = {TokenKind.LOGIN: 12 * 3_600_000, TokenKind.JOIN: 3_600_000}
+TOKEN_US: Final = 5  # the cost of ending one token
 
 
-def create_token(ctx: Context, tables: AuthTables, command: CreateToken) -> Rejected | TokenCreated:
+@dataclass(slots=True)
+class CreateToken:
+    """Make a token valid. An empty `user` is the caller; `roles` narrow what the user may do.
+    `node_id` makes it a join token, and `task_id` one that ends with that lease of the task."""
+
+    secret_hash: bytes
+    user: str = ""
+    ttl_ms: int = 0
+    note: str = ""
+    roles: tuple[str, ...] = ()
+    node_id: str = ""
+    task_id: str = ""
+    fencing_token: int = 0
+    login: bool = False
+
+
+class TokenCreated(NamedTuple):
+    """The reply to `CreateToken`. `expires_wall_ms` 0 is never."""
+
+    token_id: str
+    expires_wall_ms: int
+    revision: int
+
+
+def _of_token(command: CreateToken) -> str:
+    return command.node_id or command.task_id or command.user
+
+
+def _is_audited(command: CreateToken) -> bool:
+    """Return False for the tokens of tasks, which are too many for the audit log."""
+    return not command.task_id
+
+
+def _validate_create(command: CreateToken, level: int) -> Rejected | None:
+    if bool(command.task_id) + bool(command.node_id) + command.login > 1:
+        return invalid("task_id", "a token is for one of: a login, a task, a node")
+    if command.node_id and (command.user or command.roles):
+        return invalid("user", "a join token is for a node, so it has neither a user nor roles")
+    if len(command.roles) > LIMITS.max_roles_per_token:
+        return too_large("roles", len(command.roles), LIMITS.max_roles_per_token, "items")
+    for role in command.roles:
+        refused = validate_name("roles", role)
+        if refused is not None:
+            return refused
+    return (
+        check_hash("secret_hash", command.secret_hash)
+        or validate_name("user", command.user, empty_allowed=True)
+        or check_range("ttl_ms", command.ttl_ms, 0, 10 * LIMITS.max_duration_ms)
+        or check_utf8_size("note", command.note, LIMITS.max_note_bytes)
+        or validate_name("node_id", command.node_id, empty_allowed=True)
+        or validate_name("task_id", command.task_id, empty_allowed=True)
+        or check_range("fencing_token", command.fencing_token, 0, MAX_TOKEN)
+    )
+
+
+def check_hash(field: str, value: bytes) -> Rejected | None:
+    if len(value) != _HASH_BYTES:
+        return invalid(field, f"{field} must be a SHA-256 hash, which has {_HASH_BYTES} bytes")
+    return None
+
+
+def _create_token(
+    ctx: Context, tables: AuthTables, command: CreateToken
+) -> Rejected | TokenCreated:
     """Make a token valid. A repeat gets the same reply."""
     caller = caller_in(ctx)
     user = command.user or ("" if caller is None or command.node_id else caller.user)
@@ -49,12 +134,6 @@ def create_token(ctx: Context, tables: AuthTables, command: CreateToken) -> Reje
     tables.insert_token(token)
     arm_token(ctx, token)
     return TokenCreated(token.token_id, token.expires_wall_ms, ctx.revision)
-
-
-def caller_in(ctx: Context) -> Grants | None:
-    """Return what the caller may do; None if the rules do not hold for it."""
-    caller: Any = ctx.caller
-    return caller if isinstance(caller, Grants) else None
 
 
 def _check_right(
@@ -148,9 +227,6 @@ def _parent_for(caller: Grants | None) -> Token | None:
     return None if caller.token.kind is TokenKind.LOGIN else caller.token
 
 
-_DEFAULT_MS: Final = {TokenKind.LOGIN: LOGIN_MS, TokenKind.JOIN: JOIN_MS}
-
-
 def _kind_of(command: CreateToken) -> TokenKind:
     if command.node_id:
         return TokenKind.JOIN
@@ -159,14 +235,42 @@ def _kind_of(command: CreateToken) -> TokenKind:
     return TokenKind.LOGIN if command.login else TokenKind.API
 
 
-def revoke_token(ctx: Context, tables: AuthTables, command: RevokeToken) -> Rejected | Done:
+CREATE_TOKEN: Final = CommandSpec(
+    CreateToken,
+    _create_token,
+    access=Access("coord.v1.Auth/CreateToken", (), _of_token, _is_audited),
+    validate=_validate_create,
+    legacy_digest=legacy.CREATE_TOKEN_DIGEST,
+)
+
+
+@dataclass(slots=True)
+class RevokeToken:
+    token_id: str
+
+
+def _token_id(command: RevokeToken) -> str:
+    return command.token_id
+
+
+def _validate_revoke(command: RevokeToken, level: int) -> Rejected | None:
+    return validate_name("id", command.token_id)
+
+
+def _revoke_cost(state: State, namespace: str, command: RevokeToken) -> int:
+    tables = auth_tables(state)
+    token = tables.tokens.get(serial_in(command.token_id))
+    return 0 if token is None else len(tables.tokens_by_user.get(token.user, ())) * TOKEN_US
+
+
+def _revoke_token(ctx: Context, tables: AuthTables, command: RevokeToken) -> Rejected | Done:
     """End a token now, and those that descend from it. Users may end their own; for others' they
     must manage security."""
     token, caller = tables.tokens.get(serial_in(command.token_id)), caller_in(ctx)
     if token is None or (caller is not None and not _may_revoke(caller, token)):
         return token_not_found(command.token_id)
     ending = _with_descendants(tables, token)
-    refused = check_tokens_needed(tables, token.user, ending)
+    refused = _check_needed(tables, token.user, ending)
     if refused is not None:
         return refused
     for one in ending:
@@ -194,10 +298,50 @@ def _may_revoke(caller: Grants, token: Token) -> bool:
     return token.user == caller.user
 
 
-def use_join_token(ctx: Context, tables: AuthTables, command: UseJoinToken) -> Rejected | Done:
+def _check_needed(tables: AuthTables, name: str, tokens: list[Token]) -> Rejected | None:
+    """Return why these tokens of a user cannot all end, or None."""
+    user, lasting = tables.users.get(name), len([one for one in tokens if is_lasting(one)])
+    if user is None or not lasting or user.password_hash:
+        return None
+    return None if tables.lasting_tokens[name] > lasting else check_admins_left(tables, user)
+
+
+REVOKE_TOKEN: Final = CommandSpec(
+    RevokeToken,
+    _revoke_token,
+    access=Access("coord.v1.Auth/RevokeToken", (), _token_id, always),
+    validate=_validate_revoke,
+    cost=_revoke_cost,
+    legacy_digest=legacy.REVOKE_TOKEN_DIGEST,
+)
+
+
+@dataclass(slots=True)
+class UseJoinToken:
+    """Let a node join. The token is bound to `key_hash`, so that the same node may repeat this.
+    Only nodes propose it."""
+
+    secret_hash: bytes
+    node_id: str
+    key_hash: bytes
+
+
+def _node_id(command: UseJoinToken) -> str:
+    return command.node_id
+
+
+def _validate_join(command: UseJoinToken, level: int) -> Rejected | None:
+    return (
+        check_hash("secret_hash", command.secret_hash)
+        or validate_name("node_id", command.node_id)
+        or check_hash("key_hash", command.key_hash)
+    )
+
+
+def _use_join_token(ctx: Context, tables: AuthTables, command: UseJoinToken) -> Rejected | Done:
     """Bind a join token to the key of the node that shows it."""
     token = tables.tokens.get(tables.tokens_by_hash.get(command.secret_hash, 0))
-    if token is None or token.kind is not TokenKind.JOIN or has_expired(ctx, token):
+    if token is None or token.kind is not TokenKind.JOIN or _has_expired(ctx, token):
         return join_refused("unknown_join_token", command.node_id)
     if token.node_id != command.node_id:
         return join_refused("join_token_of_another_node", command.node_id)
@@ -209,9 +353,63 @@ def use_join_token(ctx: Context, tables: AuthTables, command: UseJoinToken) -> R
     return Done(ctx.next_revision())
 
 
-def has_expired(ctx: Context, token: Token) -> bool:
+def _has_expired(ctx: Context, token: Token) -> bool:
     """Return whether the time of a token is over."""
     return 0 < token.expires_wall_ms <= ctx.wall_ms
+
+
+USE_JOIN_TOKEN: Final = CommandSpec(
+    UseJoinToken,
+    _use_join_token,
+    access=Access("coord.v1.Auth/Join", MANAGES_SECURITY, _node_id),
+    validate=_validate_join,
+    legacy_digest=legacy.USE_JOIN_TOKEN_DIGEST,
+)
+
+
+@dataclass(slots=True)
+class RevokeCertificate:
+    """Refuse a certificate until it would have expired. `serial` is hexadecimal."""
+
+    serial: str
+    until_wall_ms: int = 0
+
+
+def _serial(command: RevokeCertificate) -> str:
+    return command.serial
+
+
+def _validate_certificate(command: RevokeCertificate, level: int) -> Rejected | None:
+    serial = command.serial
+    if not 0 < len(serial) <= _MAX_SERIAL or not _HEXADECIMAL.issuperset(serial):
+        return invalid("serial", "serial must be the hexadecimal serial number of a certificate")
+    return check_range("until_unix_ms", command.until_wall_ms, 0, MAX_TOKEN >> 1)
+
+
+def _revoke_certificate(
+    ctx: Context, tables: AuthTables, command: RevokeCertificate
+) -> Rejected | Done:
+    until_wall_ms = command.until_wall_ms or ctx.wall_ms + _CERTIFICATE_MS
+    key = (Revoked.CERTIFICATE.value, command.serial)
+    if key not in tables.revocations and len(tables.revocations) >= ctx.limits.max_revocations:
+        return limit_exceeded("revoked_certificates", ctx.limits.max_revocations)
+    tables.revoke(key, until_wall_ms)
+    ctx.wall_timers.arm(REVOCATION_TIMER, key, until_wall_ms)
+    return Done(ctx.next_revision())
+
+
+REVOKE_CERTIFICATE: Final = CommandSpec(
+    RevokeCertificate,
+    _revoke_certificate,
+    access=Access("coord.v1.Auth/RevokeCertificate", MANAGES_SECURITY, _serial),
+    validate=_validate_certificate,
+    legacy_digest=legacy.REVOKE_CERTIFICATE_DIGEST,
+)
+
+
+def forget_revocation(ctx: Context, tables: AuthTables, key: RevocationKey) -> None:
+    """Forget a certificate that has expired by itself."""
+    tables.forget_revocation(key)
 
 
 def arm_token(ctx: Context, token: Token) -> None:
@@ -227,11 +425,6 @@ def end_token(ctx: Context, tables: AuthTables, serial: int) -> None:
     ctx.wall_timers.disarm(TOKEN_TIMER, serial)
     ctx.timers.disarm(LEASE_TIMER, serial)
     tables.remove_token(serial)
-
-
-def expire_token(ctx: Context, tables: AuthTables, serial: int) -> None:
-    """End a token whose time is over."""
-    end_token(ctx, tables, serial)
 
 
 def look_at_lease(ctx: Context, tables: AuthTables, serial: int) -> None:

@@ -116,7 +116,7 @@ class ReplyKinds:
         return share(reply) if share is not None and made in self._shared else reply
 
     def encode_kept(self, key: tuple[int, int], kept: tuple[Any, int, int]) -> Row:
-        """Return the row of a kept reply: see `coord.core.sessions.records.KeptReply`."""
+        """Return the row of a kept reply: see `coord.core.sessions.state.KeptReply`."""
         reply, digest, _ = kept
         row = (*key, self.encode(reply))
         return (*row, digest) if digest else row

@@ -1,9 +1,34 @@
-"""The commands for the cluster itself, and their replies."""
+"""The cluster domain and its commands, which set the feature level and the quota."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+from coord.core.base.access import Access, Need, Thing, Verb
+from coord.core.base.bounds import check_range, out_of_range
+from coord.core.base.context import Context
+from coord.core.base.invariants import invariant
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
+from coord.core.base.replies import ReplyKind
+from coord.core.base.request import Done, EventKind
+from coord.core.base.table import Table
+from coord.core.cluster import legacy
+from coord.core.cluster.state import (
+    level_1_since,
+    make_tables,
+    note_level_1,
+    quota_bytes,
+    set_quota_bytes,
+    tables_size,
+)
+from coord.core.domain import CommandSpec, Domain
+from coord.core.state import State
+
+_MAX_LEVEL: Final = 1_000
+_MAX_QUOTA: Final = 1 << 53
+_MANAGES: Final = (Need(Verb.MANAGE, Thing.CLUSTER),)
 
 
 @dataclass(slots=True)
@@ -14,14 +39,83 @@ class RaiseLevel:
     level: int
 
 
-@dataclass(slots=True)
-class SetQuota:
-    """Limit the size of the state. With 0, the limit is what the leader's machine has room for."""
-
-    limit_bytes: int
-
-
 class LevelRaised(NamedTuple):
     """The reply to `RaiseLevel`. `level` is the level now in force."""
 
     level: int
+
+
+def _level(command: RaiseLevel) -> str:
+    return str(command.level)
+
+
+def _validate_level(command: RaiseLevel, level: int) -> Rejected | None:
+    return check_range("level", command.level, 1, _MAX_LEVEL)
+
+
+def _raise_level(ctx: Context, tables: Table[str, int], command: RaiseLevel) -> LevelRaised:
+    """Raise the level. Nothing changes if that level has already been reached. This takes no
+    revision.
+
+    The codec refuses a level that this build does not support, and the node must then stop."""
+    if command.level > ctx.level:
+        if not ctx.level:
+            note_level_1(ctx, tables)
+        ctx.level = command.level
+        ctx.emit(EventKind.LEVEL_RAISED, str(command.level))
+    return LevelRaised(ctx.level)
+
+
+RAISE_LEVEL: Final = CommandSpec(
+    RaiseLevel,
+    _raise_level,
+    access=Access("coord.v1.Cluster/RaiseLevel", _MANAGES, _level),
+    validate=_validate_level,
+    legacy_digest=legacy.RAISE_LEVEL_DIGEST,
+)
+
+
+@dataclass(slots=True)
+class SetQuota:
+    """Limit the size of the state. With 0, the limit depends on the leader's memory."""
+
+    limit_bytes: int
+
+
+def _validate_quota(command: SetQuota, level: int) -> Rejected | None:
+    if 0 < command.limit_bytes < LIMITS.min_quota_bytes:
+        return out_of_range(
+            "limit_bytes", command.limit_bytes, LIMITS.min_quota_bytes, _MAX_QUOTA, also="0 or "
+        )
+    return check_range("limit_bytes", command.limit_bytes, 0, _MAX_QUOTA)
+
+
+def _set_quota(ctx: Context, tables: Table[str, int], command: SetQuota) -> Done:
+    if command.limit_bytes == quota_bytes(tables):
+        return Done(ctx.revision)
+    set_quota_bytes(tables, command.limit_bytes)
+    return Done(ctx.next_revision())
+
+
+SET_QUOTA: Final = CommandSpec(
+    SetQuota,
+    _set_quota,
+    access=Access("coord.v1.Cluster/SetQuota", _MANAGES),
+    validate=_validate_quota,
+    legacy_digest=legacy.SET_QUOTA_DIGEST,
+)
+
+
+def _check(state: State) -> None:
+    since = level_1_since(state.settings)
+    invariant(state.level < 1 or since is not None, "level 1 was reached at a revision")
+
+
+CLUSTER: Final = Domain(
+    "cluster",
+    tables=make_tables,
+    commands=(RAISE_LEVEL, SET_QUOTA),
+    check=_check,
+    size=tables_size,
+    replies={17: ReplyKind(LevelRaised)},
+)

@@ -12,7 +12,7 @@ from typing import Final
 
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Reason, Rejected, refuse
-from coord.core.kv.commands import KeyValue
+from coord.core.kv.keys import KeyValue
 
 _UNBOUNDED: Final = 1 << 62
 _ROW_BYTES: Final = 48
@@ -27,7 +27,7 @@ class OverBudgetError(Exception):
         self.refusal = refusal
 
 
-class Budget:
+class RequestBudget:
     """The budget of one request. Every method raises OverBudgetError if the budget is exceeded.
 
     `rows` and `bytes_seen` count what has been used. `level` is the feature level whose rules the
@@ -69,11 +69,6 @@ class Budget:
         self.rows += rows
         self.require(self.rows)
 
-    @property
-    def bounded(self) -> bool:
-        """True if there are any limits."""
-        return self._max_rows != _UNBOUNDED
-
     def require(self, rows: int) -> None:
         """Refuse a request that names too many rows, without using any of the budget."""
         if rows > self._max_rows:
@@ -102,11 +97,11 @@ class Budget:
         return OverBudgetError(_refusal(self._bytes_name, "bytes", size, self._max_bytes))
 
 
-def write_budget(limits: Limits, level: int) -> Budget:
+def write_budget(limits: Limits, level: int) -> RequestBudget:
     """Return the budget of a put, a delete or a transaction. Level 0 has no limits."""
     if level < 1:
-        return Budget(level, _UNBOUNDED, _UNBOUNDED, 1, "", "")
-    return Budget(
+        return RequestBudget(level, _UNBOUNDED, _UNBOUNDED, 1, "", "")
+    return RequestBudget(
         level,
         limits.max_txn_rows,
         limits.max_reply_bytes,
@@ -116,10 +111,10 @@ def write_budget(limits: Limits, level: int) -> Budget:
     )
 
 
-def read_budget(limits: Limits) -> Budget:
+def read_budget(limits: Limits) -> RequestBudget:
     """Return the budget of a range read. A read is not a command, so it follows the newest rules at
     every level."""
-    return Budget(
+    return RequestBudget(
         1, limits.max_range_keys, limits.max_answer_bytes, 1, "max_range_keys", "max_answer_bytes"
     )
 

@@ -6,8 +6,8 @@ first change after R, or its current value if there was no such change. Compacti
 row up to C; it need not search or move anything, and keeps no tombstones.
 
 The length is bounded in revisions, rows and bytes, and the oldest revisions are compacted
-automatically. From level 1 on, compacted revisions become unreadable at once, but their rows are
-removed a few at a time (`tidy`), so that no single request pays for all of them.
+automatically. Compacted revisions become unreadable immediately, but their rows are removed a few
+at a time (`tidy`), so that no single request pays for all of them.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from coord.core.base.invariants import invariant
 from coord.core.base.limits import LIMITS
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import GivenRow, Row, Table
-from coord.core.kv.commands import KeyValue
+from coord.core.kv.keys import KeyValue
 
 _COMPACTED: Final = "compacted"
 _ROW_BYTES: Final = 400
 """The memory of a row beyond its key and value: tuples, numbers and two index entries."""
 _MAX_STEPS: Final = 1_000
-"""The maximum number of revisions that one trim compacts."""
+"""The maximum number of revisions that `compact_oldest` compacts at a time."""
 
 
 def _encode(key: tuple[int, bytes], before: KeyValue | None) -> Row:
@@ -103,6 +103,16 @@ class KvHistory:
         return -1 if known is None else known
 
     @property
+    def revision_count(self) -> int:
+        """The number of revisions that have rows."""
+        return len(self._revisions)
+
+    @property
+    def oldest_revision(self) -> int:
+        """The revision of the oldest row, of which there must be one."""
+        return self._revisions[0][0]
+
+    @property
     def last_revision(self) -> int:
         """The revision of the newest change that is kept; 0 if there is none."""
         return self._revisions[-1][0] if self._revisions else 0
@@ -119,23 +129,7 @@ class KvHistory:
         self._rows.insert((revision, key), before)
         self._index(revision, key, before)
 
-    def trim(self) -> None:
-        """Drop the oldest revisions that exceed the bounds, with their rows (level 0)."""
-        oldest = 0
-        while len(self._revisions) > self._max_revisions or self._bytes > self._max_bytes:
-            oldest = self._revisions[0][0]
-            self._drop(oldest, len(self._rows))
-        if oldest:
-            self._set_compacted(oldest)
-
-    def compact(self, revision: int) -> None:
-        """Drop everything that only reads before `revision` need, with its rows (level 0).
-        `revision` must be larger than `compacted`."""
-        while self._revisions and self._revisions[0][0] <= revision:
-            self._drop(self._revisions[0][0], len(self._rows))
-        self._set_compacted(revision)
-
-    def give_up_oldest(self) -> None:
+    def compact_oldest(self) -> None:
         """Compact the revisions that exceed the bounds. Their rows stay until `tidy` removes them.
 
         This does nothing while there are rows to tidy, because that already makes room."""
@@ -148,7 +142,7 @@ class KvHistory:
                 break
             oldest = revision
             revisions, rows, size = revisions - 1, rows - its_rows, size - its_bytes
-        self._set_compacted(oldest)
+        self.compact(oldest)
 
     def _beyond(self, revisions: int, rows: int, size: int) -> bool:
         """Return whether this much history exceeds the bounds."""
@@ -158,16 +152,19 @@ class KvHistory:
             or size + rows * _ROW_BYTES > self._max_bytes
         )
 
-    def give_up_to(self, revision: int) -> None:
-        """Compact up to `revision`, like `compact`, but leave the rows until `tidy` removes
-        them."""
-        self._set_compacted(revision)
+    def compact(self, revision: int) -> None:
+        """Make the revisions before `revision` unreadable. `tidy` removes their rows."""
+        self._compacted = revision
+        if _COMPACTED in self._meta:
+            self._meta.replace(_COMPACTED, revision)
+        else:
+            self._meta.insert(_COMPACTED, revision)
 
     def tidy(self, max_rows: int) -> int:
         """Remove up to `max_rows` rows that can no longer be read. Return the number removed."""
         left, compacted = max_rows, self.compacted
         while left and self._revisions and self._revisions[0][0] <= compacted:
-            left -= self._drop(self._revisions[0][0], left)
+            left -= self._drop(left)
         return max_rows - left
 
     def before(self, key: bytes, revision: int) -> tuple[KeyValue | None] | None:
@@ -221,10 +218,8 @@ class KvHistory:
         for (revision, key), before in self._rows.items():
             self._index(revision, key, before)
 
-    def check(self, level: int) -> None:
+    def check(self) -> None:
         """Check the invariants. Raises InvariantViolation."""
-        if level < 1:
-            self._check_bounds()
         rows = list(self._rows.items())
         invariant(
             list(self._by_key) == sorted((key, revision) for (revision, key), _ in rows),
@@ -251,20 +246,6 @@ class KvHistory:
                     (revision, key),
                 )
 
-    def _check_bounds(self) -> None:
-        """Check the invariants of a state that has always been at level 0."""
-        revisions = self._revisions
-        invariant(
-            not revisions or revisions[0][0] > self.compacted,
-            "history begins behind the compacted revision",
-            (revisions and revisions[0], self.compacted),
-        )
-        invariant(
-            len(revisions) <= self._max_revisions and self._bytes <= self._max_bytes,
-            "history is bounded",
-            (len(revisions), self._bytes),
-        )
-
     def _index(self, revision: int, key: bytes, before: KeyValue | None) -> None:
         self._by_key.add((key, revision))
         size = _size(key, before)
@@ -276,12 +257,12 @@ class KvHistory:
             totals[1] += 1
             totals[2] += size
 
-    def _drop(self, revision: int, max_rows: int) -> int:
+    def _drop(self, max_rows: int) -> int:
         """Remove up to `max_rows` rows of the oldest revision. Return the number removed."""
         rows, totals = self._rows, self._revisions[0]
         count = min(max_rows, totals[1])
         for _ in range(count):
-            (_, key), before = rows.pop_first()
+            (revision, key), before = rows.pop_first()
             size = _size(key, before)
             self._bytes -= size
             totals[2] -= size
@@ -290,13 +271,6 @@ class KvHistory:
         if not totals[1]:
             self._revisions.popleft()
         return count
-
-    def _set_compacted(self, revision: int) -> None:
-        self._compacted = revision
-        if _COMPACTED in self._meta:
-            self._meta.replace(_COMPACTED, revision)
-        else:
-            self._meta.insert(_COMPACTED, revision)
 
 
 def _size(key: bytes, before: KeyValue | None) -> int:

@@ -3,15 +3,67 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from enum import IntEnum
 from heapq import merge
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from coord.core.kv.bounds import FROM_KEY_ON
-from coord.core.kv.budget import Budget
-from coord.core.kv.commands import KeyValue, KvRange, KvRangeReply, SortOrder, SortTarget
-from coord.core.kv.draft import Draft, Live
+from coord.core.base.refusal import Rejected
+from coord.core.kv import legacy
+from coord.core.kv.budget import RequestBudget
 from coord.core.kv.history import KvHistory
+from coord.core.kv.keys import Draft, KeyValue, Live, interval, validate_keys
+
+
+class SortOrder(IntEnum):
+    NONE = 0
+    ASCEND = 1
+    DESCEND = 2
+
+
+class SortTarget(IntEnum):
+    KEY = 0
+    VERSION = 1
+    CREATE = 2
+    MOD = 3
+    VALUE = 4
+
+
+@dataclass(slots=True)
+class KvRange:
+    """A range read. An empty `range_end` means one key, and b"\\0" all keys from `key` on. Any
+    other value is the end of the half-open interval."""
+
+    key: bytes
+    range_end: bytes = b""
+    limit: int = 0
+    revision: int = 0
+    sort_order: SortOrder = SortOrder.NONE
+    sort_target: SortTarget = SortTarget.KEY
+    keys_only: bool = False
+    count_only: bool = False
+    min_mod_revision: int = 0
+    max_mod_revision: int = 0
+    min_create_revision: int = 0
+    max_create_revision: int = 0
+
+
+class KvRangeReply(NamedTuple):
+    kvs: tuple[KeyValue, ...]
+    more: bool
+    total: int
+    revision: int
+
+
+def validate_range(command: KvRange, level: int) -> Rejected | None:
+    """Return why the form of a range read is refused, or None. The store checks its revision. A
+    negative limit means no limit, as in etcd."""
+    refused = validate_keys(command.key, command.range_end)
+    if refused is None and level < 1 and command.limit < 0:
+        return legacy.negative("limit", command.limit)
+    return refused
+
 
 _SORT_KEY: Final[dict[SortTarget, Callable[[KeyValue], Any]]] = {
     SortTarget.KEY: lambda kv: kv.key,
@@ -22,7 +74,7 @@ _SORT_KEY: Final[dict[SortTarget, Callable[[KeyValue], Any]]] = {
 }
 
 
-class KeysNow:
+class _KeysNow:
     """The keys as they are in a draft."""
 
     def __init__(self, draft: Draft, command: KvRange) -> None:
@@ -35,11 +87,13 @@ class KeysNow:
         return self._draft.between(self._low, self._high)
 
 
-class KeysThen:
+class _KeysThen:
     """The live keys as they were at a past revision. Those that have changed since are looked up in
     the history, and these lookups are its cost."""
 
-    def __init__(self, live: Live, history: KvHistory, command: KvRange, budget: Budget) -> None:
+    def __init__(
+        self, live: Live, history: KvHistory, command: KvRange, budget: RequestBudget
+    ) -> None:
         at = command.revision
         self._live = live
         self._low, self._high = low, high = interval(command.key, command.range_end)
@@ -67,7 +121,7 @@ def read_range(
     history: KvHistory,
     command: KvRange,
     current_revision: int,
-    budget: Budget,
+    budget: RequestBudget,
 ) -> KvRangeReply:
     """Answer a read whose revision is known to be readable. `total` counts all keys of the
     interval, regardless of the limit and the revision filters. Raises OverBudgetError."""
@@ -78,13 +132,13 @@ def read_range(
         one = read_one(now, history, command, current_revision)
         budget.answer(one.kvs)
         return one
-    found: KeysNow | KeysThen
+    found: _KeysNow | _KeysThen
     if command.revision <= 0:
-        found = KeysNow(draft, command)
+        found = _KeysNow(draft, command)
     elif command.revision < history.last_revision:
-        found = KeysThen(draft.live, history, command, budget)
+        found = _KeysThen(draft.live, history, command, budget)
     else:
-        found = KeysNow(Draft(draft.live), command)
+        found = _KeysNow(Draft(draft.live), command)
     if command.count_only:
         budget.look_at(1)
         return KvRangeReply((), False, found.total, current_revision)
@@ -120,20 +174,6 @@ def read_one(
         return KvRangeReply((), False, 1, current_revision)
     shown = kv._replace(value=b"") if command.keys_only else kv
     return KvRangeReply((shown,), False, 1, current_revision)
-
-
-def interval(key: bytes, range_end: bytes) -> tuple[bytes, bytes | None]:
-    """Return the interval low <= key < high that `key` and `range_end` mean. If high is None, it
-    has no end."""
-    if not range_end:
-        return key, key + b"\0"
-    return key, None if range_end == FROM_KEY_ON else range_end
-
-
-def rows_in(draft: Draft, key: bytes, range_end: bytes) -> int:
-    """Return the number of keys that `key` and `range_end` name. A single key counts 1 even if it
-    does not exist."""
-    return draft.count(*interval(key, range_end)) if range_end else 1
 
 
 def _plain(command: KvRange) -> bool:
@@ -174,13 +214,17 @@ def _passes(kv: KeyValue, command: KvRange) -> bool:
     return not ((most and kv.create_revision > most) or (least and kv.create_revision < least))
 
 
-def _first_keys(found: KeysNow | KeysThen, command: KvRange, budget: Budget) -> list[KeyValue]:
+def _first_keys(
+    found: _KeysNow | _KeysThen, command: KvRange, budget: RequestBudget
+) -> list[KeyValue]:
     limit = min(command.limit, found.total) if command.limit > 0 else found.total
     budget.look_at(max(1, limit))
     return list(islice(found.walk(), limit))
 
 
-def _first_sorted(found: KeysNow | KeysThen, command: KvRange, budget: Budget) -> list[KeyValue]:
+def _first_sorted(
+    found: _KeysNow | _KeysThen, command: KvRange, budget: RequestBudget
+) -> list[KeyValue]:
     """Return the first pairs in key order, one more than the limit, sorted."""
     many = min(command.limit + 1, found.total)
     budget.look_at(max(1, many))
@@ -191,7 +235,7 @@ def _first_sorted(found: KeysNow | KeysThen, command: KvRange, budget: Budget) -
     return kvs
 
 
-def _sorted(found: KeysNow | KeysThen, command: KvRange, budget: Budget) -> list[KeyValue]:
+def _sorted(found: _KeysNow | _KeysThen, command: KvRange, budget: RequestBudget) -> list[KeyValue]:
     """Return all pairs that pass the revision filters, sorted. Ties are in key order."""
     budget.look_at(max(1, found.total))
     kvs = list(found.walk())

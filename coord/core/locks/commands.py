@@ -55,7 +55,7 @@ from coord.core.locks.transitions import (
     set_leaving,
     settle_lock,
 )
-from coord.core.sessions.tables import held_by
+from coord.core.sessions.state import held_by
 from coord.core.state import State
 
 

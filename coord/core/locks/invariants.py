@@ -5,8 +5,7 @@ from __future__ import annotations
 from coord.core.base.invariants import invariant
 from coord.core.base.names import Name
 from coord.core.locks.state import LOCK, LOCK_TIMER, LOCK_WAIT, WAIT_TIMER
-from coord.core.sessions.records import Session
-from coord.core.sessions.tables import held_by
+from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
 
 

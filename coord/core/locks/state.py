@@ -9,7 +9,7 @@ from typing import Any, Final
 from coord.core.base.limits import Limits
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.table import GivenRow, Row, Table
-from coord.core.sessions.tables import SessionTables
+from coord.core.sessions.state import SessionTables
 
 LOCK_TIMER: Final = 2  # ident: lock name
 WAIT_TIMER: Final = 3  # ident: (lock name, ticket)

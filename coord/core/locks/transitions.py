@@ -29,7 +29,8 @@ from coord.core.locks.state import (
     Waiter,
     waiters_of,
 )
-from coord.core.sessions.liveness import is_open, known_session
+from coord.core.sessions.liveness import is_open
+from coord.core.sessions.state import known_session
 
 
 def grant(ctx: Context, tables: LockTables, name: Name, holder: str, ttl_ms: int) -> int:

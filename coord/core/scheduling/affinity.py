@@ -25,7 +25,7 @@ from zlib import crc32
 
 from coord.core.base.names import Name
 from coord.core.scheduling.needs import Demands, Needs, pinned_to
-from coord.core.sessions.tables import SessionTables
+from coord.core.sessions.state import SessionTables
 
 DEFAULT_WAIT_MS: Final = 3_000
 MAX_WORKERS: Final = 1_000  # of a queue that have keys: those that have been there longest

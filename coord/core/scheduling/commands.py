@@ -46,7 +46,8 @@ from coord.core.scheduling.state import (
     worker_size,
 )
 from coord.core.scheduling.versions import VERSION_LABEL, VERSIONS_LEVEL, AppVersion
-from coord.core.sessions.liveness import is_open_here, known_session
+from coord.core.sessions.liveness import is_open_here
+from coord.core.sessions.state import known_session
 from coord.core.state import State
 
 

@@ -9,7 +9,7 @@ from coord.core.base.names import Name
 from coord.core.scheduling.limits.keys import room_of
 from coord.core.scheduling.limits.limits import KeyName, LimitKey
 from coord.core.scheduling.state import KEY_TIMER, WORKER, SchedulingTables, worker_size
-from coord.core.sessions.tables import held_by
+from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import held_limits, key_for, reserved_limits
 

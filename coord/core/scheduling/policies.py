@@ -23,7 +23,7 @@ from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.request import Labels
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.scheduling.workers import Worker, number_label
-from coord.core.sessions.records import Session
+from coord.core.sessions.state import Session
 
 # ---- order
 

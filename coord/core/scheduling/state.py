@@ -35,7 +35,7 @@ from coord.core.scheduling.tenants import (
 )
 from coord.core.scheduling.versions import Versions
 from coord.core.scheduling.workers import Worker, decode_worker, encode_worker
-from coord.core.sessions.tables import SessionTables
+from coord.core.sessions.state import SessionTables
 
 WORKER: Final = 4  # a session resource; key: session id
 KEY_TIMER: Final = 6  # ident: key name; in cluster time and, for budget periods, in Unix time

@@ -7,8 +7,7 @@ nothing can be applied twice. Requests may arrive in any order.
 
 A digest of the request is kept beside the reply, so that a different request with the same sequence
 is refused and does not get that reply. When there is no more room for replies, new requests are
-refused until the client acknowledges some. (At level 0 there is no digest, and the oldest reply is
-dropped instead.)"""
+refused until the client acknowledges some."""
 
 from __future__ import annotations
 
@@ -21,8 +20,8 @@ from coord.core.base.digests import DERIVED_LEVEL, is_legacy
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Command, Reply
-from coord.core.sessions.records import Session
-from coord.core.sessions.tables import SessionTables
+from coord.core.sessions import legacy
+from coord.core.sessions.state import Session, SessionTables, drop_replies
 
 _DROPPED_AT_ONCE: Final = 128
 
@@ -43,13 +42,11 @@ def find_reply(
 
     This also drops the replies that the client has acknowledged. `session` must come from
     `edit`."""
-    if request_id.acked_below > session.acked_below:
+    if request_id.acked_below > session.acked_below:  # noqa: PLR1730 - faster than max()
         session.acked_below = request_id.acked_below
-        if not ctx.level:
-            _forget_below(tables, session, session.acked_below)
     replies = session.replies
-    if ctx.level and replies and replies[0] < session.acked_below:
-        _forget_some(ctx, tables, session)
+    if replies and replies[0] < session.acked_below:
+        _drop_acknowledged(ctx, tables, session)
     sequence = request_id.sequence
     if sequence < session.acked_below:
         return Rejected(
@@ -88,10 +85,7 @@ def keep_reply(
     digest, kept = 0, session.replies
     if ctx.level:
         digest = digest_of(command, ctx.level < DERIVED_LEVEL)
-    elif len(kept) >= ctx.limits.max_replies_per_session:
-        session.acked_below = session.replies[0] + 1
-        _forget_below(tables, session, session.acked_below)
-    if sequence < session.acked_below:
+    elif not legacy.make_room(ctx, tables, session, sequence):
         return
     size = kinds.size_of(reply)
     tables.replies.insert((session.session_id, sequence), (reply, digest, size))
@@ -103,31 +97,13 @@ def keep_reply(
         kept.append(sequence)
 
 
-def drop_replies(tables: SessionTables, session: Session, at_most: int) -> None:
-    """Drop up to `at_most` replies, oldest first, because the session ends."""
-    _forget_first(tables, session, min(at_most, len(session.replies)))
-
-
-def _forget_below(tables: SessionTables, session: Session, acked_below: int) -> None:
-    _forget_first(tables, session, bisect_left(session.replies, acked_below))
-
-
-def _forget_some(ctx: Context, tables: SessionTables, session: Session) -> None:
+def _drop_acknowledged(ctx: Context, tables: SessionTables, session: Session) -> None:
     """Drop a part of the acknowledged replies. Every request removes more than it adds, and none
-    has to pay for thousands."""
+    has to pay for thousands. Level 0 drops all of them."""
     gone = bisect_left(session.replies, session.acked_below)
-    if session.reply_bytes < ctx.limits.max_reply_bytes_per_session:
+    if ctx.level and session.reply_bytes < ctx.limits.max_reply_bytes_per_session:
         gone = min(gone, _DROPPED_AT_ONCE)
-    _forget_first(tables, session, gone)
-
-
-def _forget_first(tables: SessionTables, session: Session, count: int) -> None:
-    session_id, size = session.session_id, 0
-    for sequence in session.replies[:count]:
-        size += tables.replies.remove((session_id, sequence))[2]
-    session.reply_bytes -= size
-    tables.reply_bytes -= size
-    del session.replies[:count]
+    drop_replies(tables, session, gone)
 
 
 def _no_room(ctx: Context, session: Session) -> Rejected:

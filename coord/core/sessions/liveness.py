@@ -1,13 +1,28 @@
-"""The liveness of sessions: which are open, and what extends them."""
+"""The liveness of sessions: which are open, what extends them, and how they end.
+
+Every request that names a session extends it, not only `KeepAlive`. A session expires as soon as
+cluster time reaches its deadline, and nothing that it holds is valid from then on. A session that
+holds many keys releases them over several batches, and its record is removed only after that."""
 
 from __future__ import annotations
 
-from coord.core.base.access import Thing, Verb
+from heapq import nsmallest
+from itertools import islice
+from typing import Final
+
 from coord.core.base.context import Context
-from coord.core.base.table import SnapshotFormatError
-from coord.core.sessions.kinds import SESSION_TIMER
-from coord.core.sessions.records import Session
-from coord.core.sessions.tables import SessionTables
+from coord.core.base.holdings import SessionEnd
+from coord.core.base.request import EventKind
+from coord.core.sessions.state import (
+    SESSION_TIMER,
+    Session,
+    SessionTables,
+    drop_replies,
+    held_by,
+    unindex_session,
+)
+
+_REPLIES_PER_EXPIRY: Final = 16  # dropping this many costs as much as releasing a task
 
 
 def is_open(ctx: Context, tables: SessionTables, session_id: int) -> bool:
@@ -23,16 +38,6 @@ def is_open_here(ctx: Context, tables: SessionTables, session_id: int) -> bool:
     )
 
 
-def may_close(ctx: Context, session: Session) -> bool:
-    """Return whether the caller may end a session: its own, or any that it may manage."""
-    caller = ctx.caller
-    return (
-        caller is None
-        or session.belongs_to(caller)
-        or caller.may(Verb.MANAGE, Thing.SESSION, session.full_name)
-    )
-
-
 def touch(ctx: Context, session: Session) -> None:
     """Record a sign of life. `session` must be new or come from `edit`."""
     expires_at_ms = ctx.now_ms + session.ttl_ms
@@ -41,10 +46,43 @@ def touch(ctx: Context, session: Session) -> None:
         ctx.timers.arm(SESSION_TIMER, session.session_id, expires_at_ms)
 
 
-def known_session(tables: SessionTables, session_id: int) -> Session:
-    """Return the session that a row of a snapshot names. Raises SnapshotFormatError if there is
-    none."""
-    session = tables.sessions.get(session_id)
-    if session is None:
-        raise SnapshotFormatError(f"a row refers to session {session_id}, which does not exist")
-    return session
+def end_session(ctx: Context, tables: SessionTables, session_id: int, why: SessionEnd) -> None:
+    """Release everything that a session holds, and remove it.
+
+    If that exceeds the remaining budget of this batch, only a part is released and the session
+    stays overdue."""
+    session = tables.sessions[session_id]
+    holdings = sum([len(held) for held in session.held.values()])
+    if ctx.level:
+        holdings += len(session.replies) // _REPLIES_PER_EXPIRY
+    if holdings > ctx.expiries_left:
+        _release_some(ctx, tables, session, why)
+        ctx.timers.arm(SESSION_TIMER, session_id, session.expires_at_ms)
+        return
+    ctx.expiries_left -= holdings
+    ctx.next_revision()
+    ctx.emit(EventKind.SESSION_ENDED, str(session_id), session_id)
+    for kind, release in tables.releases.items():
+        for key in sorted(held_by(session, kind)):
+            release.let_go(ctx, release.tables, key, why)
+    drop_replies(tables, session, len(session.replies))
+    tables.sessions.remove(session_id)
+    unindex_session(tables, session)
+    ctx.timers.disarm(SESSION_TIMER, session_id)
+
+
+def _release_some(ctx: Context, tables: SessionTables, session: Session, why: SessionEnd) -> None:
+    """Release as much of what the session holds as the budget of this batch allows."""
+    for kind, release in tables.releases.items():
+        held, left = held_by(session, kind), ctx.expiries_left
+        for key in nsmallest(left, held) if release.by_key else list(islice(held, left)):
+            release.let_go(ctx, release.tables, key, why)
+            ctx.expiries_left -= 1
+    if ctx.level:
+        drop_replies(tables, session, ctx.expiries_left * _REPLIES_PER_EXPIRY)
+        ctx.expiries_left = 0
+
+
+def expire_session(ctx: Context, tables: SessionTables, session_id: int) -> None:
+    """End a session whose client has shown no sign of life for too long."""
+    end_session(ctx, tables, session_id, SessionEnd.EXPIRED)

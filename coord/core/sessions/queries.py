@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.core.base.paging import Step, page_limit
+from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.base.request import Labels
 from coord.core.locks.state import LOCK
-from coord.core.sessions.listing import session_step
-from coord.core.sessions.records import Session
-from coord.core.sessions.tables import held_by
+from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
 from coord.core.tasks.records import TASK
 
@@ -69,3 +67,22 @@ def session_info(state: State, session: Session, now_ms: int) -> SessionInfo:
         opened_unix_ms=session.opened_wall_ms,
         stuck=session.stuck,
     )
+
+
+def session_step(
+    state: State, kind: str, count: int, after: int, namespace: str = DEFAULT_NAMESPACE
+) -> Step:
+    """Return the ids of up to `count` open sessions of a kind after `after`. An empty kind means
+    all kinds."""
+    found: list[Any] = []
+    last = after
+    ids = state.sessions.keys_between(after, inclusive=(False, False))
+    for looked_at, session_id in enumerate(ids):
+        if len(found) == count or looked_at == STEP_ROWS:
+            return Step(tuple(found), last, False)
+        last = session_id
+        session = state.sessions[session_id]
+        shown = session.expires_at_ms > state.now_ms and session.namespace == namespace
+        if shown and (not kind or session.kind == kind):
+            found.append(session_id)
+    return Step(tuple(found), last, True)

@@ -7,7 +7,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.sizes import labels_size
-from coord.core.cluster.settings import level_1_since
+from coord.core.cluster.state import level_1_since
 from coord.core.scheduling.state import needs_size
 from coord.core.tasks.attempts.spending import spending_size
 from coord.core.tasks.queues.records import Queue, Tombstone

@@ -9,7 +9,7 @@ from coord.core.base.invariants import invariant
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.scheduling.backlog import PLAIN_LANE, Backlog
 from coord.core.scheduling.lanes import MAJOR_SHIFT, SchedulingClass
-from coord.core.sessions.tables import held_by
+from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact, task_size, tombstone_size
 from coord.core.tasks.attempts.reservations import gates_for

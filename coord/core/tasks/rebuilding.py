@@ -11,7 +11,7 @@ from coord.core.scheduling.admission import pins_of, tenants_of
 from coord.core.scheduling.lanes import Gate
 from coord.core.scheduling.limits.keys import hold_restored
 from coord.core.scheduling.needs import Needs, with_costs
-from coord.core.sessions.liveness import known_session
+from coord.core.sessions.state import known_session
 from coord.core.tasks.accounting import add_size, is_compact, resize, task_size, tombstone_size
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for, reserved_limits
 from coord.core.tasks.queues import ranks

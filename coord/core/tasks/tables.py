@@ -14,7 +14,7 @@ from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
-from coord.core.sessions.tables import SessionTables
+from coord.core.sessions.state import SessionTables
 from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
 from coord.core.tasks.queues.records import (

@@ -10,7 +10,10 @@ from google.protobuf.message import DecodeError
 from coord.codec.kv import KvKind
 from coord.codec.row import Kind
 from coord.core.base.limits import LIMITS
-from coord.core.kv.commands import KeyValue, KvDeleteReply, KvPutReply, KvRangeReply, KvTxnReply
+from coord.core.kv.keys import KeyValue
+from coord.core.kv.reads import KvRangeReply
+from coord.core.kv.transactions import KvTxnReply
+from coord.core.kv.writes import KvDeleteReply, KvPutReply
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.rpc.call import Call
 

@@ -23,8 +23,10 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Command
-from coord.core.kv.access import keys_in
-from coord.core.kv.commands import KvDelete, KvRangeReply, KvTxn
+from coord.core.kv.keys import keys_in
+from coord.core.kv.reads import KvRangeReply
+from coord.core.kv.transactions import KvTxn, check_rows
+from coord.core.kv.writes import KvDelete
 from coord.core.state import State
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.rpc.call import SMALL_BYTES, Call, Method
@@ -83,7 +85,7 @@ class EtcdKvService:
         repeatable = request_id is not None and request_id.sequence > 0
         if repeatable or not isinstance(command, KvDelete | KvTxn):
             return
-        refused = self._backend.state.kv.too_large(command)
+        refused = check_rows(self._backend.state.kv, command)
         if refused is not None:
             # Who may not touch these keys does not learn how many there are.
             self._backend.authorize(call, command)

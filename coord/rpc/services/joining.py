@@ -12,9 +12,9 @@ from collections.abc import Iterable
 from typing import Final
 
 from coord.codec.auth import AuthKind
-from coord.core.auth.commands import UseJoinToken
+from coord.core.auth.errors import join_refused
 from coord.core.auth.queries import join_token
-from coord.core.auth.refusals import join_refused
+from coord.core.auth.tokens import UseJoinToken
 from coord.core.base.principal import INTERNAL
 from coord.pb import auth_pb2 as pb
 from coord.replication.port import AddLearner, Member

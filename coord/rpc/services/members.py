@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from coord.codec.auth import AuthKind
-from coord.core.auth.commands import RevokeToken
 from coord.core.auth.queries import used_join_tokens
+from coord.core.auth.tokens import RevokeToken
 from coord.core.base.access import Thing
 from coord.pb import auth_pb2
 from coord.pb import cluster_pb2 as pb

@@ -9,8 +9,7 @@ from coord.core.base.access import Thing
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import session_not_found
 from coord.core.sessions.commands import KeepAlive
-from coord.core.sessions.listing import session_step
-from coord.core.sessions.queries import SessionInfo, session_info
+from coord.core.sessions.queries import SessionInfo, session_info, session_step
 from coord.pb import session_pb2 as pb
 from coord.rpc.call import Call, Method, read_method
 from coord.rpc.needs import reads

@@ -13,7 +13,8 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Applied
-from coord.core.kv.commands import KvPut, KvTxn
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvPut
 from coord.core.tasks.commands.submit import SubmitTasks
 
 LARGE = make_plan(1, profile="sizes", level=HIGHEST_LEVEL)

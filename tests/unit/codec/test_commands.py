@@ -15,7 +15,7 @@ from coord.codec.row import KindError, KindRow
 from coord.core.base.limits import LIMITS
 from coord.core.batch import Command
 from coord.core.domains import DOMAINS
-from coord.core.kv.commands import KvRange
+from coord.core.kv.reads import KvRange
 from coord.core.locks.commands import LOCKS
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.queues import RedriveQueue

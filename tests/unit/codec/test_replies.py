@@ -12,7 +12,10 @@ from coord.codec.replies import ReplyEncoder
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import Done, RequestId
 from coord.core.batch import Batch, Command, Reply, Request
-from coord.core.kv.commands import KeyValue, KvDeleteReply, KvPutReply, KvRangeReply, KvTxnReply
+from coord.core.kv.keys import KeyValue
+from coord.core.kv.reads import KvRangeReply
+from coord.core.kv.transactions import KvTxnReply
+from coord.core.kv.writes import KvDeleteReply, KvPutReply
 from coord.core.locks.commands import AcquireLock, LockReply, RefreshLock
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession, SessionKept, SessionOpened

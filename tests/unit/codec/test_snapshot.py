@@ -12,7 +12,8 @@ from coord.codec.errors import SnapshotDamagedError
 from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.kv.commands import KvDelete, KvPut, KvTxn
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession

@@ -20,7 +20,9 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.request import RequestId
 from coord.core.base.table import ViewGivenUpError
 from coord.core.batch import Batch, Request
-from coord.core.kv.commands import KvPut, KvRange, KvTxn
+from coord.core.kv.reads import KvRange
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.snapshot import StateView

@@ -14,7 +14,6 @@ import pytest
 
 from coord.codec.row import PROTO_METHODS
 from coord.core.auth.authorize import authorize
-from coord.core.auth.commands import Bootstrap, CreateToken, PutRole, PutUser, RevokeToken
 from coord.core.auth.intervals import EVERYTHING, Intervals
 from coord.core.auth.queries import (
     bindings_of,
@@ -30,6 +29,8 @@ from coord.core.auth.queries import (
     user_behind,
 )
 from coord.core.auth.records import Binding, Rule, serial_in
+from coord.core.auth.tokens import CreateToken, RevokeToken
+from coord.core.auth.users import Bootstrap, PutRole, PutUser
 from coord.core.base.access import ALL_NAMES, Span, Thing, Verb, beginning_with
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
@@ -38,7 +39,7 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import REGISTRY, text_of
-from coord.core.kv.commands import KvPut
+from coord.core.kv.writes import KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks

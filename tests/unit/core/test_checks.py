@@ -17,7 +17,7 @@ from coord.core.locks.commands import LOCKS, AcquireLock
 from coord.core.locks.state import LOCK, LOCK_TIMER, LOCK_WAIT, WAIT_TIMER
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.sessions.kinds import SESSION_TIMER
+from coord.core.sessions.state import SESSION_TIMER
 from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks

@@ -13,7 +13,9 @@ from coord.core.base.refusal import Reason
 from coord.core.base.request import Done, RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.checks import check_delta, check_state, mark
-from coord.core.kv.commands import KvCompact, KvPut, KvRange, KvTxn
+from coord.core.kv.reads import KvRange
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvCompact, KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks

@@ -17,7 +17,9 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.cost import cost_us
-from coord.core.kv.commands import KvDelete, KvPut, KvRange, KvTxn
+from coord.core.kv.reads import KvRange
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks

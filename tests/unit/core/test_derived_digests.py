@@ -10,7 +10,7 @@ from coord.core.base.refusal import Reason
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.kv.commands import KvPut
+from coord.core.kv.writes import KvPut
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs
 from coord.core.sessions.commands import OpenSession

@@ -13,7 +13,9 @@ from coord.core.base.build import COMPILED
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
 from coord.core.digest import Digester, _ascii_parts
-from coord.core.kv.commands import KvPut, KvRange, KvTxn
+from coord.core.kv.reads import KvRange
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from tests.support.core_machine import new_machine

@@ -7,16 +7,16 @@ from dataclasses import replace
 
 import pytest
 
-from coord.core.auth.commands import (
-    Bootstrap,
-    CreateToken,
-    PutRole,
-    PutUser,
-    RevokeCertificate,
-)
-from coord.core.auth.kinds import LEASE_TIMER, REVOCATION_TIMER, TOKEN_TIMER
 from coord.core.auth.records import Binding
-from coord.core.auth.tables import AuthTables, auth_tables
+from coord.core.auth.state import (
+    LEASE_TIMER,
+    REVOCATION_TIMER,
+    TOKEN_TIMER,
+    AuthTables,
+    auth_tables,
+)
+from coord.core.auth.tokens import CreateToken, RevokeCertificate
+from coord.core.auth.users import Bootstrap, PutRole, PutUser
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.principal import INTERNAL, Principal

@@ -12,10 +12,11 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.kv.budget import read_budget
-from coord.core.kv.commands import KvDelete, KvPut, KvRange, KvRangeReply, SortOrder, SortTarget
-from coord.core.kv.draft import Draft
-from coord.core.kv.reads import read_range
+from coord.core.kv.keys import Draft
+from coord.core.kv.reads import KvRange, KvRangeReply, SortOrder, SortTarget, read_range
 from coord.core.kv.store import KvStore
+from coord.core.kv.writes import KvDelete, KvPut
+from tests.support.kv_commands import apply_to
 
 FEW = replace(LIMITS, max_range_keys=50)
 
@@ -28,8 +29,8 @@ class Store:
         self.revision = 0
 
     def apply(self, command: KvPut | KvDelete) -> None:
-        _, changed = self.kv.apply(command, self.revision + 1, HIGHEST_LEVEL)
-        self.revision += changed
+        _, changed = apply_to(self.kv, command, self.revision + 1, HIGHEST_LEVEL)
+        self.revision += bool(changed)
 
     def put(self, key: bytes, value: bytes = b"v") -> None:
         self.apply(KvPut(key, value, 0, False, False, False))
@@ -42,8 +43,8 @@ class Store:
 
     def unbounded(self, command: KvRange) -> KvRangeReply:
         huge = replace(LIMITS, max_range_keys=1 << 40, max_answer_bytes=1 << 40)
-        draft, budget = Draft(self.kv._live), read_budget(huge)
-        return read_range(draft, self.kv._history, command, self.revision, budget)
+        draft, budget = Draft(self.kv.live), read_budget(huge)
+        return read_range(draft, self.kv.history, command, self.revision, budget)
 
 
 def numbered(number: int) -> bytes:

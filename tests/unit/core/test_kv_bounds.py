@@ -17,22 +17,14 @@ from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY, text_of
 from coord.core.kv import store as kv_module
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KeyValue,
-    KvCompare,
-    KvDelete,
-    KvOp,
-    KvPut,
-    KvRange,
-    KvRangeReply,
-    KvTxn,
-    SortOrder,
-    SortTarget,
-)
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.keys import KeyValue
+from coord.core.kv.reads import KvRange, KvRangeReply, SortOrder, SortTarget
 from coord.core.kv.store import KvStore
+from coord.core.kv.transactions import KvOp, KvTxn, check_rows
+from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine, before_level_2
+from tests.support.kv_commands import apply_to
 
 KEYS = 40
 FEW = replace(
@@ -244,11 +236,11 @@ def test_the_edge_refuses_the_rows_that_apply_would_refuse() -> None:
         kv = stored().state.kv
         assert isinstance(within, KvDelete | KvTxn)
         assert isinstance(beyond, KvDelete | KvTxn)
-        assert kv.too_large(within) is None
-        seen = kv.too_large(beyond)
+        assert check_rows(kv, within) is None
+        seen = check_rows(kv, beyond)
         # Not all can be told without carrying it out.
         assert seen is None or seen.reason is Reason.TOO_LARGE
-    whole = stored().state.kv.too_large(KvDelete(b"k", b"l"))
+    whole = check_rows(stored().state.kv, KvDelete(b"k", b"l"))
     assert whole is not None
 
 
@@ -297,14 +289,14 @@ def test_a_small_request_touches_few_rows_of_a_large_store(
     monkeypatch.setattr(kv_module, "Table", CountingTable)
     rows = 100
     store = KvStore(replace(LIMITS, max_txn_rows=rows))
-    live: Any = store._live
+    live: Any = store.live
     keys = 4 * rows
     for number in range(keys):
         live.insert(b"k%06d" % number, KeyValue(b"k%06d" % number, b"v", 1, 1, 1, 0))
     live.touched = 0
-    reply, changed = store.apply(HEAVY[name], 10, 1)
+    reply, changed = apply_to(store, HEAVY[name], 10, 1)
     assert isinstance(reply, Rejected)
     assert not changed
     assert live.touched <= 2 * rows
-    assert store.apply(HEAVY[name], 10, 0)[1] == (name == "deletion")
+    assert (apply_to(store, HEAVY[name], 10, 0)[1] != ()) == (name == "deletion")
     assert live.touched > 2 * rows

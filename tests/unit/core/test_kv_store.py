@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -12,27 +13,16 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import Done
-from coord.core.kv.commands import (
-    CompareResult,
-    CompareTarget,
-    KeyValue,
-    KvCompact,
-    KvCompare,
-    KvDelete,
-    KvDeleteReply,
-    KvOp,
-    KvPut,
-    KvPutReply,
-    KvRange,
-    KvRangeReply,
-    KvTxn,
-    KvTxnReply,
-    SortOrder,
-    SortTarget,
-)
-from coord.core.kv.store import KvCommand, KvReply, KvStore
+from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.keys import KeyValue
+from coord.core.kv.reads import KvRange, KvRangeReply, SortOrder, SortTarget
+from coord.core.kv.store import KvStore
+from coord.core.kv.transactions import KvOp, KvTxn, KvTxnReply
+from coord.core.kv.writes import KvCompact, KvDelete, KvDeleteReply, KvPut, KvPutReply
+from tests.support.kv_commands import apply_to
 
 ALL = b"\0"
+KvCommand = KvPut | KvDelete | KvTxn | KvCompact
 
 
 class Store:
@@ -43,17 +33,18 @@ class Store:
     def __init__(self, revision: int = 0, **bounds: int) -> None:
         self.kv = KvStore(replace(LIMITS, **bounds))
         self.revision = revision
+        self.changed_keys: tuple[bytes, ...] = ()
 
-    def do(self, command: KvCommand) -> KvReply:
-        reply, changed = self.kv.apply(command, self.revision + 1, self.level)
-        self.revision += changed
+    def do(self, command: KvCommand) -> Any:
+        reply, self.changed_keys = apply_to(self.kv, command, self.revision + 1, self.level)
+        self.revision += bool(self.changed_keys)
         self.kv.check(self.level)
         return reply
 
     def put(self, key: bytes, value: bytes = b"v") -> None:
         assert isinstance(self.do(KvPut(key, value)), KvPutReply)
 
-    def txn(self, *success: KvOp, when: list[KvCompare] | None = None) -> KvReply:
+    def txn(self, *success: KvOp, when: list[KvCompare] | None = None) -> Any:
         return self.do(KvTxn(when or [], list(success), []))
 
     def read(self, command: KvRange) -> KvRangeReply:
@@ -132,7 +123,7 @@ def test_refusals_change_nothing(store: Store, command: KvCommand, reason: Reaso
     assert refused(store.do(command)) is reason
     assert refused(store.txn(KvPut(b"z", b"v"), command) if isinstance(command, KvPut) else
                    store.do(command)) is reason  # fmt: skip
-    assert (store.at(0), store.revision, store.kv.changed_keys) == (before, 4, ())
+    assert (store.at(0), store.revision, store.changed_keys) == (before, 4, ())
 
 
 def test_the_first_compaction_may_be_one_to_nothing(store: Store) -> None:
@@ -217,7 +208,7 @@ def test_delete(store: Store, command: KvDelete, gone: list[bytes]) -> None:
     changed = bool(gone)
     assert reply == KvDeleteReply(len(gone), (), 4 + changed)
     assert store.revision == 4 + changed
-    assert list(store.kv.changed_keys) == gone
+    assert list(store.changed_keys) == gone
     assert store.keys(KvRange(ALL, ALL)) == [k for k in (b"a", b"b", b"c") if k not in gone]
 
 
@@ -411,7 +402,7 @@ def test_changes_of_a_transaction_share_a_revision_and_are_seen_by_its_reads(sto
     assert written == KvRangeReply((KeyValue(b"d", b"4", 5, 5, 1, 0),), False, 1, 5)
     assert past == KvRangeReply((), False, 0, 5)
     assert (store.revision, reply.revision) == (5, 5)
-    assert store.kv.changed_keys == (b"d", b"a")
+    assert store.changed_keys == (b"d", b"a")
 
 
 def test_a_transaction_that_only_reads_takes_no_revision(store: Store) -> None:
@@ -452,7 +443,7 @@ def test_a_key_put_and_deleted_in_one_transaction_leaves_its_past(store: Store) 
     store.txn(KvTxn([], [KvPut(b"a", b"x")], []), KvTxn([], [KvDelete(b"a")], []))
     assert b"a" not in store.at(0)
     assert store.at(4)[b"a"] == b"1"
-    assert store.kv.changed_keys == (b"a",)
+    assert store.changed_keys == (b"a",)
 
 
 # ---- invariants
@@ -461,12 +452,12 @@ def test_a_key_put_and_deleted_in_one_transaction_leaves_its_past(store: Store) 
 @pytest.mark.parametrize(
     "damage",
     [
-        lambda kv: kv._live.replace(b"a", KeyValue(b"b", b"", 1, 1, 1, 0)),
-        lambda kv: kv._live.replace(b"a", KeyValue(b"a", b"", 2, 1, 1, 0)),
-        lambda kv: kv._live.replace(b"a", KeyValue(b"a", b"", 1, 1, 2, 0)),
-        lambda kv: kv._history._rows.remove((4, b"b")),
-        lambda kv: kv._history._set_compacted(4),
-        lambda kv: kv._history._rows.insert((9, b"z"), None),
+        lambda kv: kv.live.replace(b"a", KeyValue(b"b", b"", 1, 1, 1, 0)),
+        lambda kv: kv.live.replace(b"a", KeyValue(b"a", b"", 2, 1, 1, 0)),
+        lambda kv: kv.live.replace(b"a", KeyValue(b"a", b"", 1, 1, 2, 0)),
+        lambda kv: kv.history._rows.remove((4, b"b")),
+        lambda kv: kv.history.compact(4),
+        lambda kv: kv.history._rows.insert((9, b"z"), None),
     ],
 )
 def test_check_finds_damage(store: Store, damage: Callable[[KvStore], None]) -> None:

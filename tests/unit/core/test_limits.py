@@ -20,12 +20,8 @@ from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState, entry_size
-from coord.core.kv.commands import (
-    KvDelete,
-    KvPut,
-    KvRange,
-    KvRangeReply,
-)
+from coord.core.kv.reads import KvRange, KvRangeReply
+from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Needs

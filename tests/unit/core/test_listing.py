@@ -16,7 +16,7 @@ from coord.core.locks.commands import AcquireLock
 from coord.core.locks.queries import lock_step
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.sessions.listing import session_step
+from coord.core.sessions.queries import session_step
 from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.queues import PauseQueue

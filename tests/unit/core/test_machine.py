@@ -16,7 +16,7 @@ from coord.core.base.request import RequestId
 from coord.core.base.table import SnapshotFormatError
 from coord.core.batch import Applied, Batch, Command, Request
 from coord.core.digest import Digester
-from coord.core.kv.commands import KvDelete, KvPut
+from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession

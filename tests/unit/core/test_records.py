@@ -15,7 +15,10 @@ from coord.core.base.request import Done
 from coord.core.batch import Reply
 from coord.core.cluster.commands import LevelRaised
 from coord.core.domains import DOMAINS, REGISTRY
-from coord.core.kv.commands import KeyValue, KvDeleteReply, KvPutReply, KvRangeReply, KvTxnReply
+from coord.core.kv.keys import KeyValue
+from coord.core.kv.reads import KvRangeReply
+from coord.core.kv.transactions import KvTxnReply
+from coord.core.kv.writes import KvDeleteReply, KvPutReply
 from coord.core.locks.commands import LockReply
 from coord.core.sessions.commands import SessionKept, SessionOpened
 from coord.core.tasks.attempts.leases import ItemOutcome

@@ -21,7 +21,7 @@ from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
-from coord.core.kv.commands import KvPut, KvPutReply
+from coord.core.kv.writes import KvPut, KvPutReply
 from coord.core.locks.commands import AcquireLock
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coord.core.auth.commands import Bootstrap
+from coord.core.auth.users import Bootstrap
 from coord.core.base.principal import INTERNAL, Principal
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coord.core.auth.tables import auth_tables
+from coord.core.auth.state import auth_tables
 from coord.core.base.principal import ANONYMOUS, USER, Principal
 from coord.core.machine import Machine
 from coord.pb import auth_pb2 as pb

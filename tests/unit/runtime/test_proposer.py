@@ -13,7 +13,9 @@ from coord.codec.kinds import CommandKind
 from coord.core.base.principal import Principal
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Command, Reply
-from coord.core.kv.commands import KvCompact, KvDelete, KvPut, KvRange, KvTxn
+from coord.core.kv.reads import KvRange
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvCompact, KvDelete, KvPut
 from coord.core.sessions.commands import KeepAlive, OpenSession, SessionKept
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks

@@ -9,7 +9,8 @@ from coord.core.account import state_size
 from coord.core.base.refusal import Reason
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel, SetQuota
-from coord.core.kv.commands import KvDelete, KvPut, KvTxn
+from coord.core.kv.transactions import KvTxn
+from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine
 from coord.core.tasks.accounting import TASK_BYTES
 from coord.core.tasks.commands.queues import SetQueue

@@ -28,8 +28,7 @@ from coord.core.scheduling.picking import Picker
 from coord.core.scheduling.policies import Seat, Turns, choose, settle_turns, takes_turns, weight_of
 from coord.core.sessions.dedupe import find_reply, keep_reply
 from coord.core.sessions.liveness import touch
-from coord.core.sessions.records import Session
-from coord.core.sessions.tables import held_by
+from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
 from coord.core.tasks.attempts.suspension import halt_at_claim, is_halted
 from coord.core.tasks.commands.claim import (

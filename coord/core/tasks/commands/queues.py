@@ -13,7 +13,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
-from coord.core.cluster.bounds import _MAX_QUOTA
+from coord.core.cluster.commands import _MAX_QUOTA
 from coord.core.domain import CommandSpec
 from coord.core.scheduling.admission import charge_by, set_weights
 from coord.core.scheduling.policies import MAX_SPEED, MAX_SPEEDS, Order, OrderPolicy, Placement

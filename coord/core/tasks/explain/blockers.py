@@ -36,7 +36,7 @@ from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.queries import moment
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.liveness import is_open
-from coord.core.sessions.tables import held_by
+from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for, held_limits, key_for
 from coord.core.tasks.queues.records import Queue

@@ -18,7 +18,7 @@ from typing import Final
 
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.state import SchedulingTables
-from coord.core.sessions.records import WORKER_KIND
+from coord.core.sessions.state import WORKER_KIND
 from coord.core.state import State
 from coord.core.tasks.commands.claim import HandedOut
 from coord.core.tasks.records import Task, serial_of

@@ -72,8 +72,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "acked-below-off-by-one",
         "coord/core/sessions/dedupe.py",
-        "bisect_left(session.replies, acked_below)",
-        "bisect_left(session.replies, acked_below + 1)",
+        "bisect_left(session.replies, session.acked_below)",
+        "bisect_left(session.replies, session.acked_below + 1)",
         _SCENARIOS,
     ),
     mutant(
@@ -85,7 +85,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "ended-session-stays-in-lock-queues",
-        "coord/core/sessions/handlers.py",
+        "coord/core/sessions/liveness.py",
         "in sorted(held_by(session, kind)):",
         "in sorted(held_by(session, kind))[: 0 if kind == 1 else None]:",
         _SCENARIOS,
@@ -170,7 +170,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "snapshot-without-the-replies",
-        "coord/core/sessions/tables.py",
+        "coord/core/sessions/state.py",
         "return [self.sessions, self.replies]",
         "return [self.sessions]",
         _MACHINE,

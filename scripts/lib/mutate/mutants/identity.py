@@ -12,7 +12,7 @@ _WORKFLOWS: Final = "tests/security/test_rules_of_workflows.py"
 MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "token-of-a-task-outlives-its-maker",
-        "coord/core/auth/compiling.py",
+        "coord/core/auth/authorize.py",
         "if token.parent and token.parent not in tables.tokens:",
         "if False:",
         _SCENARIOS,
@@ -26,7 +26,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "token-of-a-task-shares-nonces",
-        "coord/core/sessions/handlers.py",
+        "coord/core/sessions/commands.py",
         "user, opened_with, command.nonce)",
         "user, 0, command.nonce)",
         _SCENARIOS,

@@ -1,4 +1,8 @@
-"""The tables of identity, and what is derived from them."""
+"""The tables of the auth domain, with their indexes, timers and sizes.
+
+A guarded cluster always keeps an administrator: an enabled user with the role admin in all
+namespaces, and a password or a token that neither expires nor is narrowed by roles. Certificates do
+not count, because the cluster does not know which ones were issued."""
 
 from __future__ import annotations
 
@@ -6,7 +10,8 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final
 
-from coord.core.auth.grants import Allowance, Grants
+from coord.core.auth.errors import last_admin
+from coord.core.auth.grants import ADMIN, Allowance, Allowed, Grants
 from coord.core.auth.records import (
     ALL_NAMESPACES,
     AuditRecord,
@@ -28,27 +33,25 @@ from coord.core.auth.records import (
     encode_token,
     encode_user,
 )
-from coord.core.auth.roles import ADMIN, Allowed
-from coord.core.auth.sizes import (
-    REVOCATION_BYTES,
-    audit_size,
-    role_size,
-    token_size,
-    user_size,
-)
 from coord.core.base.limits import Limits
 from coord.core.base.principal import TOKEN, Principal
+from coord.core.base.refusal import Rejected
+from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import Table
-from coord.core.cluster.settings import is_guarded
+from coord.core.cluster.state import is_guarded
 from coord.core.tasks.tables import TaskTables
 
+TOKEN_TIMER: Final = 7  # Unix time; ident: serial of a token that expires
+LEASE_TIMER: Final = 8  # cluster time; ident: serial of a token of a task
+REVOCATION_TIMER: Final = 9  # Unix time; ident: (kind, name)
+AUDIT_TIMER: Final = 10  # Unix time; ident: number of the first record
 DONE: Final = "done"
 """The outcome of what was not refused, in the audit log."""
 
 MAX_REFUSALS: Final = 10
 """So many records of refusals are added to the audit log in a minute."""
 
-ADMINISTERS: Final = Binding(ADMIN, ALL_NAMESPACES)
+_ADMINISTERS: Final = Binding(ADMIN, ALL_NAMESPACES)
 """What makes a user an administrator of the cluster."""
 
 
@@ -103,7 +106,7 @@ class AuthTables:
         self.refusals: deque[tuple[int, int]] = deque(maxlen=MAX_REFUSALS)
         self.records_by_user: dict[str, int] = {}  # in the audit log; never 0
         # What callers may do, compiled when they are first seen: see
-        # `coord.core.auth.compiling`.
+        # `coord.core.auth.authorize`.
         self.grants: dict[Principal, Grants] = {}
         self.allowances: dict[tuple[str, tuple[str, ...]], Allowance] = {}
         self.allowed_by_role: dict[str, Allowed] = {}
@@ -116,13 +119,13 @@ class AuthTables:
         """Derive everything from the rows."""
         self.guarded = is_guarded(self.settings)
         for user in self.users.values():
-            self.index_user(user)
+            self._index_user(user)
         for token in self.tokens.values():
-            self.index_token(token)
+            self._index_token(token)
         for record in self.audit.values():
-            self.index_audit(record)
-        self.size += sum([role_size(role) for role in self.roles.values()])
-        self.size += len(self.revocations) * REVOCATION_BYTES
+            self._index_audit(record)
+        self.size += sum([_role_size(role) for role in self.roles.values()])
+        self.size += len(self.revocations) * _REVOCATION_BYTES
 
     def put_user(self, user: User) -> None:
         """Insert a user, or replace the record of one."""
@@ -132,7 +135,7 @@ class AuthTables:
             self.users.replace(user.name, user)
         else:
             self.users.insert(user.name, user)
-        self.index_user(user)
+        self._index_user(user)
         self._forget_compiled()
 
     def remove_user(self, name: str) -> None:
@@ -140,16 +143,16 @@ class AuthTables:
         self._unindex_user(self.users.remove(name))
         self._forget_compiled()
 
-    def index_user(self, user: User) -> None:
+    def _index_user(self, user: User) -> None:
         """Derive data from the row of a user."""
-        self.size += user_size(user)
+        self.size += _user_size(user)
         for role, _ in user.bindings:
             self.users_by_role.setdefault(role, {})[user.name] = None
-        if ADMINISTERS in user.bindings:
+        if _ADMINISTERS in user.bindings:
             self.admins.add(user.name)
 
     def _unindex_user(self, user: User) -> None:
-        self.size -= user_size(user)
+        self.size -= _user_size(user)
         for role in {role for role, _ in user.bindings}:
             users = self.users_by_role[role]
             del users[user.name]
@@ -160,16 +163,16 @@ class AuthTables:
     def put_role(self, role: Role) -> None:
         """Insert a role, or replace the record of one."""
         if role.name in self.roles:
-            self.size -= role_size(self.roles[role.name])
+            self.size -= _role_size(self.roles[role.name])
             self.roles.replace(role.name, role)
         else:
             self.roles.insert(role.name, role)
-        self.size += role_size(role)
+        self.size += _role_size(role)
         self._forget_compiled()
 
     def remove_role(self, name: str) -> None:
         """Remove a role."""
-        self.size -= role_size(self.roles.remove(name))
+        self.size -= _role_size(self.roles.remove(name))
         self._forget_compiled()
 
     def _forget_compiled(self) -> None:
@@ -181,11 +184,11 @@ class AuthTables:
     def insert_token(self, token: Token) -> None:
         """Make a token valid."""
         self.tokens.insert(token.serial, token)
-        self.index_token(token)
+        self._index_token(token)
 
-    def index_token(self, token: Token) -> None:
+    def _index_token(self, token: Token) -> None:
         """Derive data from the row of a token."""
-        self.size += token_size(token)
+        self.size += _token_size(token)
         self.tokens_by_hash[token.secret_hash] = token.serial
         if token.kind is not TokenKind.TASK:
             self.tokens_by_user.setdefault(token.user, {})[token.serial] = None
@@ -195,7 +198,7 @@ class AuthTables:
     def remove_token(self, serial: int) -> Token:
         """Remove a token. One that stands in the settings of a node stays known as revoked."""
         token = self.tokens.remove(serial)
-        self.size -= token_size(token)
+        self.size -= _token_size(token)
         del self.tokens_by_hash[token.secret_hash]
         if token.kind is not TokenKind.TASK:
             serials = self.tokens_by_user[token.user]
@@ -224,12 +227,12 @@ class AuthTables:
             self.revocations.replace(key, until_wall_ms)
         else:
             self.revocations.insert(key, until_wall_ms)
-            self.size += REVOCATION_BYTES
+            self.size += _REVOCATION_BYTES
 
     def forget_revocation(self, key: RevocationKey) -> None:
         """Remove the revocation of something that has expired by itself."""
         self.revocations.remove(key)
-        self.size -= REVOCATION_BYTES
+        self.size -= _REVOCATION_BYTES
 
     def put_audit(self, record: AuditRecord) -> None:
         """Append a record, or replace the last one."""
@@ -237,11 +240,11 @@ class AuthTables:
             self.audit.replace(record.number, record)
         else:
             self.audit.insert(record.number, record)
-            self.index_audit(record)
+            self._index_audit(record)
 
-    def index_audit(self, record: AuditRecord) -> None:
+    def _index_audit(self, record: AuditRecord) -> None:
         """Derive data from the row of a record."""
-        self.size += audit_size(record)
+        self.size += _audit_size(record)
         self.records_by_user[record.user] = self.records_by_user.get(record.user, 0) + 1
         if record.outcome != DONE:
             self.refusals.append((record.number, record.wall_ms))
@@ -249,7 +252,7 @@ class AuthTables:
     def drop_first_audit(self) -> None:
         """Remove the oldest record. The next one knows its hash."""
         number, record = self.audit.pop_first()
-        self.size -= audit_size(record)
+        self.size -= _audit_size(record)
         self.records_by_user[record.user] -= 1
         if not self.records_by_user[record.user]:
             del self.records_by_user[record.user]
@@ -262,6 +265,11 @@ def is_lasting(token: Token) -> bool:
     return token.kind is TokenKind.API and not token.expires_wall_ms and not token.roles
 
 
+def tables_size(tables: AuthTables) -> int:
+    """Return the size of all rows."""
+    return tables.size
+
+
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> AuthTables:
     """Return empty tables. They read the settings of the cluster, and tasks, with whose leases some
     tokens end."""
@@ -272,3 +280,50 @@ def auth_tables(state: Any) -> AuthTables:
     """Return the tables of identity in a state."""
     tables: AuthTables = state.parts["auth"]
     return tables
+
+
+def is_way_in(tables: AuthTables, user: User) -> bool:
+    """Return whether somebody can administer the cluster as this user."""
+    if user.disabled or _ADMINISTERS not in user.bindings:
+        return False
+    return bool(user.password_hash) or user.name in tables.lasting_tokens
+
+
+def check_admins_left(tables: AuthTables, user: User) -> Rejected | None:
+    """Return why a user must stay an administrator, or None."""
+    if not tables.guarded or not is_way_in(tables, user):
+        return None
+    others = [name for name in tables.admins if name != user.name]
+    if any(is_way_in(tables, tables.users[name]) for name in others):
+        return None
+    return last_admin(user.name)
+
+
+_USER_BYTES: Final = 900
+_ROLE_BYTES: Final = 500
+_TOKEN_BYTES: Final = 1_100
+_AUDIT_BYTES: Final = 900
+_REVOCATION_BYTES: Final = 600
+
+
+def _user_size(user: User) -> int:
+    """Return the size of a user with its bindings."""
+    bindings = sum([ITEM_BYTES + len(one.namespace) for one in user.bindings])
+    return _USER_BYTES + len(user.name) + len(user.password_hash) + bindings
+
+
+def _role_size(role: Role) -> int:
+    """Return the size of a role with its rules."""
+    names = sum([len(span.first) + len(span.end or b"") for _, _, span in role.rules])
+    return _ROLE_BYTES + len(role.name) + names + 3 * ITEM_BYTES * len(role.rules)
+
+
+def _token_size(token: Token) -> int:
+    """Return the size of a token. What may still change counts as if it were set."""
+    return _TOKEN_BYTES + len(token.note) + ITEM_BYTES * len(token.roles)
+
+
+def _audit_size(record: AuditRecord) -> int:
+    """Return the size of a record of the audit log."""
+    texts = len(record.principal) + len(record.user) + len(record.subject)
+    return _AUDIT_BYTES + texts + len(record.action) + len(record.outcome)

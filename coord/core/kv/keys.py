@@ -1,19 +1,63 @@
-"""A draft of the keys: their state after the steps of a transaction, before anything is changed.
+"""Key-value pairs, intervals of keys, and drafts of changes to them.
 
-A draft is an overlay on the live keys. It holds what the steps so far have put and deleted, and it
-answers reads from both. A transaction first runs on a draft, so that any step can still exceed the
-budget and refuse it. Committing the draft cannot fail.
-"""
+A draft is an overlay on the live keys. It holds what the steps of a transaction have put and
+deleted so far, and it answers reads from both. A transaction first runs on a draft, so that any
+step can still exceed the budget and refuse it. Committing the draft cannot fail."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from heapq import merge
-from typing import Final
+from typing import Final, NamedTuple
 
+from coord.core.base.access import Span
+from coord.core.base.bounds import check_bytes
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
-from coord.core.kv.commands import KeyValue
+
+_FROM_KEY_ON: Final = b"\0"
+"""As a range_end: every key from `key` on."""
+
+
+class KeyValue(NamedTuple):
+    """A key-value pair: mvccpb.KeyValue of etcd v3."""
+
+    key: bytes
+    value: bytes
+    create_revision: int
+    mod_revision: int
+    version: int
+    lease: int
+
+
+def interval(key: bytes, range_end: bytes) -> tuple[bytes, bytes | None]:
+    """Return the interval low <= key < high that `key` and `range_end` mean. If high is None, it
+    has no end."""
+    if not range_end:
+        return key, key + b"\0"
+    return key, None if range_end == _FROM_KEY_ON else range_end
+
+
+def keys_in(key: bytes, range_end: bytes) -> Span:
+    """Return the same interval in the form that access rules use."""
+    return Span(*interval(key, range_end))
+
+
+_EMPTY_KEY: Final = Rejected(
+    Reason.INVALID_ARGUMENT, "etcdserver: key is not provided", (("field", "key"),)
+)
+
+
+def validate_keys(key: bytes, range_end: bytes = b"") -> Rejected | None:
+    """Return why a key or the end of its range is refused, or None."""
+    if not key:
+        return _EMPTY_KEY
+    # The end may be one byte longer than a key: a range may end just after the longest key.
+    limit = LIMITS.max_key_bytes
+    return check_bytes("key", key, limit) or check_bytes("range_end", range_end, limit + 1)
+
 
 Live = Table[bytes, KeyValue]
 
@@ -94,3 +138,9 @@ def _count(keys: SortedKeys[bytes], low: bytes, high: bytes | None) -> int:
         return 0
     end = len(keys) if high is None else keys.rank(high)
     return max(0, end - keys.rank(low))
+
+
+def rows_in(draft: Draft, key: bytes, range_end: bytes) -> int:
+    """Return the number of keys that `key` and `range_end` name. A single key counts 1 even if it
+    does not exist."""
+    return draft.count(*interval(key, range_end)) if range_end else 1

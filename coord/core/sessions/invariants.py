@@ -7,10 +7,8 @@ from itertools import pairwise
 
 from coord.core.base.invariants import invariant
 from coord.core.base.names import Name
-from coord.core.sessions.kinds import SESSION_TIMER
 from coord.core.sessions.liveness import is_open
-from coord.core.sessions.records import WORKER_KIND
-from coord.core.sessions.sizes import session_size
+from coord.core.sessions.state import SESSION_TIMER, WORKER_KIND, session_size
 from coord.core.state import State
 
 

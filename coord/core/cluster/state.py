@@ -1,8 +1,8 @@
 """The settings of the whole cluster, which are part of the replicated state.
 
 compact_after   the revision at which level 1 was reached, named after its first use
-quota_bytes     the largest size of the state; if missing, the leader decides by its memory
-guarded         1 once the rules for access hold; there is no way back"""
+quota_bytes     the maximum size of the state; if missing, the leader derives it from its memory
+guarded         1 once access control is enabled; it cannot be disabled again"""
 
 from __future__ import annotations
 
@@ -10,22 +10,25 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from coord.core.base.context import Context
-from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
-from coord.core.base.request import Done
-from coord.core.base.table import Table
-from coord.core.cluster.commands import SetQuota
-from coord.core.cluster.records import decode_setting, encode_setting
-from coord.core.state import State
+from coord.core.base.table import GivenRow, Row, Table
 
 _COMPACT_AFTER: Final = "compact_after"
 _QUOTA_BYTES: Final = "quota_bytes"
 _GUARDED: Final = "guarded"
 
 
+def _encode(name: str, value: int) -> Row:
+    return (name, value)
+
+
+def _decode(row: GivenRow) -> tuple[str, int]:
+    return row[0], row[1]
+
+
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> Table[str, int]:
     """Return the table of settings by name."""
-    return Table("settings", encode_setting, decode_setting, place=120)
+    return Table("settings", _encode, _decode, place=120)
 
 
 def tables_size(tables: Table[str, int]) -> int:
@@ -43,40 +46,27 @@ def level_1_since(tables: Table[str, int]) -> int | None:
     return tables.get(_COMPACT_AFTER)
 
 
-def rebuild(ctx: Context, tables: Table[str, int]) -> None:
-    """Do nothing: no data is derived from the settings."""
-
-
-def check(state: State) -> None:
-    """Check the invariants. Raises InvariantViolation."""
-    since = level_1_since(state.settings)
-    invariant(state.level < 1 or since is not None, "level 1 was reached at a revision")
-
-
 def quota_bytes(tables: Table[str, int]) -> int:
-    """Return the largest allowed size of the state; 0 if nobody has set it."""
+    """Return the maximum size of the state, or 0 if none is set."""
     return tables.get(_QUOTA_BYTES) or 0
 
 
+def set_quota_bytes(tables: Table[str, int], limit_bytes: int) -> None:
+    """Set the quota, or remove it if `limit_bytes` is 0."""
+    if limit_bytes:
+        _put(tables, _QUOTA_BYTES, limit_bytes)
+    else:
+        tables.remove(_QUOTA_BYTES)
+
+
 def is_guarded(tables: Table[str, int]) -> bool:
-    """Return whether the rules for access hold."""
+    """Return whether access control is enabled."""
     return _GUARDED in tables
 
 
 def guard(tables: Table[str, int]) -> None:
-    """Make the rules for access hold from now on."""
+    """Enable access control."""
     _put(tables, _GUARDED, 1)
-
-
-def set_quota(ctx: Context, tables: Table[str, int], command: SetQuota) -> Done:
-    """Set the largest allowed size of the state; 0 leaves it to the leader."""
-    if command.limit_bytes == quota_bytes(tables):
-        return Done(ctx.revision)
-    if command.limit_bytes:
-        _put(tables, _QUOTA_BYTES, command.limit_bytes)
-    else:
-        tables.remove(_QUOTA_BYTES)
-    return Done(ctx.next_revision())
 
 
 def _put(tables: Table[str, int], name: str, value: int) -> None:

@@ -5,10 +5,15 @@ from __future__ import annotations
 from itertools import pairwise
 
 from coord.audit_chain import chain_hash
-from coord.core.auth.kinds import LEASE_TIMER, REVOCATION_TIMER, TOKEN_TIMER
-from coord.core.auth.last_admin import is_way_in
 from coord.core.auth.records import AuditRecord
-from coord.core.auth.tables import AuthTables, auth_tables
+from coord.core.auth.state import (
+    LEASE_TIMER,
+    REVOCATION_TIMER,
+    TOKEN_TIMER,
+    AuthTables,
+    auth_tables,
+    is_way_in,
+)
 from coord.core.base.invariants import invariant
 from coord.core.state import State
 
@@ -58,13 +63,13 @@ def _check_timers(state: State, tables: AuthTables) -> None:
 
 def _check_chain(tables: AuthTables) -> None:
     for record in tables.audit.values():
-        invariant(record.hash == hash_of(record), "hash of an audit record", record.number)
+        invariant(record.hash == _hash_of(record), "hash of an audit record", record.number)
     for one, following in pairwise(tables.audit.values()):
         is_next = following.number == one.number + 1 and following.previous_hash == one.hash
         invariant(is_next, "audit records are a chain", following.number)
 
 
-def hash_of(record: AuditRecord) -> bytes:
+def _hash_of(record: AuditRecord) -> bytes:
     """Return the hash that a record must have."""
     return chain_hash(
         record.previous_hash,

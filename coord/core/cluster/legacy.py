@@ -1,0 +1,10 @@
+"""Rules for the cluster's commands that only older feature levels use."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.digests import plain_digest
+
+RAISE_LEVEL_DIGEST: Final = plain_digest("level")
+SET_QUOTA_DIGEST: Final = plain_digest("limit_bytes")
