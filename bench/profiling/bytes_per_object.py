@@ -38,8 +38,9 @@ from coord.core.tasks.commands.queues import SetQueue
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.commands import PutDefinition, StartWorkflow
-from coord.core.workflows.definitions import Approval, Definition, Node
+from coord.core.workflows.definitions.model import Approval, Definition, Node
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.start import StartWorkflow
 
 BATCH: Final = 100
 _LIMITED: Final = Needs(Demands(limits=(("l", 1),)))

@@ -17,8 +17,8 @@ from coord.core.base.request import Event, EventKind
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import serial_of
-from coord.core.workflows.events import WorkflowEvent
-from coord.core.workflows.queries import grace_of
+from coord.core.workflows.queries.views import grace_of
+from coord.core.workflows.state.records import WorkflowEvent
 
 _NEWS: Final = frozenset({EventKind.TASK_LEASE_LOST, WorkflowEvent.TASK_ENDING})
 

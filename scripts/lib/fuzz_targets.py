@@ -20,7 +20,7 @@ from coord.codec.validate import validate
 from coord.codec.workflows.definitions import definition_in
 from coord.core.base.table import SnapshotFormatError
 from coord.core.machine import Machine
-from coord.core.workflows.checking import check_definition
+from coord.core.workflows.definitions.validation import check_definition
 from coord.replication.peers.frames import FrameError, FrameReader, frame_header, pack, unpack
 from coord.replication.peers.handshake import (
     Hello,

@@ -62,5 +62,5 @@ def test_every_step_gives_the_same_state(release: Build, expected: dict[str, str
 @pytest.mark.long
 @pytest.mark.skipif(COMPILED, reason="the compiled core cannot be changed from outside")
 def test_a_changed_rule_is_noticed(release: Build, expected: dict[str, str]) -> None:
-    change = "import coord.core.workflows.repeating as rules; rules._LEVEL = 99"
+    change = "import coord.core.workflows.lifecycle.guards as rules; rules._REPEATS_LEVEL = 99"
     assert differing(digests(NEW, release.root, "workflows_guards*", change), expected)

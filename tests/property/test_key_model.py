@@ -24,15 +24,15 @@ from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
 from coord.core.tasks.queues import turns
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import WaitTask
-from coord.core.workflows.commands import (
+from coord.core.workflows.definitions.model import Argument, ArgumentKind, Definition, Keys, Node
+from coord.core.workflows.operations.control import (
     ControlNode,
     ControlWorkflow,
     NodeControl,
-    PutDefinition,
-    StartWorkflow,
     WorkflowControl,
 )
-from coord.core.workflows.definitions import Argument, ArgumentKind, Definition, Keys, Node
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.start import StartWorkflow
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 from tests.support.key_model import KeyModel

@@ -31,12 +31,19 @@ from coord.core.scheduling.limits.limits import Limit
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.tasks.commands import match as matching
 from coord.core.waits import commands as waits
-from coord.core.workflows import compensation, evaluation, opening, outcomes, signals, transitions
-from coord.core.workflows.graph import NO_NODE
-from coord.core.workflows.jobs import JobKind
-from coord.core.workflows.records import Job, Workflow
-from coord.core.workflows.states import GOES_ON, NodeState, WorkflowState
-from coord.core.workflows.tables import FlowTables
+from coord.core.workflows.definitions.graph import NO_NODE
+from coord.core.workflows.evaluation import activation, cleanup, engine, outcomes
+from coord.core.workflows.evaluation import waits as workflow_waits
+from coord.core.workflows.lifecycle import transitions
+from coord.core.workflows.state.records import (
+    GOES_ON,
+    Job,
+    JobKind,
+    NodeState,
+    Workflow,
+    WorkflowState,
+)
+from coord.core.workflows.state.tables import FlowTables
 from coord.replication.election import Election
 from coord.replication.engine.log import EngineJournal
 from coord.replication.engine.pysyncobj import HardenedEngine
@@ -380,27 +387,27 @@ def waiting_claims_are_not_asked(patch: pytest.MonkeyPatch) -> None:
 
 def joins_fire_early(patch: pytest.MonkeyPatch) -> None:
     """A node opens as soon as one of its edges holds."""
-    resolve = evaluation.resolve_edge
+    resolve = engine.resolve_edge
 
     def hasty(
         ctx: Context, tables: FlowTables, workflow: Workflow, place: int, *, held: bool, hurt: bool
     ) -> None:
         resolve(ctx, tables, workflow, place, held=held, hurt=hurt)
         if held:
-            opening.open_node(ctx, tables, workflow, place)
+            activation.open_node(ctx, tables, workflow, place)
 
-    patch.setattr(evaluation, "resolve_edge", hasty)
+    patch.setattr(engine, "resolve_edge", hasty)
 
 
 def joins_never_fire(patch: pytest.MonkeyPatch) -> None:
     """The last edge of a join is counted, and nothing comes of it."""
-    patch.setattr(opening, "open_node", lambda *_: None)
+    patch.setattr(activation, "open_node", lambda *_: None)
 
 
 def failures_count_as_success(patch: pytest.MonkeyPatch) -> None:
     """What comes after a failed node opens."""
-    holds = {**evaluation.HOLD, NodeState.FAILED: evaluation.HOLD[NodeState.DONE]}
-    patch.setattr(evaluation, "HOLD", holds)
+    holds = {**engine.HOLD, NodeState.FAILED: engine.HOLD[NodeState.DONE]}
+    patch.setattr(engine, "HOLD", holds)
 
 
 def nodes_are_done_twice(patch: pytest.MonkeyPatch) -> None:
@@ -424,11 +431,11 @@ def nodes_are_done_twice(patch: pytest.MonkeyPatch) -> None:
 def ends_do_not_wait(patch: pytest.MonkeyPatch) -> None:
     """A workflow that is being stopped ends at once, and its tasks go on."""
 
-    def hasty(ctx: Context, tables: FlowTables, workflow: Workflow, _: int) -> int:
+    def hasty(ctx: Context, tables: FlowTables, workflow: Workflow, _: Job) -> int:
         transitions.finish(ctx, tables, workflow, WorkflowState(workflow.goal))
         return 1
 
-    patch.setattr(evaluation, "stop_nodes", hasty)
+    patch.setitem(engine._JOBS, JobKind.STOP, hasty)
 
 
 def signals_stay_in_the_mailbox(patch: pytest.MonkeyPatch) -> None:
@@ -438,18 +445,18 @@ def signals_stay_in_the_mailbox(patch: pytest.MonkeyPatch) -> None:
         signal = tables.signals[serial, number]
         return signal.name, signal.value
 
-    patch.setattr(signals, "_take", look)
+    patch.setattr(workflow_waits, "_take", look)
 
 
 def first_commits_are_undone_first(patch: pytest.MonkeyPatch) -> None:
-    order_of_undo = compensation.order_of_undo
+    order_of_undo = cleanup.order_of_undo
 
     def forwards(tables: FlowTables, workflow: Workflow) -> list[tuple[int, int]]:
         if workflow.undo is None:
             workflow.undo = order_of_undo(tables, workflow)[::-1]
         return workflow.undo
 
-    patch.setattr(compensation, "order_of_undo", forwards)
+    patch.setattr(cleanup, "order_of_undo", forwards)
 
 
 BROKEN: dict[str, tuple[Patch, str, str | None]] = {

@@ -12,8 +12,8 @@ from chaos.sim.plan import make_plan
 from chaos.sim.runner import run_one
 from coord.core.base.build import COMPILED
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.workflows import cleanup, transitions
-from coord.core.workflows.states import WorkflowState
+from coord.core.workflows.lifecycle import transitions
+from coord.core.workflows.state.records import WorkflowState
 from tests.property import test_workflow_model as model
 from tests.support.flow_definitions import sagas
 
@@ -26,9 +26,10 @@ pytestmark = [
 @pytest.fixture
 def no_exit_after_failure(monkeypatch):
     """`on_exit` runs only after a success."""
+    plan_cleanup = transitions.plan_cleanup
 
     def plan(ctx, tables, workflow):
-        cleanup.plan_cleanup(ctx, tables, workflow)
+        plan_cleanup(ctx, tables, workflow)
         if workflow.state is not WorkflowState.COMPLETED:
             workflow.handlers = tuple(one for one in workflow.handlers if one.name != "on_exit")
 

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from ruamel.yaml import YAML
 
 from coord.codec.workflows.definitions import definition_in
-from coord.core.workflows.checking import check_definition
+from coord.core.workflows.definitions.validation import check_definition
 from coord.workflow.builder import NodeBuilder, WorkflowBuilder
 from coord.workflow.bundle import Bundle
 from coord.workflow.canonical import in_order

@@ -10,8 +10,8 @@ import pytest
 
 from agentnode import Agent, Results
 from coord.client import WorkflowFailedError
-from coord.core.workflows import gathering, opening
-from coord.core.workflows.items import item_counts
+from coord.core.workflows.data.results import item_counts
+from coord.core.workflows.evaluation import activation, map_lists
 from coord.testing import LocalCluster
 from coord.workflow.builder import NodeBuilder
 from tests.support.effort import seeds
@@ -80,8 +80,8 @@ def last_condition_wins(patch: pytest.MonkeyPatch) -> None:
 
 
 def lists_are_truncated(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(opening, "item_counts", lambda *args: [min(item_counts(*args))])
-    patch.setattr(gathering, "_check_lengths", lambda sources, counts: None)
+    patch.setattr(activation, "item_counts", lambda *args: [min(item_counts(*args))])
+    patch.setattr(map_lists, "_check_lengths", lambda sources, counts: None)
 
 
 def none_is_dropped(patch: pytest.MonkeyPatch) -> None:

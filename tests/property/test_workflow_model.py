@@ -32,20 +32,20 @@ from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailI
 from coord.core.tasks.commands.submit import CancelTask
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import TaskState
-from coord.core.workflows.commands import (
+from coord.core.workflows.definitions.model import Approval
+from coord.core.workflows.operations.approvals import Decide
+from coord.core.workflows.operations.control import (
     ControlNode,
     ControlWorkflow,
-    Decide,
-    ForkWorkflow,
     NodeControl,
-    PutDefinition,
-    RedriveWorkflow,
     SignalWorkflow,
-    StartWorkflow,
     WorkflowControl,
 )
-from coord.core.workflows.definitions import Approval
-from coord.core.workflows.queries import get_workflow, workflow_nodes
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.fork import ForkWorkflow
+from coord.core.workflows.operations.redrive import RedriveWorkflow
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.queries.views import get_workflow, workflow_nodes
 from tests.support.core_rows import read_rows
 from tests.support.flow_definitions import SIGNALS, commits, definitions, digest_of
 from tests.support.flow_model import TERMINAL

@@ -13,7 +13,8 @@ from chaos.sim.plan import make_plan
 from chaos.sim.runner import run_one
 from coord.core.base.build import COMPILED
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.workflows import forking, reopening
+from coord.core.workflows.evaluation import rerun
+from coord.core.workflows.operations import fork
 from tests.property.test_workflow_model import PICK, Workflows
 
 pytestmark = pytest.mark.slow
@@ -55,8 +56,8 @@ def failure_of(seed):
 @pytest.fixture
 def resume_from_scratch(monkeypatch):
     """A resumed node gets a new task, without the journal of the old one."""
-    begun = reopening.has_begun
-    monkeypatch.setattr(reopening, "has_begun", lambda node: begun(node) and not is_single(node))
+    begun = rerun.has_begun
+    monkeypatch.setattr(rerun, "has_begun", lambda node: begun(node) and not is_single(node))
 
 
 def is_single(node):
@@ -66,7 +67,7 @@ def is_single(node):
 @pytest.fixture
 def fork_keeps_later_results(monkeypatch):
     """A fork runs only its node again, and inherits what was computed from the old result."""
-    monkeypatch.setattr(forking, "downstream", lambda names, *graphs: set(names))
+    monkeypatch.setattr(fork, "downstream", lambda names, *graphs: set(names))
 
 
 @patches

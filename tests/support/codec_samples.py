@@ -54,7 +54,9 @@ from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
 from coord.core.tasks.family import Parent
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
-from coord.core.workflows.commands import ForkWorkflow, StartWorkflow, UpgradeWorkflow
+from coord.core.workflows.operations.fork import ForkWorkflow
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.operations.upgrade import UpgradeWorkflow
 from coord.pb import (
     auth_pb2,
     cluster_pb2,

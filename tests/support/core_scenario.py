@@ -57,7 +57,7 @@ from coord.core.tasks.queries import (
 )
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
-from coord.core.workflows.events import WorkflowEvent
+from coord.core.workflows.state.records import WorkflowEvent
 from tests.support.core_commands import BUILDERS, Args, arguments_of, listed, open_session
 from tests.support.core_identity import (
     IDENTITY,

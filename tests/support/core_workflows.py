@@ -29,21 +29,8 @@ from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.commands import (
-    ControlNode,
-    ControlWorkflow,
-    Decide,
-    DeleteDefinition,
-    ForkWorkflow,
-    NodeControl,
-    PutDefinition,
-    RedriveWorkflow,
-    SignalWorkflow,
-    StartWorkflow,
-    UpgradeWorkflow,
-    WorkflowControl,
-)
-from coord.core.workflows.definitions import (
+from coord.core.workflows.data.inputs import input_of_task, results_handed_out
+from coord.core.workflows.definitions.model import (
     Approval,
     Child,
     Combine,
@@ -61,10 +48,23 @@ from coord.core.workflows.definitions import (
     Node,
     Wait,
 )
-from coord.core.workflows.explain import explain_workflow
-from coord.core.workflows.inputs import input_of_task, results_handed_out
-from coord.core.workflows.queries import flow_tables, get_workflow, history, workflow_nodes
-from coord.core.workflows.records import Facts
+from coord.core.workflows.operations.approvals import Decide
+from coord.core.workflows.operations.control import (
+    ControlNode,
+    ControlWorkflow,
+    NodeControl,
+    SignalWorkflow,
+    WorkflowControl,
+)
+from coord.core.workflows.operations.definitions import DeleteDefinition, PutDefinition
+from coord.core.workflows.operations.fork import ForkWorkflow
+from coord.core.workflows.operations.redrive import RedriveWorkflow
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.operations.upgrade import UpgradeWorkflow
+from coord.core.workflows.queries.explain import explain_workflow
+from coord.core.workflows.queries.views import get_workflow, history, workflow_nodes
+from coord.core.workflows.state.records import Facts
+from coord.core.workflows.state.tables import flow_tables
 
 Args = dict[str, str]
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.definitions import (
+from coord.core.workflows.definitions.model import (
     Approval,
     Child,
     Cleanup,

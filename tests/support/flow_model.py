@@ -10,7 +10,7 @@ from typing import Any
 
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.definitions import (
+from coord.core.workflows.definitions.model import (
     Approval,
     Child,
     Combine,

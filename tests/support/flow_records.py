@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from coord.core.workflows.definitions import Definition, Node
+from coord.core.workflows.definitions.model import Definition, Node
 
 
 @dataclass

@@ -6,7 +6,7 @@ from __future__ import annotations
 from copy import deepcopy
 
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.definitions import Child, EdgeKind
+from coord.core.workflows.definitions.model import Child, EdgeKind
 from tests.support.flow_model import GOES_ON, TERMINAL, FlowModel, named_by
 from tests.support.flow_records import Flow, ModelNode, ModelTask
 

@@ -7,9 +7,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from coord.core.workflows.definitions import Approval, Wait
-from coord.core.workflows.queries import flow_tables
-from coord.core.workflows.states import TERMINAL, NodeState
+from coord.core.workflows.definitions.model import Approval, Wait
+from coord.core.workflows.state.records import TERMINAL, NodeState
+from coord.core.workflows.state.tables import flow_tables
 from tests.support.core_scenario import CoreScenario
 
 _NODES = 7

@@ -18,8 +18,7 @@ from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.commands import PutDefinition, SignalWorkflow, StartWorkflow
-from coord.core.workflows.definitions import (
+from coord.core.workflows.definitions.model import (
     Approval,
     Combine,
     Condition,
@@ -29,7 +28,11 @@ from coord.core.workflows.definitions import (
     Node,
     Wait,
 )
-from coord.core.workflows.queries import flow_tables, history
+from coord.core.workflows.operations.control import SignalWorkflow
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.queries.views import history
+from coord.core.workflows.state.tables import flow_tables
 
 SMALL = 3
 Ask = Callable[[int], Command]

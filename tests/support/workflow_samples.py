@@ -10,19 +10,7 @@ from coord.core.batch import Command
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.commands import (
-    ControlNode,
-    ControlWorkflow,
-    Decide,
-    DeleteDefinition,
-    ForkWorkflow,
-    PutDefinition,
-    RedriveWorkflow,
-    SignalWorkflow,
-    StartWorkflow,
-    UpgradeWorkflow,
-)
-from coord.core.workflows.definitions import (
+from coord.core.workflows.definitions.model import (
     Approval,
     Argument,
     ArgumentKind,
@@ -41,6 +29,13 @@ from coord.core.workflows.definitions import (
     Node,
     Wait,
 )
+from coord.core.workflows.operations.approvals import Decide
+from coord.core.workflows.operations.control import ControlNode, ControlWorkflow, SignalWorkflow
+from coord.core.workflows.operations.definitions import DeleteDefinition, PutDefinition
+from coord.core.workflows.operations.fork import ForkWorkflow
+from coord.core.workflows.operations.redrive import RedriveWorkflow
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.operations.upgrade import UpgradeWorkflow
 from coord.pb import common_pb2, task_pb2, task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 

@@ -19,7 +19,7 @@ from coord.core.state import State
 from coord.core.tasks.family import CHILDREN_LEVEL, TASK_SIGNAL, WORKFLOW_SIGNAL
 from coord.core.tasks.records import serial_of, task_id_of
 from coord.core.tasks.states import TaskState
-from coord.core.workflows.states import TERMINAL
+from coord.core.workflows.state.records import TERMINAL
 from coord.pb import task_pb2 as pb
 
 _TURNS: Final = 0.05  # share of the operations of a client that cancel a parent

@@ -12,8 +12,8 @@ from typing import Final
 
 from chaos.sim.workloads.scheduling import QUEUE
 from coord.codec.workflows.definitions import canonical
-from coord.core.workflows.queries import EventInfo, NodeInfo, WorkflowInfo
-from coord.core.workflows.states import TERMINAL, NodeState, WorkflowState
+from coord.core.workflows.queries.views import EventInfo, NodeInfo, WorkflowInfo
+from coord.core.workflows.state.records import TERMINAL, NodeState, WorkflowState
 from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 

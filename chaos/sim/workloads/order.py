@@ -17,8 +17,8 @@ from chaos.sim.plan import SimPlan
 from coord.core.scheduling.needs import ORDERED
 from coord.core.state import State
 from coord.core.tasks.legacy import KEYS_LEVEL
-from coord.core.workflows.queries import flow_tables
-from coord.core.workflows.records import EventKind
+from coord.core.workflows.state.records import EventKind
+from coord.core.workflows.state.tables import flow_tables
 from coord.pb import scheduling_pb2
 from coord.pb import workflow_pb2 as pb
 

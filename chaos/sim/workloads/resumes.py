@@ -20,9 +20,9 @@ from coord.codec.workflows.commands import WorkflowKind
 from coord.codec.workflows.definitions import canonical
 from coord.core.state import State
 from coord.core.tasks.records import Task
-from coord.core.workflows.queries import EventInfo, WorkflowInfo, flow_tables, node_results
-from coord.core.workflows.records import EventKind
-from coord.core.workflows.states import RESUME_LEVEL
+from coord.core.workflows.queries.views import EventInfo, WorkflowInfo, node_results
+from coord.core.workflows.state.records import RESUME_LEVEL, EventKind
+from coord.core.workflows.state.tables import flow_tables
 from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 

@@ -4,7 +4,7 @@ Clients start them, send signals, decide, pause, resume and cancel, and commit f
 nodes with the tasks that they get. Some of these tasks compete with plain ones for limits and
 concurrency keys. All draws come from a separate stream. A plan below feature level 6 draws nothing.
 
-Checked, beside what the core counts anew while it runs (`coord.core.workflows.checks`): every
+Checked, beside what the core counts anew while it runs (`coord.core.workflows.invariants`): every
 acknowledged start and signal is there at the end, and the history of every workflow fits its graph
 (`chaos.checkers.flow_history`).
 """
@@ -27,15 +27,10 @@ from coord.codec.workflows.commands import WorkflowKind
 from coord.codec.workflows.definitions import canonical
 from coord.core.base.refusal import Rejected
 from coord.core.state import State
-from coord.core.workflows.cleanup import CLEANUP_LEVEL
-from coord.core.workflows.definitions import Node, Wait
-from coord.core.workflows.queries import (
-    flow_tables,
-    get_workflow,
-    history,
-    node_results,
-    workflow_nodes,
-)
+from coord.core.workflows.definitions.model import Node, Wait
+from coord.core.workflows.queries.views import get_workflow, history, node_results, workflow_nodes
+from coord.core.workflows.state.records import CLEANUP_LEVEL
+from coord.core.workflows.state.tables import flow_tables
 from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.pb.scheduling_pb2 import Needs

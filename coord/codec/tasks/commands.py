@@ -56,7 +56,7 @@ from coord.core.tasks.commands.submit import (
 from coord.core.tasks.legacy import PLACEMENT_LEVEL
 from coord.core.tasks.queries import namespace_use
 from coord.core.tasks.records import Task, task_id_of
-from coord.core.workflows.queries import grace_of
+from coord.core.workflows.queries.views import grace_of
 from coord.pb import cluster_pb2, common_pb2, task_pb2
 
 _DELETED_AT_ONCE: Final = 500  # tasks of a queue: some 5 ms of work

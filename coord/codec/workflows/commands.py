@@ -16,26 +16,25 @@ from coord.codec.workflows.definitions import (
     items_in,
 )
 from coord.core.base.limits import LIMITS
-from coord.core.workflows.commands import (
+from coord.core.workflows.operations.approvals import Decide
+from coord.core.workflows.operations.common import NodeChanged
+from coord.core.workflows.operations.control import (
     ControlNode,
     ControlWorkflow,
-    Decide,
+    SignalWorkflow,
+    WorkflowChanged,
+    WorkflowSignalled,
+)
+from coord.core.workflows.operations.definitions import (
     DefinitionPut,
     DeleteDefinition,
-    ForkWorkflow,
-    NodeChanged,
     PutDefinition,
-    RedriveWorkflow,
-    SignalWorkflow,
-    StartWorkflow,
-    UpgradeWorkflow,
-    WorkflowChanged,
-    WorkflowRedriven,
-    WorkflowSignalled,
-    WorkflowStarted,
-    WorkflowUpgraded,
 )
-from coord.core.workflows.states import RESUME_LEVEL
+from coord.core.workflows.operations.fork import ForkWorkflow
+from coord.core.workflows.operations.redrive import RedriveWorkflow, WorkflowRedriven
+from coord.core.workflows.operations.start import StartWorkflow, WorkflowStarted
+from coord.core.workflows.operations.upgrade import UpgradeWorkflow, WorkflowUpgraded
+from coord.core.workflows.state.records import RESUME_LEVEL
 from coord.pb import workflow_pb2 as pb
 
 _LEVEL: Final = 6

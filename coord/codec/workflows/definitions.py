@@ -10,7 +10,7 @@ from google.protobuf.message import Message
 from coord.codec.errors import DecodeError
 from coord.codec.tasks.specs import spec_in
 from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
-from coord.core.workflows.definitions import (
+from coord.core.workflows.definitions.model import (
     Approval,
     Argument,
     ArgumentKind,
@@ -31,7 +31,7 @@ from coord.core.workflows.definitions import (
     Wait,
     Work,
 )
-from coord.core.workflows.records import Facts
+from coord.core.workflows.state.records import Facts
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.digest import canonical_bytes, digest_of_bytes
 

@@ -16,12 +16,11 @@ from coord.core.state import State
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
-from coord.core.workflows.cleanup import is_handler
-from coord.core.workflows.inputs import as_first_handed_out, input_of_task, results_handed_out
-from coord.core.workflows.items import items_wanted
-from coord.core.workflows.queries import flow_tables, workflow_info
-from coord.core.workflows.records import FlowNode, Part, Parts, Workflow
-from coord.core.workflows.tables import FlowTables
+from coord.core.workflows.data.inputs import as_first_handed_out, input_of_task, results_handed_out
+from coord.core.workflows.data.results import items_wanted
+from coord.core.workflows.queries.views import workflow_info
+from coord.core.workflows.state.records import FlowNode, Part, Parts, Workflow, is_handler
+from coord.core.workflows.state.tables import FlowTables, flow_tables
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.arguments import field_of, grouped, joined, json_list
 

@@ -22,11 +22,10 @@ from coord.core.tasks.records import task_id_of
 from coord.core.tasks.retention import keep_completed
 from coord.core.tasks.states import COMPLETED, SUSPENDED
 from coord.core.tasks.transitions import arm, cancel
-from coord.core.workflows import evaluation
-from coord.core.workflows import transitions as workflows
-from coord.core.workflows.handlers import DEFAULT_GRACE_MS
-from coord.core.workflows.records import Why
-from coord.core.workflows.states import GOES_ON, WorkflowState
+from coord.core.workflows.evaluation import engine
+from coord.core.workflows.lifecycle import transitions as workflows
+from coord.core.workflows.lifecycle.transitions import DEFAULT_GRACE_MS
+from coord.core.workflows.state.records import GOES_ON, Why, WorkflowState
 
 _SIGNAL: Final = int(JobKind.SIGNAL)
 _CANCEL: Final = int(JobKind.CANCEL)
@@ -54,7 +53,7 @@ def go_on(ctx: Context, tables: ChildTables, max_steps: int) -> int:
         else:
             done += _visit(ctx, tables, job, max_steps - done)
         if tables.flows.jobs:
-            evaluation.follow(ctx, tables.flows)
+            engine.follow(ctx, tables.flows)
     return done
 
 

@@ -18,7 +18,7 @@ from coord.core.tasks.explain.blockers import sees
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.states import CLAIMED, READY
 from coord.core.tasks.transitions import keeps_key
-from coord.core.workflows.states import TERMINAL
+from coord.core.workflows.state.records import TERMINAL
 
 HELD_BY_PARENT: Final = "HELD_BY_PARENT"
 MAX_SHOWN: Final = 20

@@ -13,8 +13,8 @@ from coord.core.state import State
 from coord.core.tasks.family import CHILDREN_LEVEL, Family, JobKind, Link
 from coord.core.tasks.states import CANCELLED, COMPLETED
 from coord.core.tasks.tables import TaskTables
-from coord.core.workflows.states import GOES_ON
-from coord.core.workflows.tables import FlowTables
+from coord.core.workflows.state.records import GOES_ON
+from coord.core.workflows.state.tables import FlowTables
 
 _ROW_BYTES: Final = 300
 

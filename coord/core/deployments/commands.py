@@ -25,8 +25,8 @@ from coord.core.domain import Chore, CommandSpec, Domain
 from coord.core.scheduling.versions import Version, version_in
 from coord.core.state import State
 from coord.core.tasks.errors import task_not_found
-from coord.core.workflows.lookup import workflow_here
-from coord.core.workflows.versioning import version_of
+from coord.core.workflows.operations.common import workflow_here
+from coord.core.workflows.state.tables import version_of
 
 WHOLE: Final = 100  # percent
 _MAX_MOVES: Final = 1_000

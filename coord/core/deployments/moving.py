@@ -15,8 +15,8 @@ from coord.core.scheduling.versions import version_in
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.versioning import repin
-from coord.core.workflows.states import WorkflowState
-from coord.core.workflows.versioning import set_version
+from coord.core.workflows.state.records import WorkflowState
+from coord.core.workflows.state.tables import set_version
 
 _ROWS_A_STEP: Final = 16  # that are looked at and left alone
 _MAX_ANCESTORS: Final = 64  # between a run and a descendant that moves with it

@@ -12,8 +12,8 @@ from coord.core.base.limits import Limits
 from coord.core.base.table import GivenRow, Row, Table
 from coord.core.scheduling.versions import VERSIONS_LEVEL, Versions, version_in
 from coord.core.state import State
-from coord.core.workflows.states import TERMINAL
-from coord.core.workflows.tables import FlowTables
+from coord.core.workflows.state.records import TERMINAL
+from coord.core.workflows.state.tables import FlowTables
 
 _MOVE_BYTES: Final = 500
 

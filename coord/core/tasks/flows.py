@@ -37,8 +37,8 @@ class Commit:
     """What the task of a workflow commits with its result: see coord.v1.Commit.
 
     `facts` are sorted by name, and the values are text, numbers and flags. `children` are nodes
-    (`coord.core.workflows.definitions.Node`) that are added to the workflow. `releases`: locks that
-    the worker holds, with their fencing tokens."""
+    (`coord.core.workflows.definitions.model.Node`) that are added to the workflow. `releases`:
+    locks that the worker holds, with their fencing tokens."""
 
     facts: tuple[tuple[str, str | int | float | bool], ...] = ()
     items: tuple[CommittedItem, ...] = ()

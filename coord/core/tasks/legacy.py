@@ -20,7 +20,7 @@ from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.spec import OnExhausted, TaskSpec
-from coord.core.workflows.definition_rows import node_row
+from coord.core.workflows.state.rows import node_row
 
 SCHEDULING_LEVEL: Final = 3
 PLACEMENT_LEVEL: Final = 4

@@ -1,0 +1,1 @@
+"""Workflows: graphs of tasks, waits and approvals. `domain` describes the layers."""

@@ -1,4 +1,14 @@
-"""Workflows: graphs of tasks, waits and approvals that the state machine itself evaluates."""
+"""The workflow domain: graphs of tasks, waits and approvals that the state machine evaluates.
+
+Each package imports only those below it in this list. `errors` and `legacy` lie above `state`.
+
+    queries       reads and explanations
+    operations    the commands
+    evaluation    the jobs that open nodes, create tasks and react to their ends
+    lifecycle     state transitions, concurrency keys, guards, creation and removal
+    data          results, inputs, conditions and computed options
+    state         records, tables and history
+    definitions   the data model, the compiled graph and validation"""
 
 from __future__ import annotations
 
@@ -8,57 +18,42 @@ from typing import Any, Final
 
 from coord.core.base.limits import Limits
 from coord.core.base.replies import ReplyKind
-from coord.core.domain import Chore, Follow, Steps, always, domain_of_tables
-from coord.core.workflows.access import ACCESS
-from coord.core.workflows.approvals import decide
-from coord.core.workflows.bounds import BOUNDS
-from coord.core.workflows.checks import check, check_step, mark
-from coord.core.workflows.commands import (
-    ControlNode,
-    ControlWorkflow,
-    Decide,
-    DefinitionPut,
-    DeleteDefinition,
-    ForkWorkflow,
-    NodeChanged,
-    PutDefinition,
-    RedriveWorkflow,
-    SignalWorkflow,
-    StartWorkflow,
-    UpgradeWorkflow,
-    WorkflowChanged,
-    WorkflowRedriven,
-    WorkflowSignalled,
-    WorkflowStarted,
-    WorkflowUpgraded,
-)
-from coord.core.workflows.cost import COSTS
-from coord.core.workflows.digests import DIGESTS
-from coord.core.workflows.evaluation import follow, go_on, has_left
-from coord.core.workflows.forking import fork_workflow
-from coord.core.workflows.handlers import (
-    control_workflow,
-    delete_definition,
-    put_definition,
-    signal_workflow,
-    start_workflow,
+from coord.core.domain import Chore, Domain, Follow, Steps
+from coord.core.workflows.errors import SENTENCES
+from coord.core.workflows.evaluation.engine import (
+    follow,
+    has_left,
+    node_due,
+    run_stored_jobs,
     workflow_due,
 )
-from coord.core.workflows.hooks import Hooks
-from coord.core.workflows.kinds import NODE_TIMER, WORKFLOW_TIMER
-from coord.core.workflows.levels import TRIMS
-from coord.core.workflows.operating import control_node, node_due
-from coord.core.workflows.rebuilding import rebuild
-from coord.core.workflows.records import Job
-from coord.core.workflows.resuming import redrive_workflow
-from coord.core.workflows.sentences import SENTENCES
-from coord.core.workflows.settling import settle_node, settle_workflow
-from coord.core.workflows.tables import FlowTables
-from coord.core.workflows.upgrading import upgrade_workflow
+from coord.core.workflows.evaluation.hooks import Hooks
+from coord.core.workflows.invariants import check, check_step, mark
+from coord.core.workflows.lifecycle.restore import rebuild
+from coord.core.workflows.operations.approvals import DECIDE
+from coord.core.workflows.operations.common import NodeChanged
+from coord.core.workflows.operations.control import (
+    CONTROL,
+    CONTROL_NODE,
+    SIGNAL,
+    WorkflowChanged,
+    WorkflowSignalled,
+)
+from coord.core.workflows.operations.definitions import (
+    DELETE_DEFINITION,
+    PUT_DEFINITION,
+    DefinitionPut,
+)
+from coord.core.workflows.operations.fork import FORK
+from coord.core.workflows.operations.redrive import REDRIVE, WorkflowRedriven
+from coord.core.workflows.operations.start import START, WorkflowStarted
+from coord.core.workflows.operations.upgrade import UPGRADE, WorkflowUpgraded
+from coord.core.workflows.state.records import NODE_TIMER, WORKFLOW_TIMER, Job
+from coord.core.workflows.state.tables import FlowTables
 
 
 def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> FlowTables:
-    """Return empty tables, and have the tasks tell what becomes of them."""
+    """Return empty tables, and register the hooks that the task domain calls."""
     tables = FlowTables(parts["tasks"], parts["locks"], parts["journal"])
     tables.tasks.flows = Hooks(tables)
     return tables
@@ -72,35 +67,21 @@ def _jobs(tables: FlowTables) -> deque[Job]:
     return tables.jobs
 
 
-WORKFLOWS: Final = domain_of_tables(
+WORKFLOWS: Final = Domain(
     "workflows",
     tables=_make_tables,
-    handlers={
-        PutDefinition: put_definition,
-        DeleteDefinition: delete_definition,
-        StartWorkflow: start_workflow,
-        SignalWorkflow: signal_workflow,
-        Decide: decide,
-        ControlWorkflow: control_workflow,
-        ControlNode: control_node,
-        UpgradeWorkflow: upgrade_workflow,
-        RedriveWorkflow: redrive_workflow,
-        ForkWorkflow: fork_workflow,
-    },
-    access=ACCESS,
-    bounds=BOUNDS,
-    digests=DIGESTS,
-    trims=TRIMS,
-    settle={
-        StartWorkflow: settle_workflow,
-        SignalWorkflow: settle_workflow,
-        Decide: settle_node,
-        ControlWorkflow: settle_workflow,
-        ControlNode: settle_node,
-        UpgradeWorkflow: settle_workflow,
-        RedriveWorkflow: settle_workflow,
-        ForkWorkflow: settle_workflow,
-    },
+    commands=(
+        PUT_DEFINITION,
+        DELETE_DEFINITION,
+        START,
+        SIGNAL,
+        DECIDE,
+        CONTROL,
+        CONTROL_NODE,
+        UPGRADE,
+        REDRIVE,
+        FORK,
+    ),
     rebuild=rebuild,
     check=check,
     size=_size,
@@ -114,15 +95,8 @@ WORKFLOWS: Final = domain_of_tables(
         65: ReplyKind(WorkflowUpgraded),
         170: ReplyKind(WorkflowRedriven),
     },
-    costs=COSTS,
-    grows={
-        PutDefinition: always,
-        StartWorkflow: always,
-        SignalWorkflow: always,
-        ForkWorkflow: always,
-    },
     due={WORKFLOW_TIMER: workflow_due, NODE_TIMER: node_due},
-    chore=Chore(4, has_left, go_on),
+    chore=Chore(4, has_left, run_stored_jobs),
     follow=Follow(_jobs, follow),
     steps=Steps(mark, check_step),
 )

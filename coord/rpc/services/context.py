@@ -30,7 +30,7 @@ from coord.core.batch import Command, Reply
 from coord.core.cost import cost_us
 from coord.core.domains import REGISTRY
 from coord.core.state import State
-from coord.core.workflows.ahead import opened_by
+from coord.core.workflows.queries.lookahead import opened_by
 from coord.replication.port import Replicator
 from coord.rpc.access import Rules
 from coord.rpc.call import AGE_KEY, APPLIED_KEY, UNKNOWN_AGE, Call

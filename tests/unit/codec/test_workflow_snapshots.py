@@ -7,7 +7,7 @@ from coord.codec.workflows.definitions import canonical, definition_in
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
-from coord.core.workflows.commands import DefinitionPut, PutDefinition
+from coord.core.workflows.operations.definitions import DefinitionPut, PutDefinition
 from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 from tests.support.core_rows import read_rows

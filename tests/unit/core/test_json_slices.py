@@ -9,8 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from coord.core.workflows.json_slices import elements_of, value_at
-from coord.core.workflows.json_values import MAX_DEPTH
+from coord.core.workflows.data.json_text import MAX_DEPTH, elements_of, value_at
 from coord.workflow.arguments import field_of
 
 TEXT = st.text('a"\\[]{},: é', max_size=4)

@@ -35,7 +35,7 @@ from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.commands import PutDefinition
+from coord.core.workflows.operations.definitions import PutDefinition
 from tests.support.codec_samples import all_samples, bytes_of
 
 # Fields that may be left out, and something of their type.

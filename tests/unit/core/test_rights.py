@@ -20,8 +20,8 @@ from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows import approval_gates
-from coord.core.workflows.definitions import Cleanup
+from coord.core.workflows.definitions.model import Cleanup
+from coord.core.workflows.operations import approvals
 from tests.support.core_identity import IDENTITY, hash_of
 from tests.support.core_machine import new_machine
 from tests.support.core_workflows import WORKFLOWS, task_of_node
@@ -212,9 +212,9 @@ def test_a_fork_does_not_reuse_an_approval_for_another_input() -> None:
 
 
 def test_a_check_that_is_cut_short_refuses(monkeypatch: pytest.MonkeyPatch) -> None:
-    if not approval_gates.__file__.endswith(".py"):
+    if not approvals.__file__.endswith(".py"):
         pytest.skip("a compiled core cannot be patched")
-    monkeypatch.setattr(approval_gates, "MAX_EXAMINED", 1)
+    monkeypatch.setattr(approvals, "MAX_EXAMINED", 1)
     assert "at most 1 nodes examined" in started().run("op", "complete-node id=r node=pay")
 
 

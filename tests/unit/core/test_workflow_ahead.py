@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
-from coord.core.workflows.ahead import opened_by
-from coord.core.workflows.commands import StartWorkflow
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.queries.lookahead import opened_by
 from tests.support.core_scenario import CoreScenario
 from tests.support.core_workflows import task_of_node
 

@@ -22,9 +22,10 @@ from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailI
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.commands import PutDefinition, StartWorkflow
-from coord.core.workflows.definitions import NO_CLEANUP, Cleanup, Definition, MapOver
-from coord.core.workflows.queries import flow_tables
+from coord.core.workflows.definitions.model import NO_CLEANUP, Cleanup, Definition, MapOver
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.state.tables import flow_tables
 from coord.pb.workflow_pb2 import PutDefinitionRequest
 from coord.workflow.files import read_text
 from tests.support.core_machine import new_machine

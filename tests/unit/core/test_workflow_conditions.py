@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from coord.core.workflows.conditions import facts_in, holds
-from coord.core.workflows.definitions import Combine, Comparison, Condition, FactValue
+from coord.core.workflows.data.conditions import holds
+from coord.core.workflows.definitions.model import (
+    Combine,
+    Comparison,
+    Condition,
+    FactValue,
+    facts_in,
+)
 
 FACTS: dict[str, FactValue] = {"n": 3, "t": "b", "yes": True}
 

@@ -20,11 +20,20 @@ from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.spec import TaskSpec
-from coord.core.workflows.checking import check_definition
-from coord.core.workflows.commands import PutDefinition, SignalWorkflow, StartWorkflow
-from coord.core.workflows.definitions import Argument, ArgumentKind, Definition, Keys, Node, Wait
-from coord.core.workflows.json_values import MISSING, Reader
-from coord.core.workflows.queries import flow_tables
+from coord.core.workflows.data.json_text import MISSING, Reader
+from coord.core.workflows.definitions.model import (
+    Argument,
+    ArgumentKind,
+    Definition,
+    Keys,
+    Node,
+    Wait,
+)
+from coord.core.workflows.definitions.validation import check_definition
+from coord.core.workflows.operations.control import SignalWorkflow
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.state.tables import flow_tables
 from coord.workflow.compiling import compiled
 from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from coord.core.batch import Batch, Request
-from coord.core.workflows.commands import PutDefinition
-from coord.core.workflows.definitions import Argument, ArgumentKind, Definition
-from coord.core.workflows.queries import flow_tables
+from coord.core.workflows.definitions.model import Argument, ArgumentKind, Definition
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.state.tables import flow_tables
 from tests.support.core_scenario import CoreScenario
 from tests.support.core_workflows import digest_of, node_of
 

@@ -8,13 +8,12 @@ import pytest
 
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.domains import text_of
-from coord.core.workflows import queries
-from coord.core.workflows.queries import list_definitions, list_workflows, node_results
-from coord.core.workflows.reasons import reason_text
-from coord.core.workflows.records import Why
-from coord.core.workflows.refusals import bad_commit, node_not_open, others_decide
-from coord.core.workflows.sentences import SENTENCES
-from coord.core.workflows.states import WorkflowState
+from coord.core.workflows.errors import SENTENCES, bad_commit, node_not_open, others_decide
+from coord.core.workflows.queries import views
+from coord.core.workflows.queries.reasons import reason_text
+from coord.core.workflows.queries.views import list_definitions, list_workflows, node_results
+from coord.core.workflows.state.records import Why, WorkflowState
+from coord.core.workflows.state.tables import flow_tables
 from tests.support.core_scenario import CoreScenario
 
 
@@ -65,7 +64,7 @@ def test_pages(
     some: CoreScenario, attributes: Any, at_once: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A page ends when it is full, or when enough was looked at."""
-    monkeypatch.setattr(queries, "_LISTED_AT_ONCE", at_once)
+    monkeypatch.setattr(views, "_LISTED_AT_ONCE", at_once)
     found, before = [], 0
     for _ in range(10):
         page, before = list_workflows(
@@ -95,7 +94,7 @@ def test_every_reason_has_words() -> None:
 
 
 def test_refusals_say_what_to_do(some: CoreScenario) -> None:
-    workflow = next(iter(queries.flow_tables(some.machine.state).workflows.values()))
+    workflow = next(iter(flow_tables(some.machine.state).workflows.values()))
     for wanted in ("open", "asks", "approval", "upgrade"):
         assert "only" in text_of(node_not_open(workflow, "a", "DONE", wanted))
     assert "cannot commit facts" in text_of(bad_commit("facts", "part"))
@@ -103,7 +102,7 @@ def test_refusals_say_what_to_do(some: CoreScenario) -> None:
 
 
 def test_who_may_not_decide_learns_who_may(some: CoreScenario) -> None:
-    workflow = next(iter(queries.flow_tables(some.machine.state).workflows.values()))
+    workflow = next(iter(flow_tables(some.machine.state).workflows.values()))
     assert "requires the role editor or boss" in text_of(
         others_decide(workflow, "ok", "ann", ("editor", "boss"))
     )

@@ -11,12 +11,14 @@ from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.machine import Machine
 from coord.core.state import State
-from coord.core.workflows import attributes
-from coord.core.workflows.attributes import AttributeIndex, Between
-from coord.core.workflows.commands import PutDefinition, StartWorkflow
-from coord.core.workflows.definitions import Definition, FactValue, Node, Wait
-from coord.core.workflows.queries import flow_tables, list_workflows
-from coord.core.workflows.states import WorkflowState
+from coord.core.workflows.definitions.model import Definition, FactValue, Node, Wait
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.queries.views import list_workflows
+from coord.core.workflows.state import search_index
+from coord.core.workflows.state.records import WorkflowState
+from coord.core.workflows.state.search_index import AttributeIndex, Between
+from coord.core.workflows.state.tables import flow_tables
 from tests.support.core_scenario import CoreScenario
 
 MANY = 30
@@ -90,7 +92,7 @@ def within(state: State, low: FactValue | None, high: FactValue | None, kind: An
 
 @pytest.mark.parametrize("most", [0, 2_000])
 def test_ranges_of_values(monkeypatch: pytest.MonkeyPatch, most: int) -> None:
-    monkeypatch.setattr(attributes, "_MOST_IN_ORDER", most)
+    monkeypatch.setattr(search_index, "_MOST_IN_ORDER", most)
     state = started_with([500, "7", 100, True, -1, 499, "2026-12-24", "2027-01-01"])
     assert within(state, 100, 500) == "w5 w2"
     assert within(state, 100, None) == "w5 w2 w0"

@@ -9,7 +9,7 @@ import pytest
 from coord.client.types import TaskOptions
 from coord.codec.workflows.definitions import definition_in
 from coord.core.base.limits import LIMITS
-from coord.core.workflows.checking import check_definition
+from coord.core.workflows.definitions.validation import check_definition
 from coord.workflow import checks, conditions, forms
 from coord.workflow.compiling import compiled
 

@@ -39,7 +39,7 @@ from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, finish, requeue
 from coord.core.tasks.versioning import clear_rejections, reject_payload
-from coord.core.workflows.checking import check_commit
+from coord.core.workflows.definitions.validation import check_commit
 
 _MAX_REASON: Final = 1_024
 _NODE_US: Final = 50  # that a commit adds

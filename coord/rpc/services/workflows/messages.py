@@ -11,20 +11,19 @@ from coord.codec.workflows.definitions import put_facts
 from coord.codec.workflows.inputs import bounded, composed
 from coord.core.base.limits import LIMITS
 from coord.core.state import State
-from coord.core.workflows.attention import stuck_reason
-from coord.core.workflows.explain import NodeReason
-from coord.core.workflows.queries import (
+from coord.core.workflows.data.results import Result
+from coord.core.workflows.queries.explain import NodeReason, stuck_reason
+from coord.core.workflows.queries.views import (
     DefinitionInfo,
     EventInfo,
     NodeInfo,
     NodeShape,
     WorkflowInfo,
-    flow_tables,
     get_workflow,
     node_shape,
     workflow_nodes,
 )
-from coord.core.workflows.results import Result
+from coord.core.workflows.state.tables import flow_tables
 from coord.pb import workflow_pb2 as pb
 from coord.rpc.paging import MAX_PAGE_BYTES
 from coord.rpc.services.context import checked

@@ -15,10 +15,12 @@ from typing import Any, Final, TypeVar
 import structlog
 
 from coord import clock
-from coord.core.workflows.approvals import answer_schema
-from coord.core.workflows.commands import Decide, PutDefinition, StartWorkflow
-from coord.core.workflows.definitions import Approval, Definition
-from coord.core.workflows.queries import flow_tables, schema_of_input
+from coord.core.workflows.definitions.model import Approval, Definition
+from coord.core.workflows.operations.approvals import Decide, answer_schema
+from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.queries.views import schema_of_input
+from coord.core.workflows.state.tables import flow_tables
 from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, checked
 from coord.runtime import errors

@@ -17,14 +17,13 @@ from coord.core.base.paging import page_limit
 from coord.core.state import State
 from coord.core.tasks.commands.shared import span_of_task
 from coord.core.tasks.queries import check_held
-from coord.core.workflows import queries
-from coord.core.workflows.access import span_of_definition, span_of_workflow, works_on
-from coord.core.workflows.attention import Cursor, Pending, pending_step
-from coord.core.workflows.attributes import Between, Ranges
-from coord.core.workflows.checking import check_attributes
-from coord.core.workflows.explain import explain_workflow
-from coord.core.workflows.records import Facts
-from coord.core.workflows.states import WorkflowState
+from coord.core.workflows.data.inputs import works_on
+from coord.core.workflows.definitions.validation import check_attributes
+from coord.core.workflows.operations.common import span_of_definition, span_of_workflow
+from coord.core.workflows.queries import views
+from coord.core.workflows.queries.explain import Cursor, Pending, explain_workflow, pending_step
+from coord.core.workflows.state.records import Facts, WorkflowState
+from coord.core.workflows.state.search_index import Between, Ranges
 from coord.pb import workflow_pb2 as pb
 from coord.rpc.call import Call, Handler, Method, read_method
 from coord.rpc.needs import named, reads
@@ -144,7 +143,7 @@ class WorkflowService:
         """Return a definition by its digest, or the newest one of a name."""
         request = call.parse(pb.GetDefinitionRequest)
         state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
-        found = checked(queries.get_definition(state, request.definition, call.namespace))
+        found = checked(views.get_definition(state, request.definition, call.namespace))
         definition = pb.WorkflowDefinition.FromString(found.source)
         return self._backend.show(
             pb.GetDefinitionResponse(info=definition_message(found), definition=definition)
@@ -155,7 +154,7 @@ class WorkflowService:
         request = call.parse(pb.ListDefinitionsRequest)
         state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
         limit = _page(state, request.limit)
-        found, more = queries.list_definitions(state, limit, request.after_name, call.namespace)
+        found, more = views.list_definitions(state, limit, request.after_name, call.namespace)
         page, more = fitting(map(definition_message, found), more)
         return self._backend.show(pb.ListDefinitionsResponse(definitions=page, more=more))
 
@@ -176,9 +175,9 @@ class WorkflowService:
         attributes, ranges = _attributes_wanted(request), _ranges_wanted(request)
         state = await backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
         limit, before = _page(state, request.limit), request.before_revision
-        found: list[queries.WorkflowInfo] = []
+        found: list[views.WorkflowInfo] = []
         while True:
-            some, before = queries.list_workflows(
+            some, before = views.list_workflows(
                 backend.state,
                 request.name,
                 wanted,
@@ -223,7 +222,7 @@ class WorkflowService:
         state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
         limit = _page(state, request.limit)
         found, more = checked(
-            queries.node_results(
+            views.node_results(
                 state, request.id, request.node, request.first, limit, call.namespace
             )
         )
@@ -236,7 +235,7 @@ class WorkflowService:
         state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
         limit = _page(state, request.limit)
         found, more = checked(
-            queries.history(state, request.id, request.after_number, limit, call.namespace)
+            views.history(state, request.id, request.after_number, limit, call.namespace)
         )
         page, more = fitting(map(event_message, found), more)
         return self._backend.show(pb.HistoryResponse(events=page, more=more))
@@ -248,7 +247,7 @@ class WorkflowService:
         now_ms, namespace = self._backend.clock.now_ms(), call.namespace
         caller = self._backend.rules.caller(call)
         found = checked(explain_workflow(state, request.id, now_ms, namespace, caller))
-        shown: Any = int(checked(queries.get_workflow(state, request.id, namespace)).state)
+        shown: Any = int(checked(views.get_workflow(state, request.id, namespace)).state)
         nodes = [reason_message(one) for one in found.nodes]
         return self._backend.show(
             pb.ExplainWorkflowResponse(summary=found.summary, nodes=nodes, state=shown)

@@ -8,9 +8,8 @@ from __future__ import annotations
 import asyncio
 
 from coord.core.state import State
-from coord.core.workflows.events import WorkflowEvent
-from coord.core.workflows.queries import WorkflowInfo, get_workflow
-from coord.core.workflows.states import NOT_ENDED, TERMINAL
+from coord.core.workflows.queries.views import WorkflowInfo, get_workflow
+from coord.core.workflows.state.records import NOT_ENDED, TERMINAL, WorkflowEvent
 from coord.pb import workflow_pb2 as pb
 from coord.rpc.call import Call, Handler
 from coord.rpc.services.context import Backend, checked

@@ -33,7 +33,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "worker-adds-what-an-approval-guards",
-        "coord/core/workflows/commits.py",
+        "coord/core/workflows/evaluation/commits.py",
         "{task.queue[1]} if ctx.level >= _RIGHTS_LEVEL else queues_of(own)",
         "queues_of(own)",
         _WORKFLOWS,
@@ -47,7 +47,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "stranger-learns-the-nodes",
-        "coord/core/workflows/approvals.py",
+        "coord/core/workflows/operations/approvals.py",
         "return _approval(tables, workflow, node) is None",
         "return False",
         _WORKFLOWS,

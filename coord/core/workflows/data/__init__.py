@@ -1,0 +1,1 @@
+"""The data that flows between workflow nodes: results, facts, inputs and computed options."""

@@ -1,0 +1,158 @@
+"""Computed options: keys, labels and delays whose values come from the data of a run.
+
+Each is an `Argument`. Its name says which option it sets, and the rest says where the value is. A
+value of null leaves the option unset. A value that is missing or unusable is an error, because a
+task must not run without the key that protects it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from coord.core.base.bounds import validate_name
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
+from coord.core.tasks.spec import TaskSpec
+from coord.core.workflows.data.conditions import fact_of
+from coord.core.workflows.data.json_text import MISSING, Reader
+from coord.core.workflows.data.results import has_list, single_result
+from coord.core.workflows.definitions.model import (
+    DELAY,
+    SLEEP,
+    Argument,
+    ArgumentKind,
+    Values,
+    options_of,
+    with_values,
+)
+from coord.core.workflows.errors import bad_option
+from coord.core.workflows.state.records import Parts, Workflow
+from coord.core.workflows.state.tables import FlowTables
+
+_DATE_UNITS_MS: Final = {"Y": 365 * 86_400_000, "D": 86_400_000}
+_TIME_UNITS_MS: Final = {"H": 3_600_000, "M": 60_000, "S": 1_000}
+_MAX_DELAY_LENGTH: Final = 40  # characters
+
+
+def values_of_input(
+    ctx: Context, options: tuple[Argument, ...], given: bytes | Parts
+) -> Values | Rejected:
+    """Return the keys of a workflow that is about to start with this input."""
+    reader = Reader(ctx)
+    found = [
+        reader.value(given, one.of) if one.kind == ArgumentKind.INPUT else reader.value(one.value)
+        for one in options
+    ]
+    return _converted(options, found)
+
+
+def values_of_node(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    options: tuple[Argument, ...],
+    item: bytes | None = None,
+    others: Sequence[bytes] = (),
+) -> Values | Rejected:
+    """Return the values of the options of a node."""
+    reader, places = Reader(ctx), tables.graph(workflow).places
+
+    def value_of(one: Argument) -> Any:
+        if one.kind == ArgumentKind.INPUT:
+            return reader.value(workflow.parts or workflow.input, one.of)
+        if one.kind == ArgumentKind.ITEM:
+            return reader.value(others[int(one.of) - 1] if one.of else item, one.field)
+        if one.kind == ArgumentKind.VALUE:
+            return reader.value(one.value)
+        place = places[one.of]
+        if one.kind == ArgumentKind.FACT:
+            fact = fact_of(tables.nodes.get((workflow.serial, place)), one.field)
+            return MISSING if fact is None else fact
+        if has_list(tables, workflow, place):
+            return []
+        return reader.value(single_result(tables, workflow, place), one.field)
+
+    return _converted(options, [value_of(one) for one in options])
+
+
+def task_of_node(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    spec: TaskSpec,
+    item: bytes | None = None,
+    others: Sequence[bytes] = (),
+) -> TaskSpec | Rejected:
+    """Return the task of a node, or its compensation, with the computed options filled in. `item`:
+    that of a map or, for a compensation, the result that is undone. `others`: the items of the
+    further lists of the map."""
+    node = tables.graph(workflow).nodes[place]
+    options = node.computed and options_of(node.computed, undo=spec is node.compensate)
+    if not options:
+        return spec
+    values = values_of_node(ctx, tables, workflow, options, item, others)
+    return values if isinstance(values, Rejected) else with_values(spec, values)
+
+
+def _converted(options: tuple[Argument, ...], found: list[Any]) -> Values | Rejected:
+    values = {}
+    for one, value in zip(options, found, strict=True):
+        if value is MISSING:
+            return bad_option(one.name, _source_of(one), "missing")
+        is_delay = one.name in {DELAY, SLEEP}
+        converted = _milliseconds(value) if is_delay else _text(value)
+        if converted is None:
+            return bad_option(one.name, _source_of(one), "delay" if is_delay else "key")
+        values[one.name] = converted
+    return values
+
+
+def _text(value: Any) -> str | None:
+    if value is None:
+        return ""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if not isinstance(value, str | int) or validate_name("key", str(value), empty_allowed=True):
+        return None
+    return str(value)
+
+
+def _milliseconds(value: Any) -> int | None:
+    if value is None:
+        return 0
+    if isinstance(value, str) and len(value) <= _MAX_DELAY_LENGTH and value.isascii():
+        value = int(value) if value.isdigit() else _duration_ms(value)
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        return None
+    return int(-(-value // 1)) if 0 <= value <= LIMITS.max_duration_ms else None
+
+
+def _duration_ms(text: str) -> int | None:
+    """Read an ISO 8601 duration, as pydantic writes a timedelta: P1DT2H30.5S."""
+    if not text.startswith("P") or text in {"P", "PT"}:
+        return None
+    date, _, time = text[1:].partition("T")
+    total_ms = 0
+    for rest, units in (date, _DATE_UNITS_MS), (time, _TIME_UNITS_MS):
+        left = rest
+        for unit, unit_ms in units.items():
+            number, found, after = left.partition(unit)
+            if found and number.replace(".", "", 1).isdigit():
+                total_ms, left = total_ms + round(float(number) * unit_ms), after
+        if left:
+            return None
+    return total_ms
+
+
+def _source_of(one: Argument) -> str:
+    """Return where a value comes from, as `input.customer` or `plan.facts.tier`."""
+    steps = {
+        ArgumentKind.INPUT: ("input", one.of),
+        ArgumentKind.ITEM: ("item", one.field),
+        ArgumentKind.FACT: (one.of, "facts", one.field),
+        ArgumentKind.NODE: (one.of, "result", one.field),
+        ArgumentKind.VALUE: ("value",),
+    }[ArgumentKind(one.kind)]
+    return ".".join([step for step in steps if step])

@@ -1,0 +1,1 @@
+"""Workflow definitions: their data model, their compiled graph and their validation."""

@@ -1,0 +1,1 @@
+"""The evaluation of graphs: what follows when a workflow node opens or ends."""

@@ -1,0 +1,260 @@
+"""Child workflows: one for a node, one for each item of a map, or one for each round of a loop."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.base.names import Name
+from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.workflows.data.conditions import note_doubts_of_loop
+from coord.core.workflows.data.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
+from coord.core.workflows.data.results import (
+    as_list,
+    has_list,
+    result_count,
+    result_size,
+    results_of,
+    single_result,
+    workflow_result,
+    workflow_results,
+)
+from coord.core.workflows.definitions.model import Argument, ArgumentKind, Child, Loop
+from coord.core.workflows.errors import definition_not_found, reason_of
+from coord.core.workflows.evaluation.outcomes import count_unit, is_loop_done
+from coord.core.workflows.lifecycle.guards import refuse_depth, refuse_nested
+from coord.core.workflows.lifecycle.instances import (
+    Start,
+    check_workflow_room,
+    create_workflow,
+    free_name,
+)
+from coord.core.workflows.lifecycle.keys import keys_for
+from coord.core.workflows.lifecycle.transitions import end_node, stop
+from coord.core.workflows.state.history import note
+from coord.core.workflows.state.records import (
+    GOES_ON,
+    RESUME_LEVEL,
+    EventKind,
+    FlowNode,
+    Job,
+    JobKind,
+    NodeState,
+    Part,
+    Parts,
+    Why,
+    Workflow,
+    WorkflowState,
+)
+from coord.core.workflows.state.tables import FlowTables, outcome_size, results_size
+
+_NO_UNIT: Final = -1
+_RESULTS_A_STEP: Final = 10  # of `Context.steps_left`: to read so many takes as long
+
+
+def start_child(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    node: FlowNode,
+    unit: int = _NO_UNIT,
+) -> Rejected | Workflow:
+    """Start the workflow that a node waits for, or that of one item of a map; or say why that
+    cannot be. Its id is that of this one, a slash, and the name of the node; in a map or a loop,
+    the number of the item or of the round follows."""
+    does = tables.graph(workflow).nodes[place].does
+    assert isinstance(does, Child)
+    stored = tables.definitions.get((workflow.name[0], does.digest))
+    if stored is None:
+        return definition_not_found(does.digest)
+    refused = (
+        refuse_depth(tables, workflow)
+        or refuse_nested(tables, workflow, stored)
+        or check_workflow_room(ctx, tables)
+    )
+    if refused is not None:
+        return refused
+    if unit == _NO_UNIT:
+        found = input_of(tables, workflow, place, node, ctx.level)
+        limit = ctx.limits.max_payload_bytes
+    else:  # many workflows of a map may be started with the same results, and each keeps them
+        found, limit = input_of_unit(tables, workflow, place, unit), MAX_INPUT_BYTES
+    if sum([result_size(tables, workflow, one.place) for one in found.before]) > limit:
+        return limit_exceeded("bytes_of_the_input_of_a_workflow", limit)
+    given, parts = _put_together(tables, workflow, found)
+    ctx.steps_left -= sum([one.in_all for one in found.before]) // _RESULTS_A_STEP
+    keys = keys_for(ctx, tables, stored, parts or given, workflow.serial)
+    if isinstance(keys, Rejected):
+        return keys
+    start = Start(_name_of(ctx, tables, workflow, place, unit), given, workflow.started_by)
+    start.keys, start.requesters = keys, workflow.requesters
+    start.parts, start.retention_ms = parts, workflow.retention_ms
+    start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
+    start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
+    return create_workflow(ctx, tables, stored, start)
+
+
+def _name_of(ctx: Context, tables: FlowTables, workflow: Workflow, place: int, unit: int) -> Name:
+    """Return a name that is free, also if somebody has used the one that is expected."""
+    namespace, parent = workflow.name
+    name = f"{parent}/{tables.graph(workflow).nodes[place].name}"
+    if unit != _NO_UNIT:
+        name = f"{name}/{unit}"
+    elif iteration := tables.nodes[workflow.serial, place].iteration:
+        name = f"{name}/{iteration}"
+    if len(name.encode()) > ctx.limits.max_name_bytes or (namespace, name) in tables.by_name:
+        return free_name(tables, namespace, f"w{workflow.serial}/{place}/{ctx.revision}")
+    return (namespace, name)
+
+
+def _put_together(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[bytes, Parts]:
+    """Return what a workflow is started with: as it is, or in parts."""
+    if found.arguments:
+        return b"", tuple([_part(tables, workflow, found, one) for one in found.arguments])
+    results = [_whole(tables, workflow, one.place, one.in_all) for one in found.before]
+    if len(results) == 1:
+        return results[0], ()
+    return found.payload, tuple([Part("", one) for one in results]) or found.parts
+
+
+def _part(tables: FlowTables, workflow: Workflow, found: Input, one: Argument) -> Part:
+    if one.kind == ArgumentKind.INPUT:
+        return Part(one.name, workflow.parts or workflow.input, one.of, one.in_list)
+    value = one.value
+    if one.kind == ArgumentKind.ITEM:
+        value = found.payload
+    elif one.kind == ArgumentKind.NODE:
+        place = tables.graph(workflow).places[one.of]
+        count = next(each.in_all for each in found.before if each.place == place)
+        value = _whole(tables, workflow, place, count)
+    return Part(one.name, value, one.field, one.in_list)
+
+
+def _whole(tables: FlowTables, workflow: Workflow, place: int, count: int) -> bytes:
+    """Return what came of a node as JSON."""
+    if has_list(tables, workflow, place):
+        return as_list(results_of(tables, workflow, place, 0, count))
+    return (single_result(tables, workflow, place) if count else None) or b"null"
+
+
+def child_ended(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, child: Workflow
+) -> None:
+    """Take the outcome of a workflow for which an open node waits."""
+    node, is_done = (
+        tables.nodes.edit((workflow.serial, place)),
+        child.state is WorkflowState.COMPLETED,
+    )
+    if node.tasks is not None:
+        unit = child.parent[2]
+        if (workflow.serial, place, unit) not in tables.outcomes:
+            result = _outcome_of(ctx, tables, child) if is_done else None
+            _keep_outcome(tables, workflow, place, unit, result)
+            node.live -= 1
+            if workflow.undoable:
+                ctx.next_revision()  # its own place in the order of compensation
+            failed = "" if result is not None else child.name[1]
+            if failed and not node.goal and ctx.level >= RESUME_LEVEL:
+                node.task = child.serial
+            count_unit(ctx, tables, workflow, place, node, unit, failed)
+    elif node.workflow == child.serial and is_done:
+        _child_completed(ctx, tables, workflow, place, node, child)
+    elif node.workflow == child.serial:
+        is_cancelled = child.state is WorkflowState.CANCELLED
+        state = NodeState.CANCELLED if is_cancelled else NodeState.FAILED
+        end_node(ctx, tables, workflow, place, state, (int(Why.CHILD), child.name[1]))
+
+
+def _child_completed(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    node: FlowNode,
+    child: Workflow,
+) -> None:
+    """Give a node the result and the facts of its workflow, or continue its loop."""
+    loop = tables.graph(workflow).nodes[place].loop
+    if workflow.began_at_level_8 or loop is not None:
+        output = tables.nodes.get((child.serial, tables.graph(child).output))
+        node.facts = () if output is None else output.facts
+    if loop is not None:
+        node.committed = ctx.next_revision()
+        note_doubts_of_loop(ctx, tables, workflow, place, node, loop)
+        if workflow.state in GOES_ON and not is_loop_done(tables, workflow, loop):
+            _round_ended(ctx, tables, workflow, place, node, child, loop)
+            return
+    node.results = workflow_results(tables, child)
+    node.is_list = workflow_result(tables, child) is None
+    tables.size += results_size(node.results)
+    end_node(ctx, tables, workflow, place, NodeState.DONE)
+
+
+def _round_ended(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    node: FlowNode,
+    child: Workflow,
+    loop: Loop,
+) -> None:
+    """Keep the result of a round after which the condition of its loop does not hold. The next
+    round gets it, and so does a compensation."""
+    result, key = _outcome_of(ctx, tables, child), (workflow.serial, place, 0)
+    if result is None:
+        refused = limit_exceeded("bytes_of_the_input_of_a_workflow", ctx.limits.max_payload_bytes)
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(refused))
+        return
+    if key in tables.outcomes:
+        tables.size -= outcome_size(tables.outcomes.remove(key))
+    _keep_outcome(tables, workflow, place, 0, result)
+    if node.iteration >= loop.max_iterations:
+        why = (int(Why.LOOP), str(loop.max_iterations))
+        end_node(ctx, tables, workflow, place, NodeState.FAILED, why)
+        return
+    node.workflow = 0
+    note(ctx, tables, workflow, EventKind.REPEATED, place)
+    tables.jobs.append(Job(JobKind.REPEAT, workflow.serial, place))
+
+
+def _outcome_of(ctx: Context, tables: FlowTables, child: Workflow) -> bytes | None:
+    """Return the one result that a workflow gives to a map. A list of results becomes JSON; None if
+    that is too large."""
+    result = workflow_result(tables, child)
+    if result is not None:
+        return result
+    output = tables.graph(child).output
+    if result_size(tables, child, output) > ctx.limits.max_payload_bytes:
+        return None
+    return _whole(tables, child, output, result_count(tables, child, output))
+
+
+def _keep_outcome(
+    tables: FlowTables, workflow: Workflow, place: int, unit: int, result: bytes | None
+) -> None:
+    tables.outcomes.insert((workflow.serial, place, unit), result)
+    tables.size += outcome_size(result)
+
+
+def stop_child(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, child: Workflow
+) -> None:
+    """Cancel a workflow that a node waits for, with what is left of the grace. If the node says so,
+    it goes on alone when the whole of `workflow` is stopped."""
+    does = tables.graph(workflow).nodes[place].does
+    assert isinstance(does, Child)
+    child = tables.workflows.edit(child.serial)
+    if not does.abandon or workflow.state in GOES_ON:
+        grace_ms = max(0, workflow.revoked_ms - ctx.now_ms) if workflow.revoked_ms else 0
+        why = (int(Why.PARENT), workflow.name[1])
+        stop(ctx, tables, child, WorkflowState.CANCELLED, why, grace_ms)
+        return
+    child.abandoned = True
+    node = tables.nodes.edit((workflow.serial, place))
+    if node.tasks is not None:
+        unit = child.parent[2]
+        _keep_outcome(tables, workflow, place, unit, None)
+        node.live -= 1
+        count_unit(ctx, tables, workflow, place, node, unit, child.name[1])

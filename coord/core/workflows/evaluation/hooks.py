@@ -1,0 +1,193 @@
+"""The hooks through which the task domain notifies and queries workflows."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.base.refusal import Rejected
+from coord.core.tasks.causes import stored_error_text
+from coord.core.tasks.flows import Commit, Halt, TaskPlace
+from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.states import TaskState
+from coord.core.workflows.data.inputs import input_size
+from coord.core.workflows.definitions.model import Child
+from coord.core.workflows.errors import node_not_open, workflow_ended
+from coord.core.workflows.evaluation.cleanup import (
+    check_handler_retry,
+    handler_ended,
+    handler_input_size,
+    handler_retried,
+    place_of_handler,
+)
+from coord.core.workflows.evaluation.commits import carry_out, refuse_commit
+from coord.core.workflows.evaluation.node_tasks import pin, unpin
+from coord.core.workflows.evaluation.outcomes import task_ended
+from coord.core.workflows.lifecycle.transitions import ITSELF, By
+from coord.core.workflows.state.history import note, user_of
+from coord.core.workflows.state.records import (
+    GOES_ON,
+    RESUME_LEVEL,
+    TERMINAL,
+    EventKind,
+    Job,
+    JobKind,
+    NodeState,
+    Workflow,
+    WorkflowState,
+    is_handler,
+)
+from coord.core.workflows.state.tables import FlowTables, version_of
+
+_MAX_ERROR: Final = 200  # characters in the history
+
+
+class Hooks:
+    """The workflows, as the tasks see them."""
+
+    __slots__ = ("_by", "_tables", "halted")
+
+    def __init__(self, tables: FlowTables) -> None:
+        self._tables = tables
+        self.halted = tables.halted
+        self._by = ITSELF  # who commits the result of the task that is about to end
+
+    def halt_of(self, task: Task) -> Halt:
+        """Return what halts a task: its workflow, or one above it. What is above only pauses it: if
+        that is being stopped, the turn of this workflow comes."""
+        assert task.flow is not None
+        if task.flow.unit < 0:
+            return Halt.NONE
+        workflow: Workflow | None = self._tables.workflows[task.flow.workflow]
+        if workflow is not None and workflow.serial in self.halted:
+            is_paused = workflow.state is WorkflowState.PAUSED
+            return Halt.PAUSED if is_paused else Halt.STOPPED
+        while workflow is not None:
+            workflow = self._above(workflow)
+            if workflow is not None and workflow.serial in self.halted:
+                return Halt.PAUSED
+        return Halt.NONE
+
+    def _above(self, workflow: Workflow) -> Workflow | None:
+        """Return the workflow that waits for this one, unless it may abandon it."""
+        serial, place, _ = workflow.parent
+        parent = self._tables.workflows.get(serial)
+        if parent is None or workflow.abandoned:
+            return None
+        does = self._tables.graph(parent).nodes[place].does
+        return None if isinstance(does, Child) and does.abandon else parent
+
+    def set_aside(self, task: Task) -> None:
+        """Have a task that waits again looked at, if its workflow is halted."""
+        if task.flow is not None and self.halt_of(task) is not Halt.NONE:
+            job = Job(JobKind.SET_ASIDE, task.flow.workflow, task.flow.node, task.serial)
+            self._tables.jobs.append(job)
+
+    def check_commit(self, ctx: Context, task: Task, commit: Commit) -> Rejected | None:
+        """Return why nothing of a commit can be accepted, or None."""
+        return refuse_commit(ctx, self._tables, task, commit)
+
+    def commit(self, ctx: Context, task: Task, lease: Lease, commit: Commit | None) -> None:
+        """Carry out a commit that was checked."""
+        self._by = By(lease.worker, task.token)
+        if commit is not None:
+            carry_out(ctx, self._tables, task, commit, self._by)
+
+    def ended(self, ctx: Context, task: Task) -> None:
+        """Tell the node of a task that this has ended."""
+        by, self._by = self._by, ITSELF
+        if is_handler(task):
+            handler_ended(ctx, self._tables, task, by)
+        else:
+            task_ended(ctx, self._tables, task, by)
+
+    def check_retry(self, task: Task) -> Rejected | None:
+        """Return why a dead or cancelled task cannot be put back: only a node that asks for a
+        decision waits for it."""
+        if is_handler(task):
+            return check_handler_retry(self._tables, task)
+        assert task.flow is not None
+        serial, place, unit = task.flow
+        workflow, node = self._tables.workflows[serial], self._tables.nodes[serial, place]
+        if workflow.state not in GOES_ON:
+            return workflow_ended(workflow)
+        asks = node.state is NodeState.OPEN and node.asks and not node.is_to_redo(unit)
+        if asks and task.state is TaskState.DEAD:
+            return None
+        name = self._tables.graph(workflow).nodes[place].name
+        return node_not_open(workflow, name, node.state.name, "asks")
+
+    def retried(self, ctx: Context, task: Task) -> None:
+        """A dead task goes back to its queue, and its node waits for it again."""
+        if is_handler(task):
+            handler_retried(ctx, self._tables, task)
+            return
+        assert task.flow is not None
+        serial, place, _ = task.flow
+        workflow = self._tables.workflows.edit(serial)
+        node = self._tables.nodes.edit((serial, place))
+        node.asks -= 1
+        node.live += 1
+        detail = task.task_id
+        note(ctx, self._tables, workflow, EventKind.RETRIED, place, user_of(ctx), detail=detail)
+        node.mod_revision = ctx.revision
+
+    def attempt_failed(self, ctx: Context, task: Task) -> None:
+        """Record in the history of its workflow that a task gets another attempt."""
+        assert task.flow is not None
+        if ctx.level < RESUME_LEVEL:
+            return
+        workflow = self._tables.workflows.edit(task.flow.workflow)
+        error = stored_error_text(task).partition("\n")[0][:_MAX_ERROR]
+        detail = f"attempt {task.attempt} of {task.task_id}: {error}".removesuffix(": ")
+        worker = "" if task.lease is None else task.lease.worker
+        kind = EventKind.RETRYING
+        note(ctx, self._tables, workflow, kind, task.flow.node, worker, task.token, detail)
+
+    def place_of(self, task: Task) -> TaskPlace:
+        """Return the place of a task, for readers."""
+        if is_handler(task):
+            return place_of_handler(self._tables, task)
+        assert task.flow is not None
+        serial, place, unit = task.flow
+        workflow, node = self._tables.workflows[serial], self._tables.nodes.get((serial, place))
+        spec, undoes = self._tables.graph(workflow).nodes[place], unit < 0
+        index = None
+        if spec.map is not None:
+            index = (~unit if undoes else unit) * (spec.map.batch or 1)
+        iteration = 0 if node is None else node.iteration
+        return TaskPlace(workflow.name[1], spec.name, index, iteration, undoes)
+
+    def is_running(self, serial: int) -> bool:
+        """Return whether the workflow with this serial has yet to end."""
+        return self._tables.workflows[serial].state not in TERMINAL
+
+    def outermost(self, task: Task) -> int:
+        """Return the serial of the task's workflow, or of the outermost workflow around it."""
+        assert task.flow is not None
+        workflow = self._tables.workflows[task.flow.workflow]
+        while (around := self._tables.workflows.get(workflow.parent[0])) is not None:
+            workflow = around
+        return workflow.serial
+
+    def version_of(self, task: Task) -> str:
+        """Return the version of the task's workflow; "" if it has none."""
+        return version_of(self._tables, self._workflow_of(task))
+
+    def pin(self, task: Task, version: str) -> int:
+        """Pin the workflows around a task unless they have a version. Return their number."""
+        return pin(self._tables, self._workflow_of(task), version)
+
+    def unpin(self, task: Task, version: str, count: int) -> None:
+        """Undo a `pin` that has returned `count`."""
+        unpin(self._tables, self._workflow_of(task), version, count)
+
+    def _workflow_of(self, task: Task) -> Workflow:
+        assert task.flow is not None
+        return self._tables.workflows[task.flow.workflow]
+
+    def input_size(self, level: int, task: Task) -> int:
+        """Return the bytes that a task is handed out with."""
+        if is_handler(task):
+            return handler_input_size(self._tables, task)
+        return input_size(self._tables, task, level)

@@ -1,0 +1,137 @@
+"""Creating the task of a workflow node, with its labels, limits, tenant and application version.
+
+A workflow without a version has that of the nearest workflow around it. If there is none, it is
+pinned to the version of its first task that gets one."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.base.refusal import Rejected
+from coord.core.scheduling.needs import Demands, Needs
+from coord.core.scheduling.versions import version_in
+from coord.core.tasks.creation import create_task, queue_for_edit
+from coord.core.tasks.flows import CommittedItem
+from coord.core.tasks.queues.quota import check_task_of_flow
+from coord.core.tasks.records import FlowPlace
+from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.versioning import pinned_needs
+from coord.core.workflows.state.records import FlowNode, Workflow
+from coord.core.workflows.state.tables import FlowTables, around, set_version, version_of
+
+_WORKFLOW_LABEL: Final = "workflow"
+"""The label with the id of its workflow that a task has if it names limits. With a colon and the
+name of a definition behind it, it has the id of the outermost workflow with that definition. So a
+limit can hold for each workflow by itself, or for each together with all workflows in it."""
+
+
+def refuse_task(
+    ctx: Context, tables: FlowTables, workflow: Workflow, spec: TaskSpec, needs: Needs | None
+) -> Rejected | None:
+    """Return why a task cannot be made now, or None."""
+    queue = (workflow.name[0], spec.queue)
+    return check_task_of_flow(ctx, tables.tasks, queue, spec.type, _with_tenant(workflow, needs))
+
+
+def _with_tenant(workflow: Workflow, needs: Needs | None) -> Needs | None:
+    """Give a task the fairness key of its workflow, unless it has its own."""
+    if not workflow.fairness_key or (needs is not None and needs.fairness_key):
+        return needs
+    return (needs or Needs())._replace(fairness_key=workflow.fairness_key)
+
+
+def make_task(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    node: FlowNode,
+    unit: int,
+    spec: TaskSpec,
+    needs: Needs | None,
+) -> None:
+    """Make the next task of a node. `workflow` and `node` come from `edit`. The task may end at
+    once, so everything else about it is recorded before that."""
+    serial = ctx.revision + 1
+    workflow.made.append(serial)
+    node.live += 1
+    if unit >= 0:
+        if node.tasks is None:
+            node.task = serial
+        else:
+            node.tasks.append(serial)
+    if needs is not None and needs.demands is not None and needs.demands.limits:
+        spec = replace(spec, labels={**_labels_of(tables, workflow), **spec.labels})
+    if tables.tasks.scheduling.versions.exist:
+        needs = _needs_with_version(tables, workflow, spec, needs)
+    queue = queue_for_edit(tables.tasks, (workflow.name[0], spec.queue))
+    flow = FlowPlace(workflow.serial, place, unit)
+    create_task(ctx, tables.tasks, queue, spec, _with_tenant(workflow, needs), 0, 1, flow)
+
+
+def _labels_of(tables: FlowTables, workflow: Workflow) -> dict[str, str]:
+    labels = {_WORKFLOW_LABEL: workflow.name[1]}
+    for one in around(tables, workflow):
+        labels[f"{_WORKFLOW_LABEL}:{tables.stored(one).definition.name}"] = one.name[1]
+    return labels
+
+
+def with_limits(needs: Needs | None, limits: tuple[tuple[str, int], ...]) -> Needs | None:
+    """Return what a task needs, with further limits. What it takes of its own ones stays."""
+    if not limits:
+        return needs
+    needs = needs or Needs()
+    demands = needs.demands or Demands()
+    costs = {**dict(limits), **dict(demands.limits)}
+    return needs._replace(demands=demands._replace(limits=tuple(sorted(costs.items()))))
+
+
+def needs_of_item(spec: TaskSpec, items: Sequence[CommittedItem]) -> Needs | None:
+    """Return what a task of a map needs: what its node says, with the tenant and the limits of its
+    items. The costs of several items add up."""
+    needs, first = spec.needs, items[0]
+    if not first.fairness_key and not any(item.limits for item in items):
+        return needs
+    needs = needs or Needs()
+    if first.fairness_key:
+        needs = needs._replace(fairness_key=first.fairness_key)
+    demands = needs.demands or Demands()
+    costs = dict(demands.limits)
+    for item in items:
+        for name, cost in item.limits:
+            costs[name] = costs.get(name, 0) + cost
+    if costs:
+        needs = needs._replace(demands=demands._replace(limits=tuple(sorted(costs.items()))))
+    return needs
+
+
+def _needs_with_version(
+    tables: FlowTables, workflow: Workflow, spec: TaskSpec, needs: Needs | None
+) -> Needs | None:
+    """Return the needs of a workflow's new task with its version."""
+    run, queue = version_of(tables, workflow), (workflow.name[0], spec.queue)
+    found = pinned_needs(tables.tasks, queue, spec.type, needs, run)
+    if not run and found is not needs:
+        pin(tables, workflow, version_in(found))
+    return found
+
+
+def pin(tables: FlowTables, workflow: Workflow, version: str) -> int:
+    """Pin a workflow and those around it, unless a version holds already. Return their number."""
+    if version_of(tables, workflow):
+        return 0
+    pinned = list(around(tables, workflow))
+    for one in pinned:
+        set_version(tables, one, version)
+    return len(pinned)
+
+
+def unpin(tables: FlowTables, workflow: Workflow, version: str, count: int) -> None:
+    """Undo a `pin` that has returned `count`."""
+    for one in islice(around(tables, workflow), count):
+        if one.version == version:
+            set_version(tables, one, "")

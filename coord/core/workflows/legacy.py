@@ -1,0 +1,133 @@
+"""Rules for workflows that only older feature levels use: released digests, the removal of
+fields that a level does not know, and retries and stops below level 8."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from coord.core.base.digests import mix_bytes, mix_plain, plain_digest
+from coord.core.base.refusal import Rejected
+from coord.core.domain import Trim
+from coord.core.scheduling.versions import VERSIONS_LEVEL
+from coord.core.tasks.family import CHILDREN_LEVEL
+from coord.core.tasks.legacy import (
+    KEYS_LEVEL,
+    LISTS_LEVEL,
+    PAYLOAD_FORM_LEVEL,
+    drop_payload_forms,
+    mix_items,
+    nodes_without_keys,
+    without_floats,
+    without_lists_and_floats,
+)
+from coord.core.workflows.definitions.model import NO_CLEANUP, Child, Node
+from coord.core.workflows.errors import node_not_found, node_not_open, workflow_ended
+from coord.core.workflows.state.records import CLEANUP_LEVEL, GOES_ON, EventKind, FlowNode, Workflow
+from coord.core.workflows.state.tables import FlowTables
+
+_OPERATOR_LEVEL: Final = 7
+DEFINITION_DIGEST: Final = plain_digest("digest")
+CONTROL_DIGEST: Final = plain_digest("id", "control", "reason", "grace_ms")
+UPGRADE_DIGEST: Final = plain_digest("id", "definition")
+
+
+def start_digest(crc: int, m: Any) -> int:
+    return mix_bytes(mix_plain(crc, (m.id, m.definition, m.attributes, m.retention_ms)), m.input)
+
+
+def signal_digest(crc: int, m: Any) -> int:
+    return mix_bytes(mix_plain(crc, (m.id, m.name, m.signal_id)), m.value)
+
+
+def decide_digest(crc: int, m: Any) -> int:
+    return mix_bytes(mix_plain(crc, (m.id, m.node, m.approve, m.by)), m.answer)
+
+
+def control_node_digest(crc: int, m: Any) -> int:
+    plain = (m.id, m.node, m.control, m.facts, m.reason)
+    return mix_items(mix_bytes(mix_plain(crc, plain), m.result), m.items)
+
+
+def without_cleanup(node: Node) -> Node:
+    """Return a node without what needs `CLEANUP_LEVEL`."""
+    if node.map is not None and node.map.finish_all:
+        return node._replace(map=node.map._replace(finish_all=False))
+    if node.loop is not None and isinstance(node.does, Child):
+        return node._replace(loop=None)
+    return node
+
+
+def _without_items(command: Any) -> None:
+    command.items = ()
+
+
+def _without_forms(command: Any) -> None:
+    drop_payload_forms(command.definition.nodes)
+
+
+def _without_cleanup(command: Any) -> None:
+    nodes = tuple([without_cleanup(node) for node in command.definition.nodes])
+    command.definition = command.definition._replace(nodes=nodes, cleanup=NO_CLEANUP)
+
+
+def _without_keys(command: Any) -> None:
+    nodes = nodes_without_keys(command.definition.nodes)
+    command.definition = command.definition._replace(nodes=nodes, keys=None)
+
+
+def _with_earlier_digest(command: Any) -> None:
+    """A leader with an older build accepts newer fields and ignores them, also for the digest."""
+    if command.at_level_7 is not None:
+        command.source, command.digest = command.at_level_7()
+
+
+def _without_floats(command: Any) -> None:
+    command.facts = without_floats(command.facts)
+
+
+def _without_lists_and_floats(command: Any) -> None:
+    nodes = without_lists_and_floats(command.definition.nodes)
+    command.definition = command.definition._replace(nodes=nodes)
+
+
+def _without_parent(command: Any) -> None:
+    command.parent = None
+
+
+def _without_version(command: Any) -> None:
+    command.version = None
+
+
+PUT_TRIMS: Final = (
+    Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
+    Trim(LISTS_LEVEL, _without_lists_and_floats),
+    Trim(CLEANUP_LEVEL, _with_earlier_digest, optional=True),
+    Trim(CLEANUP_LEVEL, _without_cleanup),
+    Trim(KEYS_LEVEL, _without_keys),
+)
+UPGRADE_TRIMS: Final = (Trim(VERSIONS_LEVEL, _without_version),)
+START_TRIMS: Final = (Trim(CHILDREN_LEVEL, _without_parent), *UPGRADE_TRIMS)
+CONTROL_NODE_TRIMS: Final = (
+    Trim(_OPERATOR_LEVEL, _without_items),
+    Trim(LISTS_LEVEL, _without_floats),
+)
+
+
+def check_retry(tables: FlowTables, workflow: Workflow, name: str) -> Rejected | None:
+    """Return why a node cannot be retried below level 8, or None. A retry neither resumes a
+    workflow nor reaches into its children there."""
+    place = tables.graph(workflow).places.get(name)
+    if place is None:
+        return node_not_found(workflow, name)
+    if workflow.state not in GOES_ON:
+        return workflow_ended(workflow)
+    node = tables.nodes.get((workflow.serial, place)) or FlowNode()
+    return None if node.asks else node_not_open(workflow, name, node.state.name, "asks")
+
+
+def stopped_at(tables: FlowTables, workflow: Workflow) -> int:
+    """Return the revision at which a workflow began to stop below level 8, from its history."""
+    for revision in reversed(workflow.log):
+        if tables.events[revision].kind == EventKind.STOPPING:
+            return revision
+    return workflow.mod_revision

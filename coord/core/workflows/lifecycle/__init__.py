@@ -1,0 +1,1 @@
+"""The state transitions of workflows, from their creation to their removal."""

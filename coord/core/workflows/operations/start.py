@@ -1,0 +1,213 @@
+"""Starting a workflow."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from coord.core.base.access import Access, Need, Span, Thing, Verb
+from coord.core.base.bounds import (
+    MAX_TOKEN,
+    check_bytes,
+    check_duration,
+    check_range,
+    check_utf8_size,
+    validate_name,
+)
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
+from coord.core.domain import CommandSpec, always
+from coord.core.scheduling.admission import unknown_limit
+from coord.core.scheduling.versions import AppVersion, check_app_version
+from coord.core.state import State
+from coord.core.tasks.attempts.leases import settle_task
+from coord.core.tasks.creation import check_parent, link_to
+from coord.core.tasks.family import WORKFLOW_SIGNAL, Parent
+from coord.core.tasks.queues.quota import check_room
+from coord.core.tasks.records import serial_of
+from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.versioning import version_of_parent
+from coord.core.workflows import legacy
+from coord.core.workflows.definitions.validation import check_attributes
+from coord.core.workflows.errors import workflow_conflict
+from coord.core.workflows.lifecycle.instances import (
+    DEFAULT_RETENTION_MS,
+    Start,
+    check_workflow_room,
+    create_workflow,
+    free_name,
+)
+from coord.core.workflows.lifecycle.keys import keys_for
+from coord.core.workflows.operations.common import (
+    SERVICE,
+    STEP_US,
+    USUAL_STEPS,
+    definition_here,
+    id_subject,
+    settle_workflow,
+    span_of_definition,
+    workflow_here,
+)
+from coord.core.workflows.state.history import user_of
+from coord.core.workflows.state.records import Facts, Stored, Workflow
+from coord.core.workflows.state.tables import FlowTables, find_definition, flow_tables, graph_of
+
+_JSON_BYTES_A_US: Final = 40
+
+
+@dataclass(slots=True)
+class StartWorkflow:
+    """`definition`: a digest, or a name, which means its newest version. Without an `id`, one is
+    made."""
+
+    id: str
+    definition: str
+    input: bytes
+    attributes: Facts = ()
+    retention_ms: int = 0
+    parent: Parent | None = None  # from level 8 on
+    version: AppVersion | None = None  # of the starter; from level 8 on
+
+
+class WorkflowStarted(NamedTuple):
+    """`existed`: the id belongs to the same workflow, which was started before."""
+
+    id: str
+    existed: bool
+    revision: int
+
+
+def _definition(state: State, namespace: str, command: StartWorkflow) -> Iterable[Span]:
+    return (span_of_definition(state, namespace, command.definition),)
+
+
+def _validate(command: StartWorkflow, level: int) -> Rejected | None:
+    return (
+        validate_name("id", command.id, empty_allowed=True)
+        or validate_name("definition", command.definition)
+        or check_bytes("input", command.input, LIMITS.max_payload_bytes)
+        or check_attributes("attributes", command.attributes)
+        or check_duration("retention_ms", command.retention_ms)
+        or check_app_version(command.version)
+        or (None if command.parent is None else _validate_parent(command.id, command.parent))
+    )
+
+
+def _validate_parent(workflow_id: str, parent: Parent) -> Rejected | None:
+    """The id of a called workflow is a part of the name of a signal."""
+    most = LIMITS.max_name_bytes - (len(WORKFLOW_SIGNAL) if parent.called else 0)
+    return (
+        validate_name("task_id", parent.task_id)
+        or check_range("fencing_token", parent.fencing_token, 0, MAX_TOKEN)
+        or check_utf8_size("id", workflow_id, most)
+    )
+
+
+def _cost(state: State, namespace: str, command: StartWorkflow) -> int:
+    """All nodes that come after nothing open at once, as far as the entry has room for them."""
+    stored = find_definition(flow_tables(state), namespace, command.definition)
+    steps = 0 if stored is None else len(graph_of(stored).roots)
+    has_keys = stored is not None and stored.definition.keys is not None
+    reading_us = len(command.input) // _JSON_BYTES_A_US if has_keys else 0
+    return min(max(USUAL_STEPS, steps), state.limits.max_workflow_steps) * STEP_US + reading_us
+
+
+def _settle(ctx: Context, tables: FlowTables, command: StartWorkflow) -> None:
+    if command.parent is not None:
+        settle_task(ctx, tables.tasks, serial_of(command.parent.task_id))
+    settle_workflow(ctx, tables, command)
+
+
+def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected | WorkflowStarted:
+    """Start a workflow, unless its id is known. The same start again returns that one: only the
+    name of the definition counts, and the first digest stays."""
+    refused = check_parent(ctx, tables.tasks, command.parent)
+    if refused is not None:
+        return refused
+    stored = definition_here(ctx, tables, command.definition)
+    known = workflow_here(ctx, tables, command.id) if command.id else None
+    if isinstance(known, Workflow):
+        return _known(tables, known, stored, command)
+    if isinstance(stored, Rejected):
+        return stored
+    refused = check_workflow_room(ctx, tables) or check_tasks(ctx, tables, stored)
+    if refused is not None:
+        return refused
+    caller = serial_of(command.parent.task_id) if command.parent and command.parent.called else 0
+    keys = keys_for(ctx, tables, stored, command.input, caller)
+    if isinstance(keys, Rejected):
+        return keys
+    version = _version_of_start(ctx, tables, command)
+    if isinstance(version, Rejected):
+        return version
+    wanted = f"w{ctx.revision + 1}"
+    name = ctx.name(command.id) if command.id else free_name(tables, ctx.namespace, wanted)
+    start = Start(name, command.input, user_of(ctx))
+    start.keys = keys
+    start.attributes = command.attributes
+    start.version = version
+    start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
+    workflow = create_workflow(ctx, tables, stored, start)
+    if command.parent is not None:
+        workflow.kept = True
+        link = link_to(tables.tasks, command.parent, is_workflow=True)
+        tables.tasks.family.add(workflow.serial, link)
+    return WorkflowStarted(name[1], False, workflow.serial)
+
+
+def _known(
+    tables: FlowTables, known: Workflow, stored: Stored | Rejected, command: StartWorkflow
+) -> Rejected | WorkflowStarted:
+    """Return the workflow that an id belongs to, or say what differs from what was asked for."""
+    name = tables.stored(known).definition.name
+    same = command.definition in {name, known.digest}
+    if not same and isinstance(stored, Stored):
+        same = stored.definition.name == name
+    if not same:
+        return workflow_conflict(known, "definition")
+    if known.input != command.input:
+        return workflow_conflict(known, "input")
+    if known.attributes != command.attributes:
+        return workflow_conflict(known, "attributes")
+    return WorkflowStarted(known.name[1], True, known.serial)
+
+
+def check_tasks(ctx: Context, tables: FlowTables, stored: Stored) -> Rejected | None:
+    """Return why the tasks of a definition cannot be made, as far as that is known now."""
+    specs = [node.does for node in graph_of(stored).nodes if isinstance(node.does, TaskSpec)]
+    for spec in (*specs, *stored.definition.cleanup.handlers()):
+        if spec.needs is not None:
+            refused = unknown_limit(tables.tasks.scheduling, ctx.namespace, spec.needs)
+            if refused is not None:
+                return refused
+    return check_room(ctx, tables.tasks, 1, len(stored.source))
+
+
+def _version_of_start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected | str:
+    """Return the version of a new workflow; "" if its first task decides."""
+    versions = tables.tasks.scheduling.versions
+    run = version_of_parent(tables.tasks, command.parent)
+    if command.version is None:
+        return run
+    own = versions.declare(ctx, command.version, Verb.SUBMIT)
+    if isinstance(own, Rejected):
+        return own
+    inherited = versions.known.get(ctx.name(run))
+    if inherited is not None and inherited.overlaps(own):
+        return run
+    return versions.route_like(own) or command.version.name
+
+
+START: Final = CommandSpec(
+    StartWorkflow,
+    _start,
+    access=Access(f"{SERVICE}/Start", (Need(Verb.START, Thing.WORKFLOW, _definition),), id_subject),
+    validate=_validate,
+    settle=_settle,
+    cost=_cost,
+    grows=always,
+    legacy_digest=legacy.start_digest,
+    trims=legacy.START_TRIMS,
+)

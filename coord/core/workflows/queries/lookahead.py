@@ -1,0 +1,103 @@
+"""Predicting the tasks that a request will make ready, from the applied state.
+
+A leader uses this to log waiting claims right after the request: the first step of a workflow
+begins in the entry that starts it, and each further step in the entry that ends the one before. If
+the prediction is wrong, a claim gets nothing and keeps waiting."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from coord.core.base.names import Name
+from coord.core.batch import Command
+from coord.core.scheduling.lanes import ClassKey
+from coord.core.state import State
+from coord.core.tasks.commands.reports import CompleteTasks
+from coord.core.tasks.records import FlowPlace, serial_of
+from coord.core.tasks.spec import TaskSpec
+from coord.core.workflows.definitions.graph import DONE, SUCCESS, needed_of
+from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.state.records import FlowNode, NodeState, Workflow, WorkflowState
+from coord.core.workflows.state.tables import (
+    FlowTables,
+    find_definition,
+    find_workflow,
+    flow_tables,
+    graph_of,
+)
+
+_LOOKED_AT: Final = 64  # results of one request, and edges of one node
+_HOLD: Final = frozenset({SUCCESS, DONE})
+_NEW: Final = FlowNode()
+
+Opened = dict[tuple[Name, ClassKey], int]
+"""How many tasks, by queue and scheduling class."""
+
+
+def opened_by(state: State, namespace: str, command: Command) -> Opened:
+    """Return the tasks of workflows that become ready when a command is applied. Tasks that need
+    more than a free slot are left out: something else may hold them."""
+    tables = flow_tables(state)
+    found: Opened = {}
+    if isinstance(command, StartWorkflow):
+        specs = _first_tasks(tables, namespace, command)
+    elif isinstance(command, CompleteTasks) and len(tables.workflows):
+        specs = _tasks_behind(state, tables, command)
+    else:
+        return found
+    for spec in specs:
+        if spec.needs is None:
+            key: tuple[Name, ClassKey] = ((namespace, spec.queue), (spec.type, None))
+            found[key] = found.get(key, 0) + 1
+    return found
+
+
+def _first_tasks(tables: FlowTables, namespace: str, command: StartWorkflow) -> Iterator[TaskSpec]:
+    """Yield the tasks with which a workflow begins, unless its id is known."""
+    stored = find_definition(tables, namespace, command.definition)
+    if stored is None or find_workflow(tables, namespace, command.id) is not None:
+        return
+    if stored.definition.keys is not None:  # it may have to wait for its turn
+        return
+    graph = graph_of(stored)
+    for place in islice(graph.roots, _LOOKED_AT):
+        does = graph.nodes[place].does
+        if isinstance(does, TaskSpec):
+            yield does
+
+
+def _tasks_behind(state: State, tables: FlowTables, command: CompleteTasks) -> Iterator[TaskSpec]:
+    """Yield the tasks that results make ready."""
+    for item in islice(command.items, _LOOKED_AT):
+        task = state.tasks.get(serial_of(item.task_id))
+        if task is None or task.flow is None or task.token != item.fencing_token:
+            continue
+        yield from _next_tasks(tables, task.flow)
+
+
+def _next_tasks(tables: FlowTables, flow: FlowPlace) -> Iterator[TaskSpec]:
+    """Yield what comes after a task: the next item of its map, its next time, or the next nodes."""
+    if flow.unit < 0:
+        return
+    workflow, node = tables.workflows[flow.workflow], tables.nodes[flow.workflow, flow.node]
+    graph = tables.graph(workflow)
+    spec = graph.nodes[flow.node]
+    if workflow.state is not WorkflowState.RUNNING:
+        return
+    if isinstance(spec.does, TaskSpec) and (spec.loop is not None or node.next < node.total):
+        yield spec.does
+    elif node.live <= 1:
+        for place, on in islice(graph.successors[flow.node], _LOOKED_AT):
+            does = graph.nodes[place].does
+            if on in _HOLD and isinstance(does, TaskSpec) and _opens(tables, workflow, place):
+                yield does
+
+
+def _opens(tables: FlowTables, workflow: Workflow, place: int) -> bool:
+    """Return whether one more edge that holds opens a node, and makes a task at once."""
+    node = tables.nodes.get((workflow.serial, place)) or _NEW
+    spec = tables.graph(workflow).nodes[place]
+    is_plain = spec.map is None and spec.when is None
+    return is_plain and node.state is NodeState.BLOCKED and node.held + 1 == needed_of(spec)

@@ -1,0 +1,1 @@
+"""The replicated state of workflows, and the indexes that are derived from it."""
