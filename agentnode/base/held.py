@@ -199,3 +199,14 @@ class HeldTask:
             if self._reports == report.mark:
                 self._progress_permille = None
             self._confirmed = max(self._confirmed, report.mark)
+
+
+LOST_REASONS = frozenset(
+    {
+        "STALE_FENCING_TOKEN",
+        "TASK_FINISHED",
+        "TASK_NOT_FOUND",
+        "TASK_NOT_CLAIMED",
+        "SESSION_NOT_FOUND",
+    }
+)

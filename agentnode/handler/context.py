@@ -27,6 +27,7 @@ from typing import Any, ParamSpec, TypeVar, Unpack, overload
 
 import structlog
 
+from agentnode.base import limits as limit_use
 from agentnode.base.durations import Duration
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import Gang, Handover
@@ -36,7 +37,6 @@ from agentnode.base.services import confirm
 from agentnode.base.spending import knows_its_step
 from agentnode.errors import TaskCancelledError
 from agentnode.handler import child_handles
-from agentnode.handler import limits as limit_use
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.child_handles import BlockingChildHandle, Callee, ChildHandle
 from agentnode.handler.children import Children

@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple, NoReturn
 import structlog
 
 from agentnode.base.held import CancelReason, HeldTask
+from agentnode.base.limits import note_step
 from agentnode.base.outcome import Done, Failed, Outcome, Suspended, from_exception, give_up_locks
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.base.services import ContextServices, Observation
@@ -23,7 +24,6 @@ from agentnode.errors import (
     TaskCancelledError,
     TaskSuspended,
 )
-from agentnode.handler.limits import note_step
 from agentnode.replay import failures, timeouts
 from agentnode.replay.branches import Branches, Origin
 from agentnode.replay.calls import Call, Kind, has_changed_arguments

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextvars import ContextVar, Token
 
-from agentnode.handler.limits import note_step
+from agentnode.base.limits import note_step
 from agentnode.replay.calls import Call
 from agentnode.replay.slots import Slot
 

@@ -23,7 +23,7 @@ from collections.abc import Sequence
 
 import structlog
 
-from agentnode.base.held import CancelReason, HeldTask, Report
+from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask, Report
 from agentnode.base.outage import Outage
 from agentnode.base.ports import CoordError, HeartbeatItem, HeldTasksApi, ItemResult
 from agentnode.worker.lease_keeper_client import KeeperProcess
@@ -33,16 +33,6 @@ _MAX_CALL_BYTES = 2 * 1024 * 1024
 # The time from one call to the next when the cluster does not answer.
 _RETRY_S = 0.25
 _MIN_TIMEOUT_MS = 250
-
-LOST_REASONS = frozenset(
-    {
-        "STALE_FENCING_TOKEN",
-        "TASK_FINISHED",
-        "TASK_NOT_FOUND",
-        "TASK_NOT_CLAIMED",
-        "SESSION_NOT_FOUND",
-    }
-)
 
 
 class Heartbeats:

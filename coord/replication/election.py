@@ -25,7 +25,7 @@ from random import Random
 class ElectionTimes:
     """The election timeouts, in seconds. `min_s` < `max_s`; `fast_max_s` bounds the wait after the
     connection to the leader broke. `promise_s` <= `min_s` is the time for which a leader may rely
-    on this node (`coord.replication.raft.leader_lease`)."""
+    on this node (`coord.replication.raft.reads.leader_lease`)."""
 
     min_s: float = 0.6
     max_s: float = 1.0

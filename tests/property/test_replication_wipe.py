@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from chaos.sim.plan import make_plan
-from coord.replication.raft.own_join import OwnAdmission
+from coord.replication.raft.membership.own_join import OwnAdmission
 from coord.wal import Admission
 from tests.support.replication_wipe import WipingWorld
 

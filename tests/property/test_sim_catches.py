@@ -49,10 +49,12 @@ from coord.replication.engine.log import EngineJournal
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate, Membership, MembershipHistory, changed
 from coord.replication.port import Member, MembershipChange, MembershipRefusal, Promote
-from coord.replication.raft import following, leader_lease, reconfiguration
+from coord.replication.raft import following
+from coord.replication.raft.membership import reconfiguration
 from coord.replication.raft.message_filter import Append, LogView, PeerFlow, Verdict
 from coord.replication.raft.progress import LeaderAccount
-from coord.replication.raft.staleness import StalenessBound, StalenessRounds
+from coord.replication.raft.reads import leader_lease
+from coord.replication.raft.reads.staleness import StalenessBound, StalenessRounds
 from coord.replication.storage.operations import LogWriter
 from coord.replication.storage.writes import StoreVote
 from coord.runtime.cluster_clock import ClusterClock

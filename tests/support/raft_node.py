@@ -12,10 +12,10 @@ from chaos.sim.nodes.machine import LogMachine
 from coord.replication.errors import FatalReplicaError
 from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.messages import InvalidMessageError, Message
-from coord.replication.peers.plausibility import EARLIEST_WALL_MS
 from coord.replication.port import Member, ReplicationError, WriteBlock
-from coord.replication.raft.loading import restore
+from coord.replication.raft.plausibility import EARLIEST_WALL_MS
 from coord.replication.raft.replica import Replica
+from coord.replication.raft.snapshots.loading import restore
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
 from coord.wal import DiskFullError

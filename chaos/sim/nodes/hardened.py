@@ -29,8 +29,8 @@ from coord.replication.port import (
     Role,
 )
 from coord.replication.raft.levels import Levels
-from coord.replication.raft.loading import restore
 from coord.replication.raft.replica import Replica
+from coord.replication.raft.snapshots.loading import restore
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
 from coord.wal import DiskFullError, SnapshotStore, VoteFile

@@ -26,12 +26,12 @@ from coord.replication.host.peer_links import PeerLinks, check_own_level
 from coord.replication.host.problem_log import ProblemLog
 from coord.replication.host.requests import Requests
 from coord.replication.host.responsive_clock import ResponsiveClock, seconds_passed
+from coord.replication.host.status import status_before_start, status_of
 from coord.replication.peers.tls import PeerSecurity
 from coord.replication.port import ReplicaStatus, StateMachine
 from coord.replication.raft.levels import Levels
-from coord.replication.raft.loading import load_in_thread
 from coord.replication.raft.replica import Replica
-from coord.replication.raft.replica_status import status_before_start, status_of
+from coord.replication.raft.snapshots.loading import load_in_thread
 from coord.replication.settings import ReplicationConfig
 from coord.replication.storage.storage import LogStorage, SnapshotThread
 from coord.wal import FileSystem, OsFileSystem

@@ -14,26 +14,13 @@ start (`AdmissionProtocol`). Builds that draw no id are not checked. Pure.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError
-from coord.replication.peers.plausibility import latest_run
+from coord.replication.raft.plausibility import latest_run
+from coord.replication.raft.replica_ports import OwnRun
 from coord.wal import PeerRun
 
 MAX_REMEMBERED = 64
-
-
-@dataclass(frozen=True, slots=True)
-class OwnRun:
-    """The present run of this node.
-
-    `is_new`: its directory is new, and it takes no part yet. `runs` has the last runs with this
-    directory."""
-
-    boot_id: int
-    run_id: str = ""
-    is_new: bool = False
-    runs: tuple[PeerRun, ...] = ()
 
 
 class PeerRuns:

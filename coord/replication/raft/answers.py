@@ -8,12 +8,12 @@ from coord.replication.messages import Message
 from coord.replication.port import Role
 from coord.replication.raft.leader_transfer import LeadershipTransfer
 from coord.replication.raft.message_filter import Answer
-from coord.replication.raft.read_index import ReadIndex
-from coord.replication.raft.reading import Reading
+from coord.replication.raft.reads.read_index import ReadIndex
+from coord.replication.raft.reads.rounds import Reading
+from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.sending import Sending
-from coord.replication.raft.snapshot_exchange import SnapshotExchange
-from coord.replication.raft.staleness import StalenessBound
+from coord.replication.raft.snapshots.exchange import SnapshotExchange
 
 
 class Answers:

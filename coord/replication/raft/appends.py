@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from coord.replication.engine.log import entry_size
-from coord.replication.raft.read_index import ReadIndex
+from coord.replication.raft.reads.read_index import ReadIndex
 from coord.replication.raft.replica_context import ReplicaContext
 
 

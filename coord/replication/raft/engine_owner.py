@@ -10,10 +10,10 @@ from coord.replication.errors import ApplyFailedError, FatalReplicaError
 from coord.replication.port import StateMachine
 from coord.replication.raft.appends import Appends
 from coord.replication.raft.following import Following
+from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from coord.replication.raft.message_filter import Answer
 from coord.replication.raft.progress import LeaderAccount
 from coord.replication.raft.proposals import Proposals
-from coord.replication.raft.reconfiguration import Reconfiguration
 from coord.replication.raft.replica_ports import ReplicaPorts
 from coord.replication.raft.state_check import StateCheck
 from coord.replication.raft.voting import Voting

@@ -15,11 +15,11 @@ from collections.abc import Callable
 
 from coord.replication.messages import Message
 from coord.replication.port import Role
-from coord.replication.raft.join_protocol import AdmissionProtocol
+from coord.replication.raft.membership.join_protocol import AdmissionProtocol
 from coord.replication.raft.message_filter import Answer, Append, examine_append, pass_over
+from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
-from coord.replication.raft.snapshot_exchange import SnapshotExchange
-from coord.replication.raft.staleness import StalenessBound
+from coord.replication.raft.snapshots.exchange import SnapshotExchange
 from coord.replication.raft.state_check import StateCheck
 
 

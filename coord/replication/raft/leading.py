@@ -15,16 +15,16 @@ from coord.replication.port import (
 )
 from coord.replication.raft.answers import Answers
 from coord.replication.raft.appends import Appends
-from coord.replication.raft.join_protocol import AdmissionProtocol
 from coord.replication.raft.leader_transfer import LeadershipTransfer, TransferDone
+from coord.replication.raft.membership.join_protocol import AdmissionProtocol
+from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from coord.replication.raft.proposals import Proposals
-from coord.replication.raft.read_index import ReadDone, ReadIndex
-from coord.replication.raft.reading import Reading
-from coord.replication.raft.reconfiguration import Reconfiguration
+from coord.replication.raft.reads.read_index import ReadDone, ReadIndex
+from coord.replication.raft.reads.rounds import Reading
+from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.sending import Sending
-from coord.replication.raft.snapshot_exchange import SnapshotExchange
-from coord.replication.raft.staleness import StalenessBound
+from coord.replication.raft.snapshots.exchange import SnapshotExchange
 
 
 class Leading:

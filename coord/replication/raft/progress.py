@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate
 from coord.replication.port import Role
-from coord.replication.raft.leader_lease import LeaderLease
 from coord.replication.raft.message_filter import PeerFlow
-from coord.replication.raft.snapshots import SnapshotSender
-from coord.replication.raft.staleness import StalenessRounds
+from coord.replication.raft.reads.leader_lease import LeaderLease
+from coord.replication.raft.reads.staleness import StalenessRounds
+from coord.replication.raft.snapshots.transfer import SnapshotSender
 from coord.replication.raft.thrifty import ThriftyReplication
 from coord.replication.settings import ReplicaSettings
 

@@ -16,22 +16,22 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 from coord.replication.messages import Message, StampGuard, check_message, is_members
-from coord.replication.peers.plausibility import PlausibilityCheck
 from coord.replication.peers.runs import OwnRun
 from coord.replication.port import Member, MembershipChange, Role, StateMachine
 from coord.replication.raft.engine_owner import EngineOwner
 from coord.replication.raft.following import Following
-from coord.replication.raft.join_protocol import AdmissionProtocol
-from coord.replication.raft.known_peers import KnownPeers
 from coord.replication.raft.leading import Leading
 from coord.replication.raft.levels import Levels
-from coord.replication.raft.reconfiguration import Reconfiguration
+from coord.replication.raft.membership.join_protocol import AdmissionProtocol
+from coord.replication.raft.membership.known_peers import KnownPeers
+from coord.replication.raft.membership.reconfiguration import Reconfiguration
+from coord.replication.raft.plausibility import PlausibilityCheck
+from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.replica_ports import Boot, ReplicaPorts
 from coord.replication.raft.role_changes import RoleChanges
-from coord.replication.raft.snapshot_exchange import SnapshotExchange
-from coord.replication.raft.snapshots import SnapshotWorker
-from coord.replication.raft.staleness import StalenessBound
+from coord.replication.raft.snapshots.exchange import SnapshotExchange
+from coord.replication.raft.snapshots.transfer import SnapshotWorker
 from coord.replication.raft.state_check import StateCheck
 from coord.replication.raft.voting import Voting
 from coord.replication.settings import ReplicaSettings

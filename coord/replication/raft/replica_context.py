@@ -11,8 +11,8 @@ from coord.replication.engine.pysyncobj import EnginePort, EngineSettings, Harde
 from coord.replication.membership import Electorate, Membership, membership
 from coord.replication.port import Member, Role
 from coord.replication.raft.levels import Levels
+from coord.replication.raft.membership.own_join import OwnAdmission
 from coord.replication.raft.outbox import Outbox
-from coord.replication.raft.own_join import OwnAdmission
 from coord.replication.raft.progress import LeaderAccount
 from coord.replication.raft.replica_ports import Boot, ReplicaPorts
 from coord.replication.recovery import first_membership, membership_of

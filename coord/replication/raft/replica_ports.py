@@ -74,3 +74,16 @@ class Boot:
     snapshot: SnapshotMeta | None
     admission: Admission = VOTES_ALREADY
     peer_runs: Mapping[str, PeerRun] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class OwnRun:
+    """The present run of this node.
+
+    `is_new`: its directory is new, and it takes no part yet. `runs` has the last runs with this
+    directory."""
+
+    boot_id: int
+    run_id: str = ""
+    is_new: bool = False
+    runs: tuple[PeerRun, ...] = ()

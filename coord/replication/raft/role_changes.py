@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from coord.replication.port import Role
-from coord.replication.raft.reconfiguration import Reconfiguration
+from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from coord.replication.raft.replica_context import ReplicaContext
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from coord.replication.membership import Membership, membership
-from coord.replication.raft.join import (
+from coord.replication.raft.membership.join_rules import (
     BeginToVote,
     Choose,
     Decision,

@@ -15,7 +15,7 @@ from coord.replication.membership import decode_members
 from coord.replication.messages import Message
 from coord.replication.port import AddLearner, Role
 from coord.replication.raft.replica_ports import Boot
-from coord.replication.raft.snapshots import describe
+from coord.replication.raft.snapshots.transfer import describe
 from coord.replication.recovery import BASE_COMMAND
 from coord.replication.storage.writes import StoreAdmission, WriteOp
 from coord.wal import Admission, SnapshotMeta, SnapshotStore

@@ -8,7 +8,7 @@ import pytest
 
 from coord.replication.election import ElectionTimes
 from coord.replication.port import NotLeaderError
-from coord.replication.raft.reading import CROWDED_ROUND_S
+from coord.replication.raft.reads.rounds import CROWDED_ROUND_S
 from coord.replication.settings import ReplicaSettings
 from tests.support.replica_world import ReplicaWorld
 

@@ -11,8 +11,10 @@ from hypothesis import strategies as st
 from coord.replication import messages
 from coord.replication.membership import encode_members, membership
 from coord.replication.messages import FIELDS, MAX_INDEX, InvalidMessageError, Message
-from coord.replication.peers import plausibility
-from coord.replication.peers.plausibility import (
+from coord.replication.port import Role
+from coord.replication.raft import plausibility
+from coord.replication.raft.membership.join_rules import Facts, Follow, Wait, decide
+from coord.replication.raft.plausibility import (
     COUNT_FLOOR,
     EARLIEST_WALL_MS,
     LARGEST_SIZE,
@@ -24,8 +26,6 @@ from coord.replication.peers.plausibility import (
     Kind,
     latest_run,
 )
-from coord.replication.port import Role
-from coord.replication.raft.join import Facts, Follow, Wait, decide
 from coord.replication.storage.writes import StoreBoot, StoreVote
 from coord.wal import Admission, Standing
 from tests.support.ballots import IDLE, Ballot

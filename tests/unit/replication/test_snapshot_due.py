@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coord.replication.raft.snapshot_exchange import FEWEST_ENTRIES
+from coord.replication.raft.snapshots.exchange import FEWEST_ENTRIES
 from tests.support.replica_world import ReplicaWorld
 
 

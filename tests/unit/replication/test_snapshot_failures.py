@@ -16,8 +16,8 @@ from coord.core.base.table import ViewGivenUpError
 from coord.ratelimit import LogLimiter
 from coord.replication.background import AWAITED, UNHURRIED
 from coord.replication.host.problem_log import ProblemLog
+from coord.replication.host.status import alarms_of, status_of
 from coord.replication.port import SnapshotSource
-from coord.replication.raft.replica_status import alarms_of, status_of
 from coord.replication.settings import ReplicaSettings
 from coord.wal import SnapshotStore, SyncFailedError, snapshot_format
 from tests.support.replica_world import ReplicaWorld

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any
 
-from coord.replication.raft.staleness import MAX_PENDING, StalenessBound, StalenessRounds
+from coord.replication.raft.reads.staleness import MAX_PENDING, StalenessBound, StalenessRounds
 from tests.support.replica_world import ReplicaWorld as World
 
 RUN = 7

@@ -33,7 +33,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant(
         "replayed-block-pays-its-cost-again",
-        "agentnode/handler/limits.py",
+        "agentnode/base/limits.py",
         "self.charged or (self.called_step and not self.ran_step)",
         "self.charged",
         f"{_HANDLERS}::test_a_charge_corrects_the_estimate_of_its_block",

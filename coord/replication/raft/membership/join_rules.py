@@ -36,7 +36,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from coord.replication.membership import Membership, same_ids
-from coord.replication.peers.plausibility import MAX_AHEAD
+from coord.replication.raft.plausibility import MAX_AHEAD
 from coord.wal import Admission, Founders, Standing
 
 

@@ -23,8 +23,8 @@ from coord.replication.port import (
     Promote,
     Remove,
 )
-from coord.replication.raft.join_protocol import AdmissionProtocol
-from coord.replication.raft.known_peers import KnownPeers
+from coord.replication.raft.membership.join_protocol import AdmissionProtocol
+from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.replica_context import ReplicaContext
 
 MAX_FAREWELL_BYTES: Final = 3_072

@@ -10,10 +10,10 @@ from coord.replication.background import AWAITED, UNHURRIED
 from coord.replication.membership import encode_members
 from coord.replication.messages import Message
 from coord.replication.port import Role, StateMachine
-from coord.replication.raft.loading import load
 from coord.replication.raft.progress import LeaderProgress
 from coord.replication.raft.replica_context import ReplicaContext
-from coord.replication.raft.snapshots import (
+from coord.replication.raft.snapshots.loading import load
+from coord.replication.raft.snapshots.transfer import (
     SnapshotReceiver,
     SnapshotSender,
     SnapshotTaker,

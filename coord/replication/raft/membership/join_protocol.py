@@ -10,7 +10,7 @@ from dataclasses import replace
 from coord.replication.membership import Membership, decode_members, encode_members
 from coord.replication.messages import Message
 from coord.replication.port import Role
-from coord.replication.raft.join import (
+from coord.replication.raft.membership.join_rules import (
     BeginToVote,
     Choose,
     Facts,
@@ -19,7 +19,7 @@ from coord.replication.raft.join import (
     decide,
     has_caught_up,
 )
-from coord.replication.raft.known_peers import KnownPeers
+from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.wal import Admission, Standing
 

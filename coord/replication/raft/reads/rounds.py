@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.replication.port import Role
-from coord.replication.raft.read_index import ReadDone, ReadIndex
+from coord.replication.raft.reads.read_index import ReadDone, ReadIndex
 from coord.replication.raft.replica_context import ReplicaContext
 
 # A round takes as much processor time as a unary read. While reads never let up, each waits longer

@@ -20,8 +20,8 @@ from typing import Final
 from coord.replication.engine.log import EngineJournal
 from coord.replication.membership import Electorate
 from coord.replication.messages import MAX_INDEX, InvalidMessageError, Message, StampGuard
+from coord.replication.raft.membership.own_join import OwnAdmission
 from coord.replication.raft.outbox import Outbox
-from coord.replication.raft.own_join import OwnAdmission
 
 MAX_AHEAD: Final = 2**32
 COUNT_FLOOR: Final = 2**40  # messages of a run that was not heard from its beginning

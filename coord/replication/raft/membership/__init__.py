@@ -1,0 +1,1 @@
+"""Joining a cluster, and changing its members."""

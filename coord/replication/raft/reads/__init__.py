@@ -1,0 +1,1 @@
+"""Linearizable reads and reads of bounded staleness."""

@@ -1,0 +1,1 @@
+"""Taking, transferring and loading snapshots."""
