@@ -1,6 +1,8 @@
 """The SDK and worker runtime for tasks and workflows. Workers claim tasks, renew their leases, run
 handlers and commit each result once."""
 
+from typing import TYPE_CHECKING
+
 # This comes first: the way in which gRPC waits for the network has to be chosen before the import.
 import agentnode.command  # noqa: F401
 from agentnode.base.durations import days, hours, minutes, permille, seconds
@@ -39,6 +41,7 @@ from agentnode.sdk.workflow_end import WorkflowEnd
 from agentnode.sdk.workflow_handle import WorkflowHandle
 from agentnode.worker.worker import Worker
 from coord.client import Rate
+from coord.moved import former_names
 from coord.workflow.builder import each
 from coord.workflow.problems import DefinitionWarning
 
@@ -97,3 +100,7 @@ __all__ = [
     "seconds",
     "wait_for",
 ]
+
+if not TYPE_CHECKING:  # type checkers would accept every name
+    __getattr__ = former_names(__name__)
+del TYPE_CHECKING, former_names

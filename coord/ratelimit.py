@@ -29,7 +29,7 @@ class _Bucket:
 
 class LogLimiter:
     """The limiter of one logger. `clock` counts seconds and never goes back. `burst` lines of a
-    kind are admitted at once, then one every `interval_s`."""
+    kind are allowed at once, then one every `interval_s`."""
 
     def __init__(
         self, clock: Callable[[], float], *, burst: int = BURST, interval_s: float = INTERVAL_S
@@ -41,7 +41,7 @@ class LogLimiter:
         self._interval_s = interval_s
         self._buckets: dict[str, _Bucket] = {}
 
-    def admit(self, kind: str) -> int | None:
+    def allow(self, kind: str) -> int | None:
         """Return None if this line has to be left out. Otherwise, return the number of lines of
         this kind that were left out since the last one."""
         bucket = self._bucket(kind)
@@ -53,9 +53,9 @@ class LogLimiter:
         return suppressed
 
     def log(self, report: Callable[..., Any], event: str, *, kind: str = "", **fields: Any) -> None:
-        """Call `report(event, **fields)` if the line is admitted. If lines were left out, the field
+        """Call `report(event, **fields)` if the line is allowed. If lines were left out, the field
         `suppressed` has their number. `kind` defaults to the event."""
-        suppressed = self.admit(kind or event)
+        suppressed = self.allow(kind or event)
         if suppressed is None:
             return
         if suppressed:

@@ -19,6 +19,17 @@ from coord import clock
 
 _MAX_MARGIN_S = 1.0
 
+# The error reasons which mean that the worker no longer holds the task.
+LOST_REASONS = frozenset(
+    {
+        "STALE_FENCING_TOKEN",
+        "TASK_FINISHED",
+        "TASK_NOT_FOUND",
+        "TASK_NOT_CLAIMED",
+        "SESSION_NOT_FOUND",
+    }
+)
+
 
 def margin_s(time_s: float) -> float:
     """Return how long before the end of a time a handler is told to stop: a second, or a tenth of
@@ -199,14 +210,3 @@ class HeldTask:
             if self._reports == report.mark:
                 self._progress_permille = None
             self._confirmed = max(self._confirmed, report.mark)
-
-
-LOST_REASONS = frozenset(
-    {
-        "STALE_FENCING_TOKEN",
-        "TASK_FINISHED",
-        "TASK_NOT_FOUND",
-        "TASK_NOT_CLAIMED",
-        "SESSION_NOT_FOUND",
-    }
-)

@@ -249,7 +249,7 @@ class WorkerLimitsApi(LimitsApi, ChargesApi, NamedLimitsApi, Protocol):
 
 
 class KvApi(Protocol):
-    """The part of `Client.kv` that the ledger of side effects uses."""
+    """The part of `Client.kv` that `agentnode.replay.legacy_effects` uses."""
 
     async def get(self, key: str) -> KeyValue | None: ...
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
-from agentnode.base.held import HeldTask
+from agentnode.base.held import LOST_REASONS, HeldTask
 from agentnode.base.ports import (
     CoordError,
     JournalApi,
@@ -20,7 +20,6 @@ from agentnode.base.ports import (
 )
 from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.replay.slots import Recorded
-from agentnode.worker.heartbeat import LOST_REASONS
 from coord.client.journal_types import split_key
 
 _PAGE_ENTRIES: Final = 1_000

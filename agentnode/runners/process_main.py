@@ -1,5 +1,5 @@
-"""A process for handlers that run apart (see `agentnode.runners.process_pool`). It loads the
-handlers, and runs them for one task after the other.
+"""The entry point of a handler process (see `agentnode.runners.process_pool`). It loads the
+handlers, and runs one task at a time.
 
     python -m agentnode.runners.process_main FD MODULE[:NAME] LOG_FORMAT LOG_LEVEL
 

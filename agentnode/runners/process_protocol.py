@@ -1,4 +1,4 @@
-"""The messages between a worker and the process of an isolated task, as JSON."""
+"""The messages between a worker and a handler process, as JSON."""
 
 from __future__ import annotations
 

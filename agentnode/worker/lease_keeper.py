@@ -1,4 +1,4 @@
-"""The keeper: a process beside a worker that renews its leases and keeps its session alive, so that
+"""The lease keeper: a separate process that renews a worker's leases and session, so that
 neither depends on the interpreter that the handlers share.
 
     python -m agentnode.worker.lease_keeper FD PARENT_PID ENDPOINTS

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
-from agentnode.base.held import CancelReason, HeldTask
+from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask
 from agentnode.base.outcome import (
     Done,
     Failed,
@@ -36,7 +36,7 @@ from agentnode.base.ports import (
     is_worth_repeating,
 )
 from agentnode.base.prerequisites import Client, with_prerequisites
-from agentnode.worker.heartbeat import LOST_REASONS, Heartbeats
+from agentnode.worker.heartbeat import Heartbeats
 
 _BACKOFF_FIRST_S = 0.05
 _BACKOFF_MAX_S = 2.0

@@ -59,7 +59,7 @@ class Bounds:
                 what, bound = f"in flight to {peer_id}", settings.max_in_flight_bytes + more
                 self._check(node, what, flow.in_flight_bytes, bound)
         elif self._led.get(node.node_id) != node.run and replica.engine.role is Role.FOLLOWER:
-            unsynced = replica.journal.unsynced_bytes
+            unsynced = replica.log.unsynced_bytes
             self._check(node, "waiting for the disk", unsynced, settings.max_unsynced_bytes + more)
 
     def applied(self, node: SimNode, step: int, data: bytes) -> None:

@@ -212,7 +212,7 @@ class FaultInjector:
     def _new_disk(self, fault: Fault) -> None:
         """Replace the disk of a node with an empty one.
 
-        This only happens while every other node has its data. A node that is not admitted yet, or
+        This only happens while every other node has its data. A node that has not joined yet, or
         that stays down, counts as one without data.
         """
         world = self._world

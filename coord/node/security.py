@@ -18,7 +18,7 @@ from coord.replication.forward_keys import ForwardKeys
 from coord.replication.peers.tls import PeerSecurity
 from coord.security.node_certificates import NodeCertificates, utc_now
 from coord.security.node_files import CertificateError, NodeFiles
-from coord.security.signing import Admission, NodeAuthority
+from coord.security.signing import IssuedCertificate, NodeAuthority
 
 LOOK_AGAIN_S: Final = 3.0
 RENEW_AGAIN_S: Final = 3600.0
@@ -113,8 +113,8 @@ class NodeSecurity:
     async def _renew_through_leader(self) -> None:
         found = await self.ask_leader(await asyncio.to_thread(self.authority.request))
         if found is not None:
-            admission = Admission(found.certificate, found.roots)
-            await asyncio.to_thread(self.authority.adopt, admission, utc_now())
+            issued = IssuedCertificate(found.certificate, found.roots)
+            await asyncio.to_thread(self.authority.adopt, issued, utc_now())
 
     async def look_again(self) -> None:
         """Use the files as they are now. Raises CertificateError if that is impossible; then the

@@ -1,9 +1,9 @@
-"""The recovery of a node's log from its snapshot and its journal after a restart. Pure.
+"""The recovery of a node's log from its snapshot and its WAL after a restart. Pure.
 
-The journal may end before the snapshot: the snapshot was installed, and the node died before it
-started the log anew. In the same case, the journal may also contradict the snapshot, if it has
+The WAL may end before the snapshot: the snapshot was installed, and the node died before it
+started the log anew. In the same case, the WAL may also contradict the snapshot, if it has
 entries of a leader that lost. In both cases the log is the snapshot alone. In every other case, all
-entries of the journal stay: a snapshot never costs an entry that matches it.
+entries of the WAL stay: a snapshot never costs an entry that matches it.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ BASE_COMMAND = NO_OP  # the command of a base is never applied or sent
 class RecoveredLog:
     """The recovered log.
 
-    `entries` are meant for the engine; empty means a new log. `reset`: the journal has to start
+    `entries` are meant for the engine; empty means a new log. `reset`: the WAL has to start
     anew with them. `commit_index` is the index of the snapshot, or 1 without one."""
 
     entries: list[Entry]
@@ -34,14 +34,14 @@ class RecoveredLog:
 
 
 def recover_log(
-    journal_path: str, entries: Sequence[Entry], snapshot: tuple[int, int] | None
+    wal_path: str, entries: Sequence[Entry], snapshot: tuple[int, int] | None
 ) -> RecoveredLog:
     """Recover the log. `snapshot` is the index and the term of the latest one. Raises
     StorageDamagedError if there is a gap."""
     if snapshot is None:
         if entries and entries[0][1] != 1:
             what = f"the log starts at entry {entries[0][1]}, but no snapshot precedes it"
-            raise StorageDamagedError(journal_path, -1, what)
+            raise StorageDamagedError(wal_path, -1, what)
         return RecoveredLog(list(entries), False, 1)
     index, term = snapshot
     base: Entry = (BASE_COMMAND, index, term)
@@ -50,7 +50,7 @@ def recover_log(
     first = entries[0][1]
     if first > index + 1:
         what = f"the log starts at entry {first}, but the latest snapshot ends at {index}"
-        raise StorageDamagedError(journal_path, -1, what)
+        raise StorageDamagedError(wal_path, -1, what)
     if first == index + 1:
         return RecoveredLog([base, *entries], False, index)
     if entries[index - first][2] != term:

@@ -24,7 +24,7 @@ class _Limited(logging.Filter):
         self._limiter = LogLimiter(time.monotonic)
 
     def filter(self, record: logging.LogRecord) -> bool:
-        suppressed = self._limiter.admit(f"{record.name} {record.levelname}")
+        suppressed = self._limiter.allow(f"{record.name} {record.levelname}")
         if suppressed is None:
             return False
         if suppressed:

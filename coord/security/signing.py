@@ -36,7 +36,7 @@ RENEW_IN_LAST: Final = 1 / 3
 """The part of its time in which a certificate is renewed."""
 
 
-class Admission(NamedTuple):
+class IssuedCertificate(NamedTuple):
     """What a new node gets: its certificate, and the authorities to trust. Both are PEM."""
 
     certificate: bytes
@@ -101,13 +101,13 @@ class NodeAuthority:
         CA renews it. Raises OSError and ValueError."""
         return not is_tls_secret(self._directory) and _is_p256(self._own().public_key())
 
-    def admit(
+    def issue(
         self, node_id: str, key: ec.EllipticCurvePublicKey, hosts: Iterable[str]
-    ) -> Admission:
+    ) -> IssuedCertificate:
         """Return what a new node needs. Raises OSError and ValueError if this node cannot sign."""
         identity = Identity(self._cluster_id, Holder.NODE, node_id)
         certificate = self._load().sign(identity, key, hosts, legacy=self._needs_legacy())
-        return Admission(certificate + self._links(), self._read(ROOTS_FILE))
+        return IssuedCertificate(certificate + self._links(), self._read(ROOTS_FILE))
 
     def renew_own(self, now: dt.datetime) -> bool:
         """Replace the certificate of this node if it expires soon or no longer needs its legacy key
@@ -134,16 +134,16 @@ class NodeAuthority:
         ValueError."""
         return request_for(load_key(self._read(KEY_FILE)))
 
-    def adopt(self, admission: Admission, now: dt.datetime) -> bool:
+    def adopt(self, issued: IssuedCertificate, now: dt.datetime) -> bool:
         """Use what the leader has signed, if the own certificate expires soon, the authorities have
         changed, or the legacy key usage is gone. Return whether that is so. Raises OSError and
         ValueError."""
-        own, offered = self._own(), x509.load_pem_x509_certificate(admission.certificate)
+        own, offered = self._own(), x509.load_pem_x509_certificate(issued.certificate)
         is_outdated = has_legacy_usage(own) and not has_legacy_usage(offered) and self.is_upgraded()
-        if now < _renew_at(own) and admission.roots == self._read(ROOTS_FILE) and not is_outdated:
+        if now < _renew_at(own) and issued.roots == self._read(ROOTS_FILE) and not is_outdated:
             return False
-        replace_file(self._directory / ROOTS_FILE, admission.roots, PUBLIC)
-        replace_file(self._directory / CERTIFICATE_FILE, admission.certificate, PUBLIC)
+        replace_file(self._directory / ROOTS_FILE, issued.roots, PUBLIC)
+        replace_file(self._directory / CERTIFICATE_FILE, issued.certificate, PUBLIC)
         return True
 
     def _own(self) -> x509.Certificate:

@@ -13,17 +13,16 @@ from coord.wal.errors import (
     SyncFailedError,
 )
 from coord.wal.filesystem import AppendFile, FileLock, FileSystem, OsFileSystem
-from coord.wal.log import DEFAULT_SEGMENT_BYTES, Journal
+from coord.wal.log import DEFAULT_SEGMENT_BYTES, WriteAheadLog
 from coord.wal.peer_runs import MAX_OWN_RUNS, PeerRun, PeerRunsFile
 from coord.wal.recovery import Entry, RecoveryReport
 from coord.wal.snapshot_format import SnapshotMeta
 from coord.wal.snapshots import RawSnapshotWriter, SnapshotStore, SnapshotWriter
-from coord.wal.vote import Admission, Founders, Standing, Vote, VoteFile
+from coord.wal.vote import Founders, JoinState, Standing, Vote, VoteFile
 
 __all__ = [
     "DEFAULT_SEGMENT_BYTES",
     "MAX_OWN_RUNS",
-    "Admission",
     "AppendFile",
     "CleanStop",
     "DataDirectory",
@@ -35,7 +34,7 @@ __all__ = [
     "FileSystem",
     "Founders",
     "Identity",
-    "Journal",
+    "JoinState",
     "OsFileSystem",
     "PeerRun",
     "PeerRunsFile",
@@ -52,4 +51,5 @@ __all__ = [
     "SyncFailedError",
     "Vote",
     "VoteFile",
+    "WriteAheadLog",
 ]

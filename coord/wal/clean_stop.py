@@ -1,10 +1,10 @@
-"""The mark of a clean stop, which records where the journal ended.
+"""The mark of a clean stop, which records where the WAL ended.
 
-After a crash, the end of a journal may be torn, and nothing was promised about the torn part. After
-a clean stop, the end is known. If the journal is shorter at the next start, it has lost something
+After a crash, the end of a WAL may be torn, and nothing was promised about the torn part. After
+a clean stop, the end is known. If the WAL is shorter at the next start, it has lost something
 that was promised.
 
-The mark is removed, durably, before anything is written to the journal again. A damaged mark counts
+The mark is removed, durably, before anything is written to the WAL again. A damaged mark counts
 as none. A missing mark is accepted as well, because older builds write none.
 """
 
@@ -27,7 +27,7 @@ class CleanStop:
         self._path = path
 
     def read(self) -> int:
-        """Return the number of the last journal record at the clean stop, or 0 if it is unknown.
+        """Return the number of the last WAL record at the clean stop, or 0 if it is unknown.
         Raises StorageUnusableError."""
         if not file_exists(self._fs, self._path):
             return 0

@@ -4,7 +4,7 @@ LOCK         a file that is locked while a node runs
 IDENTITY     the owner of the directory (JSON with a checksum)
 vote         term and vote
 peers        the last seen runs of the other nodes
-stopped      where the journal ended at the last clean stop
+stopped      where the WAL ended at the last clean stop
 copied       the reason why this directory must not be used any more: the other nodes know a later
              one
 journal/     the write-ahead log
@@ -39,7 +39,7 @@ _OWN_NAMES = frozenset({"vote", "journal", "snapshots"})
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """The owner of a data directory. `initialized`: vote and journal have to exist."""
+    """The owner of a data directory. `initialized`: vote and WAL have to exist."""
 
     cluster_id: str
     node_id: str
@@ -96,7 +96,7 @@ class DataDirectory:
         return cls(fs, path, lock, identity)
 
     @property
-    def journal_directory(self) -> str:
+    def wal_directory(self) -> str:
         return f"{self.path}/journal"
 
     @property
@@ -117,13 +117,13 @@ class DataDirectory:
 
     @property
     def initialized(self) -> bool:
-        """True if vote and journal have to exist (`must_exist`)."""
+        """True if vote and WAL have to exist (`must_exist`)."""
         return self.identity.initialized
 
     def mark_initialized(self) -> None:
-        """Record durably that vote and journal exist. Idempotent.
+        """Record durably that vote and WAL exist. Idempotent.
 
-        To be called once the first vote is stored and the journal is open, before the node takes
+        To be called once the first vote is stored and the WAL is open, before the node takes
         part in anything. Raises DiskFullError, SyncFailedError."""
         if not self.identity.initialized:
             identity = replace(self.identity, initialized=True)
@@ -142,7 +142,7 @@ class DataDirectory:
         """Raise DataDirectoryLostError if this is no longer the directory that was opened, or if a
         file in use is gone.
 
-        `active_segment()` returns the present segment of the journal, which can change at any
+        `active_segment()` returns the present segment of the WAL, which can change at any
         moment. Callable from any thread. An OSError means that the check was inconclusive."""
         if not self._lock.is_in_place():
             raise DataDirectoryLostError(self.path, "it was removed, moved or replaced")

@@ -1,4 +1,4 @@
-"""The binary format of the journal, version 1. All numbers are little-endian.
+"""The binary format of the WAL, version 1. All numbers are little-endian.
 
 A segment is a header followed by records. It is written front to back and never overwritten. While
 it is in use, it ends in zeros, which are reserved room.
@@ -13,7 +13,7 @@ it is in use, it ends in zeros, which are reserved room.
     record header (52 bytes), then the body
         4  magic               1  kind (1 entry, 2 truncate, 3 seal)
         3  reserved (0)        4  length of the body
-        8  sequence: one more than that of the record before, through the life of the journal
+        8  sequence: one more than that of the record before, through the life of the WAL
         8  synced: a sequence up to which everything was durable when this record was written
         8  index               8  term
         4  CRC32 of the body

@@ -56,8 +56,8 @@ SPARE_BYTES = 4096  # about 80 small records
 SMALL_BYTES = RECORD_HEADER_BYTES + 8
 
 
-class Journal:
-    """An open journal. Use `Journal.open`."""
+class WriteAheadLog:
+    """An open WAL. Use `WriteAheadLog.open`."""
 
     def __init__(
         self,
@@ -92,29 +92,27 @@ class Journal:
         reserve_bytes: int = 0,
         must_exist: bool = False,
         stopped_at: int = 0,
-    ) -> Journal:
-        """Recover an existing journal, or begin a new one.
+    ) -> WriteAheadLog:
+        """Recover an existing WAL, or begin a new one.
 
         `reserve_bytes` is the amount of room reserved at a time; 0 reserves none. `stopped_at` is
         the number of the last record at a clean stop.
 
-        Raises StorageDamagedError (also if `must_exist` is set and there is no journal),
+        Raises StorageDamagedError (also if `must_exist` is set and there is no WAL),
         StorageUnusableError, DiskFullError, SyncFailedError."""
         make_directory(fs, directory)
-        journal = cls(
-            fs, directory, segment_bytes, reserve_bytes, recover(fs, directory, stopped_at)
-        )
-        if journal._segments:
-            active = journal._segments[-1]
-            journal._file = open_file(fs, active.path)
+        wal = cls(fs, directory, segment_bytes, reserve_bytes, recover(fs, directory, stopped_at))
+        if wal._segments:
+            active = wal._segments[-1]
+            wal._file = open_file(fs, active.path)
         elif must_exist:
             raise StorageDamagedError(directory, -1, "the journal of this node is missing")
         else:
             header = SegmentHeader(number=1, first_sequence=1, next_index=0, starts_anew=False)
-            segment, journal._file = journal._create_segment(header, ())
-            journal._segments.append(segment)
-            journal._synced_size = segment.size
-        return journal
+            segment, wal._file = wal._create_segment(header, ())
+            wal._segments.append(segment)
+            wal._synced_size = segment.size
+        return wal
 
     @property
     def recovered(self) -> list[Entry]:
@@ -122,7 +120,7 @@ class Journal:
         return self._entries
 
     def take_recovered(self) -> list[Entry]:
-        """Return the recovered entries, and release them from the journal's memory."""
+        """Return the recovered entries, and release them from the WAL's memory."""
         entries, self._entries = self._entries, []
         return entries
 
@@ -227,7 +225,7 @@ class Journal:
     def sync(self) -> None:
         """Make everything written so far durable, with one fdatasync, or none if nothing is new.
 
-        Raises SyncFailedError, after which the journal cannot be used any more."""
+        Raises SyncFailedError, after which the WAL cannot be used any more."""
         self._check_usable()
         if self.unsynced:
             self._sync_active()

@@ -1,4 +1,4 @@
-"""The recovery of a journal: it reads the entries back from a journal directory, and decides what a
+"""The recovery of a WAL: it reads the entries back from a WAL directory, and decides what a
 bad byte means.
 
 A crash can leave temporary files, segments below one that starts anew, an empty segment after an
@@ -88,8 +88,8 @@ class RecoveryReport:
 
 @dataclass(slots=True)
 class Recovered:
-    """The present state of the journal. The last of `segments` is the active one. Without segments,
-    the journal is new."""
+    """The present state of the WAL. The last of `segments` is the active one. Without segments,
+    the WAL is new."""
 
     segments: list[Segment] = field(default_factory=list)
     entries: list[Entry] = field(default_factory=list)
@@ -103,7 +103,7 @@ def segment_path(directory: str, number: int) -> str:
 
 
 def recover(fs: FileSystem, directory: str, stopped_at: int = 0) -> Recovered:
-    """Read the journal, and repair what a crash left unfinished.
+    """Read the WAL, and repair what a crash left unfinished.
 
     `stopped_at` is the number of the last record at a clean stop, or 0 if there was none. Raises
     StorageDamagedError."""
@@ -294,7 +294,7 @@ def _has_lost_sector(data: bytes, start: int, end: int) -> bool:
 
 
 def _check_end(directory: str, state: Recovered, stopped_at: int) -> None:
-    """Check that the journal is as long as at its clean stop. This runs before any repair: a
+    """Check that the WAL is as long as at its clean stop. This runs before any repair: a
     missing part is no torn tail."""
     if state.sequence >= stopped_at:
         return
@@ -308,7 +308,7 @@ def _check_end(directory: str, state: Recovered, stopped_at: int) -> None:
 
 
 def _finish(fs: FileSystem, state: Recovered) -> None:
-    """Make the recovered journal durable, without the torn tail: from now on, it counts as such.
+    """Make the recovered WAL durable, without the torn tail: from now on, it counts as such.
 
     This may include the seal before an active segment without records."""
     for segment in state.segments[-2:]:

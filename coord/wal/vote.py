@@ -1,8 +1,8 @@
 """The vote file: the term and the vote of a node (Raft section 5.2).
 
 A node that lost them could vote twice in a term. So a damaged or missing file is never read as "no
-vote" or as an older vote. The file also records how far the node with this data directory has been
-admitted to its cluster.
+vote" or as an older vote. The file also records how far the node with this data directory has
+joined its cluster.
 
 The file has two copies. Each is on a page of its own, with a checksum and a number that grows with
 each store. A store overwrites one copy and syncs it, then overwrites the other one and syncs that.
@@ -63,8 +63,8 @@ Founders = tuple[tuple[str, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
-class Admission:
-    """The admission of a node to its cluster.
+class JoinState:
+    """How far a node has joined its cluster.
 
     `incarnation` is drawn at random with the data directory; it is 0 in directories from before
     this field. `founders` are the members with which this node founds, or founded, the cluster.
@@ -84,7 +84,7 @@ class Vote:
     term: int
     voted_for: str | None = None
     boot_count: int = 0
-    admission: Admission = Admission()
+    join_state: JoinState = JoinState()
 
 
 class _Copy(NamedTuple):
@@ -183,8 +183,8 @@ class VoteFile:
 def _encode(vote: Vote, number: int) -> bytes:
     """Return one copy, which is a page long."""
     values = {"number": number, "term": vote.term, "vote": vote.voted_for, "boots": vote.boot_count}
-    if vote.admission != Admission():
-        values |= _values_of(vote.admission)
+    if vote.join_state != JoinState():
+        values |= _values_of(vote.join_state)
     sealed = seal(_MAGIC, values)
     if len(sealed) > COPY_BYTES:
         raise ValueError(f"a vote of {len(sealed)} bytes exceeds the limit of {COPY_BYTES}")
@@ -201,19 +201,19 @@ def _decode(page: bytes) -> _Copy | None:
 
 
 def _vote_of(values: dict[str, Any]) -> Vote:
-    return Vote(int(values["term"]), values["vote"], int(values["boots"]), _admission_of(values))
+    return Vote(int(values["term"]), values["vote"], int(values["boots"]), _join_state_of(values))
 
 
-def _values_of(admission: Admission) -> dict[str, Any]:
+def _values_of(join_state: JoinState) -> dict[str, Any]:
     return {
-        "incarnation": admission.incarnation,
-        "standing": int(admission.standing),
-        "founders": [list(founder) for founder in admission.founders],
+        "incarnation": join_state.incarnation,
+        "standing": int(join_state.standing),
+        "founders": [list(founder) for founder in join_state.founders],
     }
 
 
-def _admission_of(values: dict[str, Any]) -> Admission:
+def _join_state_of(values: dict[str, Any]) -> JoinState:
     if "incarnation" not in values:
-        return Admission()
+        return JoinState()
     founders = tuple((str(node_id), int(number)) for node_id, number in values["founders"])
-    return Admission(int(values["incarnation"]), Standing(values["standing"]), founders)
+    return JoinState(int(values["incarnation"]), Standing(values["standing"]), founders)

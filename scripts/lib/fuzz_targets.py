@@ -91,8 +91,8 @@ def _entries(data: bytes) -> None:
         to_batch(data)
 
 
-def _journal(data: bytes) -> None:
-    """Read a segment of the journal."""
+def _wal(data: bytes) -> None:
+    """Read a segment of the WAL."""
     with contextlib.suppress(UnknownFormatError):
         header = decode_segment_header(data)
         seed = 0 if header is None else header.crc
@@ -146,7 +146,7 @@ def _entry_seeds() -> Iterable[bytes]:
     yield encode_envelope(1, 2, [EnvelopeItem(1, "user:ann", 3, 4, 0, b"")])
 
 
-def _journal_seeds() -> Iterable[bytes]:
+def _wal_seeds() -> Iterable[bytes]:
     return [path.read_bytes() for path in sorted(_GOLDEN.glob("journal_v1/*.wal"))]
 
 
@@ -184,7 +184,7 @@ TARGETS: Final[dict[str, Target]] = {
     ),
     "requests": Target(_requests, lambda: [bytes([n]) + b"\x12\x01q" for n in range(len(_KINDS))]),
     "entries": Target(_entries, _entry_seeds),
-    "journal": Target(_journal, _journal_seeds),
+    "journal": Target(_wal, _wal_seeds),
     "snapshots": Target(_snapshots, _snapshot_seeds),
     "tokens": Target(_tokens, _token_seeds),
     "workflows": Target(_workflows, _workflow_seeds),

@@ -15,7 +15,7 @@ EXEMPT = {
     "agentnode.worker.lease_keeper": "/proc",
     "chaos.about": "/proc",
     "chaos.histories.lateness": "/proc",
-    "chaos.nemeses.disks": "a node's logs and journal",
+    "chaos.nemeses.disks": "a node's logs and WAL",
     "chaos.nodes.control": "its own control files",
     "chaos.report.html": "logs",
     "chaos.run.matrix": "its own results",

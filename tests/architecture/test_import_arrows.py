@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import cache
 from pathlib import Path
@@ -173,6 +174,13 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.runtime",
     ),
 }
+# The folders of a package, from the top down. Each may import only those after it. Modules outside
+# the folders count as the lowest, except for the entry points, which may import anything.
+FOLDER_ORDER = {
+    "agentnode": ("process", "worker", "runners", "sdk", "handler", "replay", "base"),
+    "coord.replication": ("host", "peers", "raft", "engine", "storage"),
+}
+ENTRY_POINTS = {"agentnode", "agentnode.__main__", "agentnode.cli"}
 # No gRPC and no messages of the wire: the simulator runs these as they are.
 WITHOUT_GRPC = ("coord.core", "coord.wal", "coord.replication", "coord.runtime")
 # No event loop either: the simulator runs these on a clock of its own.
@@ -322,6 +330,44 @@ def test_imports_follow_the_arrows() -> None:
     assert not offenders(modules(), wrong)
 
 
+def depth(package: str, module: str) -> int:
+    """Return the position of a module in the order of its package's folders."""
+    if module in ENTRY_POINTS:
+        return -1
+    order, folder = FOLDER_ORDER[package], module.removeprefix(f"{package}.").split(".")[0]
+    return order.index(folder) if folder in order else len(order) - 1
+
+
+def upward_imports(package: str, module: str, imported: Iterable[str]) -> list[str]:
+    within = (name for name in imported if f"{name}.".startswith(f"{package}."))
+    return sorted(name for name in within if depth(package, name) < depth(package, module))
+
+
+@pytest.mark.parametrize("package", FOLDER_ORDER)
+def test_imports_between_folders_run_one_way(package: str) -> None:
+    paths, root = modules_in(package), ROOT.joinpath(*package.split("."))
+    folders = {path.relative_to(root).parts[0] for path in paths if path.parent != root}
+    assert folders == set(FOLDER_ORDER[package])
+    assert not offenders(
+        paths, lambda path: upward_imports(package, module_name(path), imports(path))
+    )
+
+
+@pytest.mark.parametrize(
+    ("package", "lower", "higher"),
+    [
+        ("agentnode", "agentnode.replay.journal", "agentnode.worker.heartbeat"),
+        ("agentnode", "agentnode.errors", "agentnode.replay.calls"),
+        ("agentnode", "agentnode.process.app", "agentnode"),
+        ("coord.replication", "coord.replication.raft.reads.rounds", "coord.replication.peers.tls"),
+        ("coord.replication", "coord.replication.port", "coord.replication.engine.log"),
+    ],
+)
+def test_an_upward_import_is_found(package: str, lower: str, higher: str) -> None:
+    assert upward_imports(package, lower, [higher, "asyncio"]) == [higher]
+    assert upward_imports(package, higher, [lower, "asyncio"]) == []
+
+
 def test_what_the_simulator_runs_knows_no_grpc() -> None:
     grpc = {"grpc", "google", "grpc_health", "grpc_reflection", "grpc_status"}
     assert not offenders(modules_in(*WITHOUT_GRPC), lambda path: libraries(path) & grpc)
@@ -446,6 +492,31 @@ def test_files_stay_readable() -> None:
         return lines if lines > MAX_LINES and room_of(module_name(path)) != "coord.pb" else 0
 
     assert not offenders(modules(), too_long)
+
+
+MAX_MODULES = 25
+
+
+def crowded_packages(paths: Iterable[Path]) -> dict[Path, int]:
+    """Return the packages without subfolders that have too many modules, and their counts."""
+    paths = list(paths)
+    counts = Counter(path.parent for path in paths if path.name != "__init__.py")
+    divided = {path.parent.parent for path in paths}
+    return {
+        one: count for one, count in counts.items() if count > MAX_MODULES and one not in divided
+    }
+
+
+def test_large_packages_have_subfolders() -> None:
+    exempt = modules_in("coord.pb", "coord.core")
+    assert not crowded_packages(set(modules()).difference(exempt))
+
+
+def test_a_crowded_package_is_found() -> None:
+    full = [Path("a/__init__.py"), *(Path(f"a/m{number}.py") for number in range(MAX_MODULES))]
+    assert not crowded_packages(full)
+    assert crowded_packages([*full, Path("a/extra.py")]) == {Path("a"): MAX_MODULES + 1}
+    assert not crowded_packages([*full, Path("a/extra.py"), Path("a/b/__init__.py")])
 
 
 def named_too_early(source: str) -> list[str]:

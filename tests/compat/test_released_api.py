@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+import agentnode
 import coord.client
 from agentnode import AsyncTaskContext, Registry, TaskContext, WorkerConfig
 from agentnode.replay.calls import effect_of
@@ -128,6 +129,7 @@ def test_old_paths_lead_to_the_same_objects() -> None:
         assert importlib.import_module(old) is importlib.import_module(new)
         assert importlib.import_module(old).__name__ == new
     assert coord.client.__getattr__("errors").CoordError is coord.client.CoordError
+    assert agentnode.__getattr__("context").TaskContext is TaskContext
     with pytest.raises(ModuleNotFoundError):
         importlib.import_module("coord.rpc.gen.nothing_pb2")
     assert not hasattr(coord.client, "nothing")

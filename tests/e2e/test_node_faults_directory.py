@@ -100,14 +100,14 @@ async def test_a_node_started_from_an_older_copy_ends_with_an_explanation(
 
 
 @pytest.mark.slow
-async def test_a_journal_cut_off_after_a_stop_in_order_is_told(
+async def test_a_wal_cut_off_after_a_stop_in_order_is_told(
     cluster: LocalCluster,
 ) -> None:
     await write_some(cluster, "before the cut")
     victim = await follower(cluster)
     await asyncio.to_thread(cluster.stop, victim)
-    journal = cluster.data_directory(victim) / "journal"
-    segment = max(journal.glob("*.wal"))
+    wal = cluster.data_directory(victim) / "journal"
+    segment = max(wal.glob("*.wal"))
     whole = cut_off(segment, 40)
     line = await asyncio.to_thread(serve_refused, config_of(cluster, victim))
     assert f"node {victim} cannot start: storage is damaged: {segment}" in line

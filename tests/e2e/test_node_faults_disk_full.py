@@ -38,7 +38,7 @@ from tests.support.waiting import eventually
 REFUSALS = 20
 RESERVE_BYTES = 65_536  # a node notices a full disk when small writes have used this up
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
-LARGE = b"x" * 50_000  # a few of them use the room up that a journal has reserved
+LARGE = b"x" * 50_000  # a few of them use the room up that a WAL has reserved
 Disks = dict[str, SmallDisk]
 Found = TypeVar("Found")
 

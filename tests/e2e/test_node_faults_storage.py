@@ -38,13 +38,13 @@ async def write_some(client: Client, mark: str, count: int = 10) -> None:
 
 
 async def killed_follower(cluster: LocalCluster, client: Client, mark: str) -> tuple[str, Path]:
-    """A follower that holds what was written just now, killed; and its journal's last segment."""
+    """A follower that holds what was written just now, killed; and its WAL's last segment."""
     await write_some(client, mark)
     await equal_digests(cluster)
     _, (victim, _) = await asyncio.to_thread(leader_and_followers, cluster)
     await asyncio.to_thread(cluster.kill, victim)
-    journal = cluster.data_directory(victim) / "journal"
-    return victim, sorted(journal.glob("*.wal"))[-1]
+    wal = cluster.data_directory(victim) / "journal"
+    return victim, sorted(wal.glob("*.wal"))[-1]
 
 
 def cut(count: int) -> Callable[[bytes], bytes]:
@@ -69,7 +69,7 @@ TORN: dict[str, Callable[[bytes], bytes]] = {
         pytest.param("garbage behind", marks=pytest.mark.long),
     ],
 )
-async def test_a_torn_end_of_the_journal_is_repaired(
+async def test_a_torn_end_of_the_wal_is_repaired(
     cluster: LocalCluster, client: Client, name: str
 ) -> None:
     victim, segment = await killed_follower(cluster, client, name)
@@ -87,7 +87,7 @@ async def test_a_torn_end_of_the_journal_is_repaired(
 
 
 @pytest.mark.slow
-async def test_a_journal_damaged_in_the_middle_is_refused_and_the_advice_works(
+async def test_a_wal_damaged_in_the_middle_is_refused_and_the_advice_works(
     cluster: LocalCluster, client: Client
 ) -> None:
     victim, segment = await killed_follower(cluster, client, "middle")

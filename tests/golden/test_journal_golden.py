@@ -9,7 +9,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from chaos.sim.disk import SimDisk
-from coord.wal import Entry, Journal, SnapshotMeta, SnapshotStore, Vote, VoteFile
+from coord.wal import Entry, SnapshotMeta, SnapshotStore, Vote, VoteFile, WriteAheadLog
 
 GOLDEN = Path(__file__).parent / "journal_v1"
 LATER = Path(__file__).parent / "journal_v2"  # what is written otherwise since
@@ -27,7 +27,7 @@ ENTRIES: list[Entry] = [
 def write_everything() -> dict[str, bytes]:
     """All kinds of files and records, as written by this version of the program."""
     disk = SimDisk()
-    journal = Journal.open(disk, "/journal", 400)
+    journal = WriteAheadLog.open(disk, "/journal", 400)
     journal.append([(b"dropped", 1, 1)])
     journal.reset([(b"", 41, 3)])
     journal.append([(bytes(range(256)), 42, 3), (b"third", 43, 3)])
@@ -62,7 +62,7 @@ def golden_disk(*, latest: bool = False) -> SimDisk:
 
 
 def test_the_journal_is_readable() -> None:
-    journal = Journal.open(golden_disk(), "/journal", 400, must_exist=True)
+    journal = WriteAheadLog.open(golden_disk(), "/journal", 400, must_exist=True)
     assert journal.recovered == ENTRIES
     assert journal.recovery.torn_bytes == 0
     assert journal.recovery.removed_files == ()

@@ -24,8 +24,8 @@ from coord.pb import etcd_rpc_pb2 as etcd
 from coord.replication.entry_kinds import NO_OP, REGULAR
 from coord.replication.host.boot import open_storage
 from coord.replication.settings import ReplicaSettings
-from coord.replication.storage.writes import AppendEntry, StoreAdmission, StoreVote, WriteOp
-from coord.wal import Admission, OsFileSystem, SnapshotStore, Standing
+from coord.replication.storage.writes import AppendEntry, StoreJoinState, StoreVote, WriteOp
+from coord.wal import JoinState, OsFileSystem, SnapshotStore, Standing
 from tests.support.core_rows import read_rows
 from tests.support.ports import free_port
 from tests.support.rpc import Stubs
@@ -59,7 +59,7 @@ def old_directory(path: Path) -> None:
     """What the first version left behind: all of it in the log, and no snapshot."""
     storage = open_storage(str(path), "large", "n1", wall_ms=1, incarnation=7, fs=OsFileSystem())
     operations: list[WriteOp] = [
-        StoreAdmission(Admission(7, Standing.VOTES, (("n1", 7),))),
+        StoreJoinState(JoinState(7, Standing.VOTES, (("n1", 7),))),
         StoreVote(1, "n1"),
         AppendEntry((NO_OP, 1, 0)),
         AppendEntry((NO_OP, 2, 1)),

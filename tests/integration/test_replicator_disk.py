@@ -168,8 +168,8 @@ async def test_what_waits_for_a_full_disk_is_bounded_and_made_up_for(tmp_path: P
             assert replica is not None
             for _ in range(300):
                 await cluster.propose(b"x" * 1_000)
-                assert replica.journal.unsynced_bytes <= bytes_max + settings.batch_bytes
-            await eventually(lambda: replica.journal.unsynced_bytes >= bytes_max)
+                assert replica.log.unsynced_bytes <= bytes_max + settings.batch_bytes
+            await eventually(lambda: replica.log.unsynced_bytes >= bytes_max)
             assert cluster.leader_id() != "n3"
             assert full.status().write_block_reason == "DISK_FULL"
             disk.make_room()

@@ -1,5 +1,5 @@
 """Simulated clusters whose nodes lose their whole disks, one at a time, beside all other faults:
-every promise holds, and they come back by themselves. Without admission that is not so."""
+every promise holds, and they come back by themselves. That takes the join protocol."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from chaos.sim.plan import make_plan
-from coord.replication.raft.membership.own_join import OwnAdmission
-from coord.wal import Admission
+from coord.replication.raft.membership.own_join import OwnJoin
+from coord.wal import JoinState
 from tests.support.replication_wipe import WipingWorld
 
 pytestmark = pytest.mark.slow
@@ -46,8 +46,8 @@ def test_nodes_that_lose_their_disks_break_no_promise(
 def test_votes_of_nodes_that_forgot_are_found(monkeypatch: pytest.MonkeyPatch) -> None:
     """Every node takes part as soon as it is up, as if it had lost nothing."""
 
-    def hasty(self: OwnAdmission, stored: Admission) -> None:
+    def hasty(self: OwnJoin, stored: JoinState) -> None:
         self.stored, self.votes, self.follows = stored, True, True
 
-    monkeypatch.setattr(OwnAdmission, "note", hasty)
+    monkeypatch.setattr(OwnJoin, "note", hasty)
     assert any(_plan(seed, 3, "kills").run().failure for seed in range(40))

@@ -45,7 +45,7 @@ from coord.core.workflows.state.records import (
 )
 from coord.core.workflows.state.tables import FlowTables
 from coord.replication.election import Election
-from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate, Membership, MembershipHistory, changed
 from coord.replication.port import Member, MembershipChange, MembershipRefusal, Promote
@@ -127,7 +127,7 @@ def votes_twice(patch: pytest.MonkeyPatch) -> None:
         receive(self, peer_id, message)
 
     patch.setattr(HardenedEngine, "receive", forgetful)
-    patch.setattr(EngineJournal, "getVotedForNodeId", lambda self: None)
+    patch.setattr(EngineLog, "getVotedForNodeId", lambda self: None)
 
 
 def clock_jumps(patch: pytest.MonkeyPatch) -> None:
@@ -275,7 +275,7 @@ def pauses_make_nothing_older(patch: pytest.MonkeyPatch) -> None:
 
 
 def starts_only_sync(patch: pytest.MonkeyPatch) -> None:
-    """The end of a journal is not written anew at a start: a failed sync may have left something
+    """The end of a WAL is not rewritten at a start: a failed sync may have left something
     that the system holds for clean."""
 
     def synced(fs: FileSystem, state: Recovered) -> None:

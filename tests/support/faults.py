@@ -169,7 +169,7 @@ def own_process(cluster: LocalCluster, node_id: str) -> Iterator[Path]:
 
 
 def used(segment: Path) -> bytes:
-    """What is written of a journal's segment, without the room that is reserved behind it."""
+    """What is written of a WAL's segment, without the room that is reserved behind it."""
     return segment.read_bytes().rstrip(b"\0")
 
 

@@ -46,7 +46,7 @@ class RaftCluster:
     def found(self) -> None:
         """Let new nodes found their cluster; nothing of it is shown."""
         self.stabilize(self.nodes)
-        assert all(node.up().admission.votes for node in self.nodes.values())
+        assert all(node.up().own_join.votes for node in self.nodes.values())
         self.take()
 
     def take(self) -> list[str]:

@@ -199,25 +199,25 @@ class RaftNode:
     def status(self) -> str:
         if self.replica is None:
             return f"{self.node_id} is down"
-        engine, journal = self.replica.engine, self.replica.journal
+        engine, log = self.replica.engine, self.replica.log
         words = [
             self.node_id,
             self.replica.role.name,
             f"term={engine.term}",
             f"leader={engine.leader_id or 'none'}",
-            f"log={journal.first_index}..{journal.last_index}",
-            f"synced={journal.synced_index}",
+            f"log={log.first_index}..{log.last_index}",
+            f"synced={log.synced_index}",
             f"commit={engine.commit_index}",
             f"applied={engine.applied_index}",
         ]
         if (reason := self.replica.leading.write_block_reason) is not None:
             words.append(f"blocked={reason}")
-        if not self.replica.admission.votes:
-            words.append(f"waits: {self.replica.admission.waits_for}")
+        if not self.replica.own_join.votes:
+            words.append(f"waits: {self.replica.own_join.waits_for}")
         return " ".join(words)
 
     def log(self) -> str:
-        first, *others = self.up().journal[:]
+        first, *others = self.up().log[:]
         entries = [f"{first[1]}/{first[2]} base", *(entry_text(i, t, c) for c, i, t in others)]
         return f"{self.node_id} {', '.join(entries)}"
 

@@ -13,8 +13,8 @@ from coord.replication.storage.writes import (
     AppendEntry,
     DropBefore,
     ResetLog,
-    StoreAdmission,
     StoreBoot,
+    StoreJoinState,
     StoreVote,
     TruncateFrom,
     WriteOp,
@@ -47,8 +47,8 @@ def write_text(operation: WriteOp) -> str:
             return f"new log from {index}/{term}"
         case StoreVote(term, voted_for):
             return f"vote term={term} for={voted_for or 'nobody'}"
-        case StoreAdmission(admission):
-            return f"admission {admission.standing.name}"
+        case StoreJoinState(join_state):
+            return f"join state {join_state.standing.name}"
         case StoreBoot():
             return "number of this run"
         case DropBefore(index):

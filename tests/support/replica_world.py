@@ -13,7 +13,7 @@ from coord.replication.raft.replica import Replica
 from coord.replication.raft.replica_ports import VOTES_ALREADY, Boot
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
-from coord.wal import Admission
+from coord.wal import JoinState
 from tests.support.replication import members_of
 
 
@@ -26,7 +26,7 @@ class ReplicaWorld:
         term: int = 0,
         voted_for: str | None = None,
         members: tuple[Member, ...] = (),
-        admission: Admission = VOTES_ALREADY,
+        join_state: JoinState = VOTES_ALREADY,
         settings: ReplicaSettings | None = None,
         boot: Boot | None = None,
         machine: StateMachine | None = None,
@@ -40,7 +40,7 @@ class ReplicaWorld:
         self.known: Mapping[str, str] = {}
         self.results: list[tuple[int, object]] = []
         self._number = 0
-        boot = boot or Boot(1, [], False, 1, term, voted_for, None, admission)
+        boot = boot or Boot(1, [], False, 1, term, voted_for, None, join_state)
         self.replica = Replica(
             "n1",
             members,

@@ -8,10 +8,11 @@ from typing import Any
 
 from coord.replication.peers.frames import frame_header, pack
 from coord.replication.peers.handshake import PROTOCOL_VERSION, Hello, encode_hello
-from coord.replication.peers.runs import OwnRun, PeerRuns
+from coord.replication.peers.runs import PeerRuns
 from coord.replication.peers.tls import PeerSecurity
 from coord.replication.peers.transport import PeerTransport, TransportLimits
 from coord.replication.raft.levels import Levels
+from coord.replication.raft.replica_ports import OwnRun
 from tests.support.waiting import eventually
 
 FAST = TransportLimits(backoff_min_ms=5, backoff_max_ms=50, ping_interval_ms=50)

@@ -20,14 +20,14 @@ class Time:
 def test_a_burst_and_then_one_line_each_interval() -> None:
     time = Time()
     limiter = LogLimiter(time, burst=3, interval_s=10.0)
-    assert [limiter.admit("a") for _ in range(5)] == [0, 0, 0, None, None]
+    assert [limiter.allow("a") for _ in range(5)] == [0, 0, 0, None, None]
     time.now += 9.9
-    assert limiter.admit("a") is None
+    assert limiter.allow("a") is None
     time.now += 0.2
-    assert limiter.admit("a") == 3
-    assert limiter.admit("a") is None
+    assert limiter.allow("a") == 3
+    assert limiter.allow("a") is None
     time.now += 1_000.0
-    assert [limiter.admit("a") for _ in range(4)] == [1, 0, 0, None]
+    assert [limiter.allow("a") for _ in range(4)] == [1, 0, 0, None]
 
 
 def test_a_flood_of_an_hour_leaves_few_lines_and_none_is_uncounted() -> None:
@@ -36,7 +36,7 @@ def test_a_flood_of_an_hour_leaves_few_lines_and_none_is_uncounted() -> None:
     lines, left_out = 0, 0
     for _ in range(360_000):
         time.now += 0.01
-        told = limiter.admit("handshake")
+        told = limiter.allow("handshake")
         if told is not None:
             lines, left_out = lines + 1, left_out + told
     time.now += 10.0
@@ -47,16 +47,16 @@ def test_a_flood_of_an_hour_leaves_few_lines_and_none_is_uncounted() -> None:
 
 def test_kinds_do_not_share_a_bucket() -> None:
     limiter = LogLimiter(Time(), burst=1)
-    assert limiter.admit("a") == 0
-    assert limiter.admit("a") is None
-    assert limiter.admit("b") == 0
+    assert limiter.allow("a") == 0
+    assert limiter.allow("a") is None
+    assert limiter.allow("b") == 0
 
 
 def test_the_end_of_a_flood_is_told_once() -> None:
     time = Time()
     limiter = LogLimiter(time, burst=1, interval_s=10.0)
     for _ in range(8):
-        limiter.admit("a")
+        limiter.allow("a")
     assert limiter.overdue() == {}, "no line may be logged yet"
     time.now += 11.0
     assert limiter.overdue() == {"a": 7}
@@ -87,13 +87,13 @@ def test_a_line_says_how_many_were_left_out() -> None:
 def test_the_number_of_kinds_is_bounded() -> None:
     time = Time()
     limiter = LogLimiter(time, burst=1)
-    limiter.admit("first")
-    limiter.admit("first")
+    limiter.allow("first")
+    limiter.allow("first")
     for number in range(MAX_KINDS * 3):
         time.now += 0.001
-        limiter.admit(f"kind {number}")
+        limiter.allow(f"kind {number}")
     assert len(limiter._buckets) == MAX_KINDS
-    assert limiter.admit("first") is None, "what has something to tell is kept"
+    assert limiter.allow("first") is None, "what has something to tell is kept"
 
 
 @pytest.mark.parametrize(("burst", "interval_s"), [(0, 1.0), (1, 0.0), (1, -1.0)])

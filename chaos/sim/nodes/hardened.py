@@ -1,6 +1,6 @@
 """A simulated node of the product.
 
-It runs the real replica, filter, engine, journal, vote file, snapshot store and state machine on a
+It runs the real replica, filter, engine, WAL, vote file, snapshot store and state machine on a
 simulated disk. The only difference from a real node is that the simulator drives it.
 """
 
@@ -172,7 +172,7 @@ class HardenedNode(SimNode):
     @property
     def has_unapplied_data(self) -> bool:
         replica = self._up()
-        return replica.journal.has_data_after(replica.engine.applied_index)
+        return replica.log.has_data_after(replica.engine.applied_index)
 
     @property
     def member_levels(self) -> dict[str, int | None]:
@@ -335,13 +335,13 @@ class HardenedNode(SimNode):
         return self._up().engine.applied_index if self.replica is not None else 0
 
     def log(self) -> list[Entry]:
-        return self._up().journal[:]
+        return self._up().log[:]
 
     def holds(self, index: int, term: int) -> bool:
-        journal = self._up().journal
-        if index <= journal.first_index:
+        log = self._up().log
+        if index <= log.first_index:
             return True
-        return index <= journal.synced_index and journal.term_at(index) == term
+        return index <= log.synced_index and log.term_at(index) == term
 
     def knows(self, peer_id: str) -> bool:
         return self.replica is not None and peer_id in self.replica.known_peers.addresses
@@ -356,7 +356,7 @@ class HardenedNode(SimNode):
         return tuple(one.node_id for one in self.membership.members if not one.learner)
 
     def uncommitted_changes(self) -> int:
-        known, index = self._up().journal.memberships, self._up().journal.last_index
+        known, index = self._up().log.memberships, self._up().log.last_index
         count = 0
         while index > self.commit_index:
             index = known.at(index).index
@@ -374,7 +374,7 @@ class HardenedNode(SimNode):
 
     def takes_part(self) -> bool:
         """Return whether the node votes. A node with a new disk does not vote at first."""
-        return self.replica is not None and self.replica.admission.votes
+        return self.replica is not None and self.replica.own_join.votes
 
     def stored_vote(self) -> tuple[int, str | None]:
         path = f"{DIRECTORY}/vote"

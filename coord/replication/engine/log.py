@@ -23,14 +23,14 @@ from coord.replication.storage.writes import (
     DropBefore,
     Entry,
     ResetLog,
-    StoreAdmission,
     StoreBoot,
+    StoreJoinState,
     StoreVote,
     TruncateFrom,
     WriteOp,
     WriteSink,
 )
-from coord.wal import Admission
+from coord.wal import JoinState
 
 MAX_BATCH_ENTRIES = 16 * 1024  # fewer than a message may carry (`frames`)
 ENTRY_OVERHEAD_BYTES = 16  # so that many small entries count as well
@@ -44,8 +44,8 @@ def entry_size(command: bytes) -> int:
     return len(command) + ENTRY_OVERHEAD_BYTES
 
 
-class EngineJournal:
-    """The journal in the shape of a list, with the method names that PySyncObj expects and the
+class EngineLog:
+    """The log in the shape of a list, with the method names that PySyncObj expects and the
     methods that this project needs.
 
     `recovered` is durable already. `commit_index` is known to be committed, as a snapshot covers
@@ -186,9 +186,9 @@ class EngineJournal:
         self._emit(ResetLog(base))
         self._unsynced.append((self.write_sequence, base[1], 0))
 
-    def store_admission(self, admission: Admission) -> None:
-        """Store the admission. It becomes durable after everything written before."""
-        self._emit(StoreAdmission(admission))
+    def store_join_state(self, join_state: JoinState) -> None:
+        """Store the join state. It becomes durable after everything written before."""
+        self._emit(StoreJoinState(join_state))
 
     def store_boot(self, boot_id: int) -> None:
         """Store the boot id. It becomes durable before everything written later."""

@@ -1,7 +1,7 @@
 """The engine: PySyncObj, driven from outside. Only this module imports it.
 
 Theory of operation. Elections, the log, commitment and apply are the library's, as published.
-Everything around them is replaced at its seams: the journal, the clock, the transport, snapshots,
+Everything around them is replaced at its seams: the log, the clock, the transport, snapshots,
 election timing and flow control come from this project. None of the library's own threads, sockets,
 files, pickling or forwarding is ever used. The engine does no I/O. It is told the time and what has
 become durable, and it calls the ports of its owner.
@@ -25,7 +25,7 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 from pysyncobj.version import VERSION
 
-from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.log import EngineLog
 from coord.replication.entry_kinds import MEMBERS, NO_OP, REGULAR
 from coord.replication.errors import ApplyFailedError, EngineVersionError
 from coord.replication.membership import Electorate
@@ -137,14 +137,14 @@ def _mangled(name: str) -> str:
 
 
 def _install_journal_seam() -> None:
-    """Let the library use a journal object given as `conf.journalFile` as it is."""
+    """Let the library use a log object given as `conf.journalFile` as it is."""
     with _guard:
         original = library.createJournal
         if getattr(original, "passes_objects", False):
             return
 
-        def create_journal(journal: Any = None) -> Any:
-            return journal if isinstance(journal, EngineJournal) else original(journal)
+        def create_journal(log: Any = None) -> Any:
+            return log if isinstance(log, EngineLog) else original(log)
 
         create_journal.passes_objects = True  # type: ignore[attr-defined]
         library.createJournal = create_journal
@@ -215,7 +215,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def __init__(
         self,
         electorate: Electorate,
-        journal: EngineJournal,
+        log: EngineLog,
         port: EnginePort,
         settings: EngineSettings,
     ) -> None:
@@ -223,9 +223,9 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         check_engine()
         _install_journal_seam()
         self._port = port
-        self._journal = journal
+        self._log = log
         self._settings = settings
-        self._commit_floor = journal.getRaftCommitIndex()
+        self._commit_floor = log.getRaftCommitIndex()
         self._nodes: dict[str, Node] = {}
         self._unsent: dict[Node, int] = {}
         self._proposing = False
@@ -233,7 +233,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         self._only: Collection[str] | None = None
         conf = SyncObjConf(
             autoTick=False,
-            journalFile=journal,
+            journalFile=log,
             dynamicMembershipChange=False,
             appendEntriesUseBatch=True,
             appendEntriesPeriod=settings.heartbeat_s,
@@ -275,7 +275,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def commit(self) -> None:
         """Commit and apply what a majority has, if that is more than before. Leader only."""
         commit_index = self._SyncObj__raftCommitIndex
-        if self._journal.synced_index > commit_index and self._agreed_index() > commit_index:
+        if self._log.synced_index > commit_index and self._agreed_index() > commit_index:
             self.tick()
 
     def apply_committed(self) -> None:
@@ -292,7 +292,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def receive(self, peer_id: str, message: dict[str, Any]) -> None:
         """Process a message that has passed the filter."""
         self._enter()
-        self._journal.committed_index = self._SyncObj__raftCommitIndex
+        self._log.committed_index = self._SyncObj__raftCommitIndex
         self._SyncObj__onMessageReceived(self._node(peer_id), message)
 
     def set_others(self, voters: Sequence[str], learners: Sequence[str]) -> None:
@@ -313,7 +313,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
                 self._unsent.pop(node, None)
         for node in others | readonly:
             if node not in present and self._isLeader():
-                self._SyncObj__raftNextIndex[node] = self._journal.last_index + 1
+                self._SyncObj__raftNextIndex[node] = self._log.last_index + 1
                 self._SyncObj__raftMatchIndex[node] = 0
                 self._SyncObj__lastResponseTime[node] = self._port.now()
 
@@ -339,7 +339,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         self._applyCommand(data, None, kind[0])
         self._checkCommandsToApply()
         self._proposing = False
-        return self._journal.last_index, self._journal.last_term
+        return self._log.last_index, self._log.last_term
 
     def send_now(self, peer_ids: Collection[str] | None = None) -> None:
         """Send these peers (None: all) the entries that they lack, or a heartbeat.
@@ -454,8 +454,8 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         matching = self._SyncObj__raftMatchIndex
         reached = sorted([matching.get(node, 0) for node in self._SyncObj__otherNodes])
         needed = (len(reached) + 1) // 2
-        others = reached[-needed] if needed else self._journal.last_index
-        return int(min(others, self._journal.synced_index))
+        others = reached[-needed] if needed else self._log.last_index
+        return int(min(others, self._log.synced_index))
 
     def _checkCommandsToApply(self) -> None:  # noqa: N802
         """Process the library's command queue, but only inside `propose`.
@@ -509,8 +509,8 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         if fromIDx is None:
             return []
         if maxSizeBytes is not None:
-            return self._journal.batch_from(fromIDx, self._settings.batch_bytes)
-        return self._journal.entries_from(fromIDx, count)
+            return self._log.batch_from(fromIDx, self._settings.batch_bytes)
+        return self._log.entries_from(fromIDx, count)
 
     def _SyncObj__applyLogEntries(self) -> bool:  # noqa: N802
         """Apply a slice of the committed entries.
@@ -520,7 +520,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         gave up leadership later in the same tick."""
         led, self._led = self._led, False
         if led or self._isLeader():
-            durable = min(self._SyncObj__raftCommitIndex, self._journal.synced_index)
+            durable = min(self._SyncObj__raftCommitIndex, self._log.synced_index)
             self._SyncObj__raftCommitIndex = max(self._commit_floor, durable)
         self._commit_floor = commit_index = self._SyncObj__raftCommitIndex
         self._SyncObj__raftCommitIndex = self._end_of_slice(commit_index)
@@ -534,14 +534,14 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         applied = self.applied_index
         if commit_index <= applied + 1:
             return commit_index
-        fitting = len(self._journal.batch_from(applied + 1, APPLY_SLICE_BYTES))
+        fitting = len(self._log.batch_from(applied + 1, APPLY_SLICE_BYTES))
         return min(commit_index, applied + min(max(fitting, 1), APPLY_SLICE_ENTRIES))
 
     def _SyncObj__doApplyCommand(self, command: bytes) -> None:  # noqa: N802
         index = self.applied_index + 1
         kind = command[:1]
         if kind == REGULAR:
-            term = self._journal.term_at(index)
+            term = self._log.term_at(index)
             self._port.engine_apply(index, term or 0, command[1:])
         elif kind == MEMBERS:
             self._port.engine_members(index)

@@ -13,17 +13,17 @@ from coord.replication.storage.operations import LogWriter
 from coord.wal import (
     DEFAULT_SEGMENT_BYTES,
     MAX_OWN_RUNS,
-    Admission,
     CleanStop,
     DataDirectory,
     FileSystem,
-    Journal,
+    JoinState,
     PeerRunsFile,
     SnapshotStore,
     Standing,
     StorageError,
     Vote,
     VoteFile,
+    WriteAheadLog,
 )
 
 logger = structlog.get_logger(__name__)
@@ -45,8 +45,8 @@ class OpenStorage:
         self.directory.check_in_place(lambda: self.writer.active_segment)
 
     def note_clean_stop(self) -> None:
-        """Record where the journal ends, if no write to it is pending. Nothing may be written to
-        the journal afterwards. If the record cannot be written, it is left out."""
+        """Record where the WAL ends, if no write to it is pending. Nothing may be written to
+        the WAL afterwards. If the record cannot be written, it is left out."""
         if (end := self.writer.durable_end) is not None:
             with contextlib.suppress(StorageError):
                 self.clean_stop.write(end)
@@ -105,8 +105,8 @@ def _first_vote(wall_ms: int, incarnation: int) -> Vote:
 
     Peers ignore runs that are older than the last one they knew. So the first run must count from a
     number above all runs of a directory that was lost before. If the clock is wrong, peers say so
-    (`AdmissionProtocol`)."""
-    return Vote(0, boot_count=wall_ms, admission=Admission(incarnation, Standing.SILENT))
+    (`JoinProtocol`)."""
+    return Vote(0, boot_count=wall_ms, join_state=JoinState(incarnation, Standing.SILENT))
 
 
 def _open(
@@ -120,15 +120,15 @@ def _open(
         why = "one copy is incomplete or corrupt; the other one is intact"
         logger.warning("vote_copy_repaired", why=why, path=directory.vote_path)
     clean_stop = CleanStop(fs, directory.clean_stop_path)
-    journal = Journal.open(
+    wal = WriteAheadLog.open(
         fs,
-        directory.journal_directory,
+        directory.wal_directory,
         segment_bytes,
         reserve_bytes=reserve_bytes,
         must_exist=known,
         stopped_at=clean_stop.read(),
     )
-    found = journal.recovery
+    found = wal.recovery
     if found.torn_bytes:
         logger.warning(
             "journal_tail_cut",
@@ -143,8 +143,8 @@ def _open(
         if meta is not None:
             store.confirm(meta)
         log = recover_log(
-            directory.journal_directory,
-            journal.take_recovered(),
+            directory.wal_directory,
+            wal.take_recovered(),
             (meta.index, meta.term) if meta else None,
         )
         peer_runs = PeerRunsFile(fs, directory.peers_path)
@@ -159,7 +159,7 @@ def _open(
         votes.store(vote)
         directory.mark_initialized()
     except BaseException:
-        journal.close()
+        wal.close()
         raise
     boot = Boot(
         boot_id=vote.boot_count,
@@ -169,8 +169,8 @@ def _open(
         term=vote.term,
         voted_for=vote.voted_for,
         snapshot=meta,
-        admission=vote.admission,
+        join_state=vote.join_state,
         peer_runs=known_runs,
     )
-    writer = LogWriter(journal, votes, vote)
+    writer = LogWriter(wal, votes, vote)
     return OpenStorage(directory, writer, store, boot, peer_runs, clean_stop)

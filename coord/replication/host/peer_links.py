@@ -14,11 +14,12 @@ from coord.ratelimit import LogLimiter
 from coord.replication.errors import CopiedDirectoryError, LevelTooHighError
 from coord.replication.host.boot import OpenStorage
 from coord.replication.host.driver import ReplicaDriver
-from coord.replication.peers.runs import COPY_ADVICE, OwnRun, PeerRuns
+from coord.replication.peers.runs import COPY_ADVICE, PeerRuns
 from coord.replication.peers.runs_keeper import RunsKeeper
 from coord.replication.peers.tls import PeerSecurity
 from coord.replication.peers.transport import PeerTransport
 from coord.replication.raft.levels import Levels
+from coord.replication.raft.replica_ports import OwnRun
 from coord.replication.settings import ReplicationConfig
 from coord.wal import PeerRun
 

@@ -8,7 +8,7 @@ from typing import Any
 from coord.ratelimit import LogLimiter
 from coord.replication.raft.replica import Replica
 
-ADMISSION_PATIENCE_S = 1.0  # admission takes no longer if all members are up
+JOIN_PATIENCE_S = 1.0  # joining takes no longer if all members are up
 
 
 class ProblemLog:
@@ -29,17 +29,17 @@ class ProblemLog:
 
     def look_at(self, replica: Replica) -> None:
         """Report new problems. To be called at every tick."""
-        self._report_admission(replica.admission.waits_for)
+        self._report_joining(replica.own_join.waits_for)
         self._report_states(replica.state_check.problem)
         self._report_snapshots(replica.snapshots.problem)
 
-    def _report_admission(self, why: str) -> None:
+    def _report_joining(self, why: str) -> None:
         """Report once why this node does not vote yet, if it takes a while."""
         now = self._clock()
         if why != self._waits_for:
             self._waits_for, self._waits_since = why, now
             self._wait_reported = False
-        if why and not self._wait_reported and now - self._waits_since >= ADMISSION_PATIENCE_S:
+        if why and not self._wait_reported and now - self._waits_since >= JOIN_PATIENCE_S:
             self._wait_reported = True
             self._limiter.log(self._log.warning, "replica_does_not_vote_yet", why=why)
 

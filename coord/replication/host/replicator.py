@@ -248,7 +248,7 @@ class PySyncObjReplicator:
     def has_unapplied_data(self) -> bool:
         """See `Replicator.has_unapplied_data`."""
         replica = self._driver.replica
-        return replica is None or replica.journal.has_data_after(replica.engine.applied_index)
+        return replica is None or replica.log.has_data_after(replica.engine.applied_index)
 
     @property
     def member_levels(self) -> dict[str, int | None]:

@@ -18,7 +18,7 @@ def status_of(
     replica: Replica, transport: PeerTransport | None, now: float, *, serving: bool
 ) -> ReplicaStatus:
     """Return the present status. `serving`: the node takes part."""
-    engine, journal = replica.engine, replica.journal
+    engine, log = replica.engine, replica.log
     return ReplicaStatus(
         node_id=replica.electorate.self_id,
         role=replica.role if serving else Role.FOLLOWER,
@@ -26,9 +26,9 @@ def status_of(
         leader_id=engine.leader_id if serving else None,
         commit_index=engine.commit_index,
         applied_index=engine.applied_index,
-        last_log_index=journal.last_index,
-        synced_index=journal.synced_index,
-        first_log_index=journal.first_index,
+        last_log_index=log.last_index,
+        synced_index=log.synced_index,
+        first_log_index=log.first_index,
         snapshot_index=replica.snapshots.latest.index if replica.snapshots.latest else 0,
         write_block_reason=replica.leading.write_block_reason,
         members=replica.electorate.membership.members,

@@ -230,22 +230,22 @@ class OutgoingConnection(_Connection):
 class Incoming(_Connection):
     """The accepting side of a connection.
 
-    `order` grows with each connection that this process accepts. `admit` returns the welcome, or
+    `order` grows with each connection that this process accepts. `accept` returns the welcome, or
     raises RefusedError."""
 
     def __init__(
         self,
         order: int,
         max_frame_bytes: int,
-        admit: Callable[[Incoming, Hello], Welcome],
+        accept: Callable[[Incoming, Hello], Welcome],
         on_message: Callable[[Incoming, Any], None],
         on_ended: Callable[[Incoming, str], None],
     ) -> None:
         super().__init__(MAX_HANDSHAKE_BYTES)
         self.order = order
-        self.hello: Hello | None = None  # set once admitted
+        self.hello: Hello | None = None  # set once accepted
         self._max_frame_bytes = max_frame_bytes
-        self._admit = admit
+        self._accept = accept
         self._on_message = on_message
         self._on_ended = on_ended
 
@@ -263,7 +263,7 @@ class Incoming(_Connection):
     def _take_hello(self, payload: memoryview) -> None:
         try:
             hello = decode_hello(payload)
-            welcome = self._admit(self, hello)
+            welcome = self._accept(self, hello)
         except RefusedError as error:
             self.send_payload(encode_refusal(error))
             self.close_after_sending(str(error))

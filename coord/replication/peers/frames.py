@@ -66,14 +66,14 @@ def unpack(payload: memoryview | bytes, *, max_width: int = _MAX_SMALL_LIST) -> 
 
 def _unpack_large(payload: memoryview | bytes) -> Any:
     """Decode a large message. Only a list that is a value of the outermost map may be long."""
-    budget = _Budget()
+    limit = _ElementLimit()
     unpacker = msgpack.Unpacker(
         max_array_len=_MAX_WIDTH,
         max_map_len=_MAX_WIDTH,
         max_buffer_size=len(payload),
         ext_hook=_refuse_extension,
-        list_hook=budget.spend,
-        object_hook=budget.spend,
+        list_hook=limit.spend,
+        object_hook=limit.spend,
     )
     unpacker.feed(payload)
     if not _is_map(payload[0]):
@@ -97,7 +97,7 @@ def _unpack_large(payload: memoryview | bytes) -> Any:
 _Made = TypeVar("_Made", list[Any], dict[Any, Any])
 
 
-class _Budget:
+class _ElementLimit:
     """The limit on the elements of lists and maps, which are counted as they are created."""
 
     def __init__(self) -> None:

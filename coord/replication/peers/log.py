@@ -83,7 +83,7 @@ class PeerLog:
         if key in self._refusals:
             return
         who = peer_id if is_peer else _STRANGER
-        suppressed = self._limiter.admit(f"peer_refused {who}")
+        suppressed = self._limiter.allow(f"peer_refused {who}")
         if suppressed is None:
             return
         if len(self._refusals) >= MAX_REMEMBERED:

@@ -8,7 +8,7 @@ directory were started. The runs of a copy are counted as well, so a node also r
 its last runs.
 
 A node with a new directory has promised nothing. It may count from any number, and is told where to
-start (`AdmissionProtocol`). Builds that draw no id are not checked. Pure.
+start (`JoinProtocol`). Builds that draw no id are not checked. Pure.
 """
 
 from __future__ import annotations

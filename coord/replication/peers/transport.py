@@ -31,10 +31,11 @@ from coord.replication.peers.connections import Incoming, OutgoingConnection
 from coord.replication.peers.frames import packer
 from coord.replication.peers.handshake import Hello, Refusal, RefusedError, Welcome, check_hello
 from coord.replication.peers.log import PeerLog
-from coord.replication.peers.runs import OwnRun, PeerRuns
+from coord.replication.peers.runs import PeerRuns
 from coord.replication.peers.tls import CertificateWatch, PeerSecurity
 from coord.replication.peers.tls_acceptor import TlsAcceptor
 from coord.replication.raft.levels import Levels, too_low
+from coord.replication.raft.replica_ports import OwnRun
 
 log = structlog.get_logger(__name__)
 
@@ -372,7 +373,7 @@ class PeerTransport:
         incoming = Incoming(
             self._accept_count,
             self._limits.max_frame_bytes,
-            self._admit,
+            self._accept_peer,
             self._deliver,
             self._incoming_ended,
         )
@@ -386,7 +387,7 @@ class PeerTransport:
             )
         return incoming
 
-    def _admit(self, incoming: Incoming, hello: Hello) -> Welcome:
+    def _accept_peer(self, incoming: Incoming, hello: Hello) -> Welcome:
         """Accept a connection as the only one of its peer, or raise RefusedError."""
         peer = self._peers.get(hello.node_id) if self._running else None
         try:

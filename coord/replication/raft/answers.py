@@ -30,7 +30,7 @@ class Answers:
         staleness: StalenessBound,
     ) -> None:
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._electorate = context.electorate
         self._account = context.account
         self._progress = context.account.current
@@ -90,7 +90,7 @@ class Answers:
             message["append"],
             Answer(message["next"], message["success"], message["reset"]),
             self._engine.match_index(peer_id),
-            self._journal.last_index,
+            self._log.last_index,
         )
         flow.answered(message["append"])
         if answer is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.log import EngineLog
 from coord.replication.errors import ApplyFailedError, FatalReplicaError
 from coord.replication.port import StateMachine
 from coord.replication.raft.appends import Appends
@@ -34,7 +34,7 @@ class EngineOwner:
 
     def serve(
         self,
-        journal: EngineJournal,
+        log: EngineLog,
         account: LeaderAccount,
         appends: Appends,
         proposals: Proposals,
@@ -46,7 +46,7 @@ class EngineOwner:
         """Pass requests on to these roles from now on."""
         self.may_send_to = account.may_send_to
         self._account = account
-        self._journal = journal
+        self._log = log
         self._appends = appends
         self._proposals = proposals
         self._following = following
@@ -68,9 +68,9 @@ class EngineOwner:
 
     def engine_members(self, index: int) -> None:
         """Note a committed membership change. Its result is the tuple of members."""
-        term = self._journal.term_at(index) or 0
+        term = self._log.term_at(index) or 0
         self._reconfiguration.committed(index, term)
-        self._ports.applied(index, term, self._journal.memberships.at(index).members)
+        self._ports.applied(index, term, self._log.memberships.at(index).members)
 
     def needs_snapshot(self, peer_id: str) -> None:
         """Note that the log no longer has the entries that the peer lacks."""

@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 from coord.replication.messages import Message
 from coord.replication.port import Role
-from coord.replication.raft.membership.join_protocol import AdmissionProtocol
+from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.message_filter import Answer, Append, examine_append, pass_over
 from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
@@ -29,7 +29,7 @@ class Following:
     def __init__(
         self,
         context: ReplicaContext,
-        admission: AdmissionProtocol,
+        joining: JoinProtocol,
         snapshots: SnapshotExchange,
         staleness: StalenessBound,
         state_check: StateCheck,
@@ -37,11 +37,11 @@ class Following:
         self._context = context
         self._self_id = context.self_id
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._outbox = context.outbox
         self._election = context.election
         self._now = context.now
-        self._admission = admission
+        self._joining = joining
         self._snapshots = snapshots
         self._staleness = staleness
         self._state_check = state_check
@@ -74,7 +74,7 @@ class Following:
         )
         commit_index = self._engine.commit_index
         if self._has_room_for(append):
-            verdict = examine_append(append, self._journal, commit_index)
+            verdict = examine_append(append, self._log, commit_index)
         else:
             verdict = pass_over(append, commit_index)
         self._answering = (message["append"], message["read"])
@@ -83,15 +83,15 @@ class Following:
         if verdict.answer is not None:
             self.answer(peer_id, verdict.answer)
         self._show_presence(peer_id, now)
-        self._admission.heard_append(message["term"], message["commit"])
+        self._joining.heard_append(message["term"], message["commit"])
 
     def _has_room_for(self, append: Append) -> bool:
         """Return whether the entries of an append may join those that wait for the disk.
 
         Entries behind a gap would not join them. But if the follower asked for the missing entries
         now, it would have to drop those too."""
-        behind = append.prev_index + len(append.entries) > self._journal.last_index
-        return not behind or self._journal.unsynced_bytes < self._max_unsynced_bytes
+        behind = append.prev_index + len(append.entries) > self._log.last_index
+        return not behind or self._log.unsynced_bytes < self._max_unsynced_bytes
 
     def _is_from_leader(self, peer_id: str, message: Message) -> bool:
         """Return whether the sender may lead in its term. A sender of an old term is told so."""
@@ -140,7 +140,7 @@ class Following:
     def _show_presence(self, peer_id: str, now: float) -> None:
         """Tell the leader that it is followed, while the real answer waits for the disk."""
         number, read = self._answering
-        waits = self._journal.synced_sequence < self._journal.write_sequence
+        waits = self._log.synced_sequence < self._log.write_sequence
         answered_at, answered_read = self._echoed
         if waits and read <= answered_read and now - answered_at < self._presence_s:
             return

@@ -30,7 +30,7 @@ class LeadershipTransfer:
         self._context = context
         self._electorate = context.electorate
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._outbox = context.outbox
         self._now = context.now
         self._bound_s = context.settings.transfer_s
@@ -65,11 +65,11 @@ class LeadershipTransfer:
 
         Otherwise a transfer would not help: writes would stop under another leader as well, and so
         would reads until that leader's first entry is committed."""
-        last = self._journal.last_index
+        last = self._log.last_index
         voters = self._electorate.voting_peers
         keep = [peer for peer in voters if self._engine.match_index(peer) == last]
         enough = len(keep) >= self._electorate.quorum
-        return enough and self._journal.synced_index < last and self._pending is None
+        return enough and self._log.synced_index < last and self._pending is None
 
     def advance(self) -> None:
         """Tell the target to take over once it has the whole log. Give up if that takes too
@@ -77,7 +77,7 @@ class LeadershipTransfer:
         pending = self._pending
         if pending is None or self._engine.role is not Role.LEADER:
             return
-        last = self._journal.last_index
+        last = self._log.last_index
         caught_up = self._engine.match_index(pending.target) == last and self._is_settled(last)
         if self._now() >= pending.deadline:
             self._pending = None

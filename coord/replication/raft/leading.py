@@ -16,7 +16,7 @@ from coord.replication.port import (
 from coord.replication.raft.answers import Answers
 from coord.replication.raft.appends import Appends
 from coord.replication.raft.leader_transfer import LeadershipTransfer, TransferDone
-from coord.replication.raft.membership.join_protocol import AdmissionProtocol
+from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from coord.replication.raft.proposals import Proposals
 from coord.replication.raft.reads.read_index import ReadDone, ReadIndex
@@ -33,17 +33,17 @@ class Leading:
     def __init__(
         self,
         context: ReplicaContext,
-        admission: AdmissionProtocol,
+        joining: JoinProtocol,
         reconfiguration: Reconfiguration,
         snapshots: SnapshotExchange,
         staleness: StalenessBound,
     ) -> None:
         self._context = context
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._electorate = context.electorate
         self._account = context.account
-        self._admission = admission
+        self._joining = joining
         self._reconfiguration = reconfiguration
         self._snapshots = snapshots
         self._staleness = staleness
@@ -102,7 +102,7 @@ class Leading:
         way."""
         context, progress = self._context, self._account.while_leading()
         full = progress.full if progress is not None else set()
-        applicants, behind = self._admission.applicants(context.now()), context.levels.behind()
+        applicants, behind = self._joining.applicants(context.now()), context.levels.behind()
         able = context.connected.difference(applicants, full, behind)
         return self._transfer.begin(target, able, done)
 
@@ -118,7 +118,7 @@ class Leading:
 
         `flush` must then be called every few ms, so that further followers are asked if those that
         were asked take long."""
-        behind = self._engine.commit_index < self._journal.last_index
+        behind = self._engine.commit_index < self._log.last_index
         reading = self.reads.under_way or self.reads.wants_round
         return self._engine.role is Role.LEADER and (behind or reading)
 
@@ -127,7 +127,7 @@ class Leading:
         """True if nothing is under way, and all connected followers have been told everything."""
         if self.waits or self._transfer.under_way:
             return False
-        flow, last = self._account.current().flow, self._journal.last_index
+        flow, last = self._account.current().flow, self._log.last_index
         return all(
             self._engine.match_index(peer_id) == last == flow(peer_id).last_commit_sent
             for peer_id in self._context.connected

@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.log import EngineLog
 from coord.replication.messages import Message
 
 Send = Callable[[str, Message], bool]
@@ -20,10 +20,10 @@ Send = Callable[[str, Message], bool]
 class Outbox:
     """The outgoing messages of one replica. `send(peer, message)` returns False if it fails."""
 
-    def __init__(self, send: Send, boot_id: int, journal: EngineJournal) -> None:
+    def __init__(self, send: Send, boot_id: int, log: EngineLog) -> None:
         self._send = send
         self.boot_id = boot_id
-        self._journal = journal
+        self._log = log
         self._number = 0
         self._held: deque[tuple[int, str, Message]] = deque()
         self._held_votes: list[tuple[str, Message]] = []
@@ -35,7 +35,7 @@ class Outbox:
 
     def make(self, kind: str, **fields: Any) -> Message:
         """Return a new message of the present term."""
-        return {"type": kind, "term": self._journal.getCurrentTerm(), **fields}
+        return {"type": kind, "term": self._log.getCurrentTerm(), **fields}
 
     def transmit(self, peer_id: str, message: Message) -> bool:
         """Send a message now. Return False if it was not taken."""
@@ -46,8 +46,8 @@ class Outbox:
 
     def promise(self, peer_id: str, message: Message) -> None:
         """Send a message once everything written so far is durable."""
-        barrier = self._journal.write_sequence
-        if self._journal.synced_sequence >= barrier:
+        barrier = self._log.write_sequence
+        if self._log.synced_sequence >= barrier:
             self.transmit(peer_id, message)
         elif not self._joins_the_last(barrier, peer_id, message):
             self._held.append((barrier, peer_id, message))
@@ -58,7 +58,7 @@ class Outbox:
         A vote, or a request for one, says nothing about whether the log is durable. A node may have
         a part of its log in memory only. Until it crashes, it votes and leads like a node with the
         whole log; after a crash, it is like a node that never had that part."""
-        if self._journal.vote_is_stored:
+        if self._log.vote_is_stored:
             self.transmit(peer_id, message)
         else:
             self._held_votes.append((peer_id, message))
@@ -87,9 +87,9 @@ class Outbox:
     def release_votes(self) -> None:
         """Send the votes of the present term if the term is durable. Votes of earlier terms are
         dropped: nobody waits for them."""
-        if self._held_votes and self._journal.vote_is_stored:
+        if self._held_votes and self._log.vote_is_stored:
             held, self._held_votes = self._held_votes, []
-            term = self._journal.getCurrentTerm()
+            term = self._log.getCurrentTerm()
             for peer_id, message in held:
                 if message["term"] == term:
                     self.transmit(peer_id, message)

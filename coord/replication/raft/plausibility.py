@@ -6,8 +6,8 @@ to. A wrong index misleads everything that waits for it.
 
 Each number is compared with this node's own number of the same kind, and may be 2^32 ahead of it.
 That is more elections, entries or messages than are possible while a node is away. A node that is
-being admitted has no term to compare with, and its log has yet to be copied. It takes terms from a
-set of answers that agree (`admission`), and its log is checked as it grows.
+still joining has no term to compare with, and its log has yet to be copied. It takes terms from a
+set of answers that agree (`join_rules`), and its log is checked as it grows.
 """
 
 from __future__ import annotations
@@ -17,10 +17,10 @@ from enum import Enum
 from operator import itemgetter
 from typing import Final
 
-from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.log import EngineLog
 from coord.replication.membership import Electorate
 from coord.replication.messages import MAX_INDEX, InvalidMessageError, Message, StampGuard
-from coord.replication.raft.membership.own_join import OwnAdmission
+from coord.replication.raft.membership.own_join import OwnJoin
 from coord.replication.raft.outbox import Outbox
 
 MAX_AHEAD: Final = 2**32
@@ -116,18 +116,18 @@ class PlausibilityCheck:
 
     def __init__(
         self,
-        journal: EngineJournal,
+        log: EngineLog,
         outbox: Outbox,
         stamps: StampGuard,
         electorate: Electorate,
-        admission: OwnAdmission,
+        own_join: OwnJoin,
         wall_ms: Callable[[], int],
     ) -> None:
-        self._journal = journal
+        self._log = log
         self._outbox = outbox
         self._stamp_of = stamps.last_of
         self._electorate = electorate
-        self._admission = admission
+        self._own_join = own_join
         self._wall_ms = wall_ms
 
     def check(self, peer_id: str, message: Message) -> None:
@@ -169,12 +169,12 @@ class PlausibilityCheck:
 
         Only the log of a node that votes gives a limit. Any other log may still have to be copied
         from the beginning."""
-        has_log = self._admission.votes and self._electorate.votes
-        return self._journal.last_index + MAX_AHEAD if has_log else MAX_INDEX
+        has_log = self._own_join.votes and self._electorate.votes
+        return self._log.last_index + MAX_AHEAD if has_log else MAX_INDEX
 
     def _term_limit(self) -> int:
-        admitted = self._admission.follows
-        return self._journal.getCurrentTerm() + MAX_AHEAD if admitted else MAX_INDEX
+        follows = self._own_join.follows
+        return self._log.getCurrentTerm() + MAX_AHEAD if follows else MAX_INDEX
 
     def _limit(self, peer_id: str, kind: Kind) -> int:
         """Return the limit for a number above MAX_AHEAD."""

@@ -16,19 +16,18 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 from coord.replication.messages import Message, StampGuard, check_message, is_members
-from coord.replication.peers.runs import OwnRun
 from coord.replication.port import Member, MembershipChange, Role, StateMachine
 from coord.replication.raft.engine_owner import EngineOwner
 from coord.replication.raft.following import Following
 from coord.replication.raft.leading import Leading
 from coord.replication.raft.levels import Levels
-from coord.replication.raft.membership.join_protocol import AdmissionProtocol
+from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from coord.replication.raft.plausibility import PlausibilityCheck
 from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
-from coord.replication.raft.replica_ports import Boot, ReplicaPorts
+from coord.replication.raft.replica_ports import Boot, OwnRun, ReplicaPorts
 from coord.replication.raft.role_changes import RoleChanges
 from coord.replication.raft.snapshots.exchange import SnapshotExchange
 from coord.replication.raft.snapshots.transfer import SnapshotWorker
@@ -61,23 +60,23 @@ class Replica:
         owner = EngineOwner(ports, machine)
         context = ReplicaContext(self_id, members, settings, boot, ports, owner, rng, levels)
         self.context = context
-        self.engine, self.journal = context.engine, context.journal
+        self.engine, self.log = context.engine, context.log
         self.electorate, self.account = context.electorate, context.account
-        self.admission = context.admission
+        self.own_join = context.own_join
         self.known_peers = KnownPeers(context)
         self._stamps = StampGuard({peer: number for peer, (number, _) in boot.peer_runs.items()})
         self._plausibility = PlausibilityCheck(
-            context.journal,
+            context.log,
             context.outbox,
             self._stamps,
             context.electorate,
-            context.admission,
+            context.own_join,
             ports.wall_ms,
         )
-        nonce = rng.getrandbits(62) if boot.admission.standing is not Standing.VOTES else 0
-        self._admission = AdmissionProtocol(context, self.known_peers, nonce)
+        nonce = rng.getrandbits(62) if boot.join_state.standing is not Standing.VOTES else 0
+        self._joining = JoinProtocol(context, self.known_peers, nonce)
         self._voting = Voting(context)
-        self.reconfiguration = Reconfiguration(context, self.known_peers, self._admission)
+        self.reconfiguration = Reconfiguration(context, self.known_peers, self._joining)
         self._changes = RoleChanges(context, self.reconfiguration)
         self.staleness = StalenessBound(context.outbox, ports.real_now)
         self.state_check = StateCheck(
@@ -96,14 +95,14 @@ class Replica:
             self._changes.settle,
         )
         self.leading = Leading(
-            context, self._admission, self.reconfiguration, self.snapshots, self.staleness
+            context, self._joining, self.reconfiguration, self.snapshots, self.staleness
         )
         self._following = Following(
-            context, self._admission, self.snapshots, self.staleness, self.state_check
+            context, self._joining, self.snapshots, self.staleness, self.state_check
         )
         self._changes.listeners = (self.snapshots, self.leading)
         owner.serve(
-            context.journal,
+            context.log,
             context.account,
             self.leading.appends,
             self.leading.proposals,
@@ -116,7 +115,7 @@ class Replica:
             **self._following.handlers,
             **self.leading.handlers,
             **self._voting.handlers,
-            **self._admission.handlers,
+            **self._joining.handlers,
             **self.reconfiguration.handlers,
             **self.state_check.handlers,
         }
@@ -132,8 +131,8 @@ class Replica:
     def tick(self) -> None:
         """Do the periodic work. To be called about every 50 ms, or as `is_idle` says."""
         now = self.context.now()
-        self._admission.tick()
-        if self.admission.votes:
+        self._joining.tick()
+        if self.own_join.votes:
             self._voting.tick()
         if self.engine.role is Role.LEADER:
             self.leading.before_heartbeats()
@@ -143,7 +142,7 @@ class Replica:
         self.snapshots.take_if_due()
         self.known_peers.tick()
         leads = self.engine.role is Role.LEADER
-        self.state_check.tick(self.engine.applied_index, self.journal.last_index if leads else None)
+        self.state_check.tick(self.engine.applied_index, self.log.last_index if leads else None)
         self.settle()
 
     def apply(self) -> None:
@@ -163,7 +162,7 @@ class Replica:
         if not self._stamps.is_fresh(peer_id, message):
             self._answer_late(peer_id, message)
             return
-        if self.admission.votes or self._takes(message["type"]):
+        if self.own_join.votes or self._takes(message["type"]):
             self._handlers[message["type"]](peer_id, message)
             self.settle()
 
@@ -172,7 +171,7 @@ class Replica:
         if peer_id in self.known_peers.addresses:
             self.context.connected.add(peer_id)
             self.engine.connected(peer_id)
-            self._admission.ask(peer_id)
+            self._joining.ask(peer_id)
             self.reconfiguration.tell(peer_id)
 
     def disconnected(self, peer_id: str) -> None:
@@ -195,16 +194,16 @@ class Replica:
 
     def synced(self, sequence: int) -> None:
         """Note that all write operations up to `sequence` are durable."""
-        self.journal.mark_synced(sequence)
+        self.log.mark_synced(sequence)
         self.context.outbox.release(sequence)
-        self._admission.advance()
+        self._joining.advance()
         self.leading.synced()
         self.settle()
 
     def vote_stored(self, sequence: int) -> None:
         """Note that the vote written as `sequence` is durable. It may overtake writes that wait for
         room on the disk."""
-        self.journal.mark_vote_stored(sequence)
+        self.log.mark_vote_stored(sequence)
         self.context.outbox.release_votes()
 
     def block_writes(self, reason: str | None) -> None:
@@ -237,7 +236,7 @@ class Replica:
     def is_idle(self) -> bool:
         """True if a tick for each `idle_heartbeat_s` is enough, until the next input."""
         context = self.context
-        if self.engine.applied_index < self.journal.last_index or not self.admission.votes:
+        if self.engine.applied_index < self.log.last_index or not self.own_join.votes:
             return False
         if self.engine.role is Role.LEADER:
             return self.leading.is_idle
@@ -255,15 +254,15 @@ class Replica:
     @property
     def own_run(self) -> OwnRun:
         """The present run of this node, without its id."""
-        return OwnRun(self.context.outbox.boot_id, is_new=not self.admission.follows)
+        return OwnRun(self.context.outbox.boot_id, is_new=not self.own_join.follows)
 
     # Messages that are not accepted
 
     def _takes(self, kind: str) -> bool:
         """Return whether a node that does not vote yet accepts this message type."""
-        if kind in self._admission.handlers or kind in self.reconfiguration.handlers:
+        if kind in self._joining.handlers or kind in self.reconfiguration.handlers:
             return True
-        return self.admission.follows and kind not in self._voting.handlers
+        return self.own_join.follows and kind not in self._voting.handlers
 
     def _answer_late(self, peer_id: str, message: Message) -> None:
         """Tell a peer from which number it has to count its runs.

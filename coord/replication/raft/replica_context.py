@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from random import Random
 
 from coord.replication.election import Election
-from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import EnginePort, EngineSettings, HardenedEngine
 from coord.replication.membership import Electorate, Membership, membership
 from coord.replication.port import Member, Role
 from coord.replication.raft.levels import Levels
-from coord.replication.raft.membership.own_join import OwnAdmission
+from coord.replication.raft.membership.own_join import OwnJoin
 from coord.replication.raft.outbox import Outbox
 from coord.replication.raft.progress import LeaderAccount
 from coord.replication.raft.replica_ports import Boot, ReplicaPorts
@@ -46,15 +46,15 @@ class ReplicaContext:
         self.connected: set[str] = set()
         self.write_block_reason: str | None = None
         self.seeds = membership(0, members)
-        self.first = first_membership(self.seeds, boot.admission.founders)
-        self.journal = _open_journal(boot, ports, membership_of(boot.snapshot, self.first))
-        self.electorate = Electorate(self_id, self.journal.memberships.latest)
-        self.admission = OwnAdmission(boot.admission)
-        self.outbox = Outbox(ports.send, boot.boot_id, self.journal)
+        self.first = first_membership(self.seeds, boot.join_state.founders)
+        self.log = _open_log(boot, ports, membership_of(boot.snapshot, self.first))
+        self.electorate = Electorate(self_id, self.log.memberships.latest)
+        self.own_join = OwnJoin(boot.join_state)
+        self.outbox = Outbox(ports.send, boot.boot_id, self.log)
         self.election = Election(settings.election, rng, ports.now())
         self.engine = HardenedEngine(
             self.electorate,
-            self.journal,
+            self.log,
             engine_port,
             EngineSettings(settings.heartbeat_s, settings.election.max_s, settings.batch_bytes),
         )
@@ -65,14 +65,12 @@ class ReplicaContext:
     @property
     def role(self) -> Role:
         """The role of the engine; LEARNER unless this node may vote."""
-        may_vote = self.admission.votes and self.electorate.votes
+        may_vote = self.own_join.votes and self.electorate.votes
         return self.engine.role if may_vote else Role.LEARNER
 
 
-def _open_journal(boot: Boot, ports: ReplicaPorts, start: Membership) -> EngineJournal:
-    journal = EngineJournal(
-        boot.entries, boot.term, boot.voted_for, boot.commit_index, ports.write, start
-    )
+def _open_log(boot: Boot, ports: ReplicaPorts, start: Membership) -> EngineLog:
+    log = EngineLog(boot.entries, boot.term, boot.voted_for, boot.commit_index, ports.write, start)
     if boot.reset:
-        journal.reset_to(boot.entries[0], start)
-    return journal
+        log.reset_to(boot.entries[0], start)
+    return log

@@ -8,9 +8,9 @@ from typing import Protocol
 
 from coord.replication.messages import Message
 from coord.replication.storage.writes import Entry, WriteOp
-from coord.wal import Admission, PeerRun, SnapshotMeta
+from coord.wal import JoinState, PeerRun, SnapshotMeta
 
-VOTES_ALREADY = Admission()
+VOTES_ALREADY = JoinState()
 
 
 class ReplicaPorts(Protocol):
@@ -72,7 +72,7 @@ class Boot:
     term: int
     voted_for: str | None
     snapshot: SnapshotMeta | None
-    admission: Admission = VOTES_ALREADY
+    join_state: JoinState = VOTES_ALREADY
     peer_runs: Mapping[str, PeerRun] = field(default_factory=dict)
 
 

@@ -28,7 +28,7 @@ class RoleChanges:
     def __init__(self, context: ReplicaContext, reconfiguration: Reconfiguration) -> None:
         self._context = context
         self._engine = context.engine
-        self._admission = context.admission
+        self._own_join = context.own_join
         self._reconfiguration = reconfiguration
         self._seen: tuple[object, ...] = ()
         self._shown: tuple[Role, int, str | None] = (Role.FOLLOWER, -1, None)
@@ -36,7 +36,7 @@ class RoleChanges:
 
     def settle(self) -> None:
         """Act on a change of role, term, leader or members, if there was one."""
-        seen = (*self._engine.standing, self._admission.votes)
+        seen = (*self._engine.standing, self._own_join.votes)
         if seen == self._seen and self._reconfiguration.is_adopted:
             return  # the usual case
         self._seen = seen

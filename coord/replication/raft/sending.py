@@ -18,7 +18,7 @@ class Sending:
         self, context: ReplicaContext, appends: Appends, transfer: LeadershipTransfer
     ) -> None:
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._electorate = context.electorate
         self._account = context.account
         self._progress = context.account.current
@@ -45,7 +45,7 @@ class Sending:
         engine = self._engine
         if engine.role is not Role.LEADER:
             return
-        last, now = self._journal.last_index, self._now()
+        last, now = self._log.last_index, self._now()
         progress = self._progress()
         progress.thrifty.note(engine.commit_index, last, now)
         peers = self._electorate.peers

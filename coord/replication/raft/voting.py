@@ -23,7 +23,7 @@ class Voting:
         self._context = context
         self._electorate = context.electorate
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._outbox = context.outbox
         self._election = context.election
         self._now = context.now
@@ -79,12 +79,12 @@ class Voting:
         if self._electorate.quorum == 1:
             self._stand(now, forced=False)
             return
-        journal = self._journal
+        log = self._log
         request = self._outbox.make(
             "pre_vote",
             wanted=wanted,
-            last_index=journal.last_index,
-            last_term=journal.last_term,
+            last_index=log.last_index,
+            last_term=log.last_term,
         )
         for peer_id in self._electorate.voting_peers:
             self._outbox.transmit(peer_id, dict(request))
@@ -100,7 +100,7 @@ class Voting:
 
     def _on_pre_vote(self, peer_id: str, message: Message) -> None:
         now, wanted = self._now(), message["wanted"]
-        own = (self._journal.last_term, self._journal.last_index)
+        own = (self._log.last_term, self._log.last_index)
         candidate = (message["last_term"], message["last_index"])
         granted = (
             self._engine.role is not Role.LEADER

@@ -1,4 +1,4 @@
-"""The execution of write operations on the journal and the vote file, in order. Blocking."""
+"""The execution of write operations on the WAL and the vote file, in order. Blocking."""
 
 from __future__ import annotations
 
@@ -11,23 +11,23 @@ from coord.replication.storage.writes import (
     DropBefore,
     Entry,
     ResetLog,
-    StoreAdmission,
     StoreBoot,
+    StoreJoinState,
     StoreVote,
     TruncateFrom,
     WriteOp,
 )
-from coord.wal import DiskFullError, Journal, Vote, VoteFile
+from coord.wal import DiskFullError, Vote, VoteFile, WriteAheadLog
 
 MAX_GROUP_BYTES = 4 * 1024 * 1024
 Numbered = tuple[int, WriteOp]
 
 
 class LogWriter:
-    """The only user of a node's journal and vote file. `vote` is the stored one."""
+    """The only user of a node's WAL and vote file. `vote` is the stored one."""
 
-    def __init__(self, journal: Journal, votes: VoteFile, vote: Vote) -> None:
-        self._journal = journal
+    def __init__(self, wal: WriteAheadLog, votes: VoteFile, vote: Vote) -> None:
+        self._wal = wal
         self._votes = votes
         self._vote = vote
 
@@ -67,21 +67,21 @@ class LogWriter:
 
     def sync(self) -> None:
         """Make everything that was carried out durable. Raises SyncFailedError."""
-        self._journal.sync()
+        self._wal.sync()
 
     @property
     def active_segment(self) -> str:
-        """The path of the journal segment that is being written. Usable from any thread."""
-        return self._journal.active_path
+        """The path of the WAL segment that is being written. Usable from any thread."""
+        return self._wal.active_path
 
     @property
     def durable_end(self) -> int | None:
-        """The number of the last journal record, or None if some records are unsynced."""
-        return None if self._journal.unsynced else self._journal.last_sequence
+        """The number of the last WAL record, or None if some records are unsynced."""
+        return None if self._wal.unsynced else self._wal.last_sequence
 
     def close(self) -> None:
         """Close the files. Idempotent."""
-        self._journal.close()
+        self._wal.close()
 
     def _next_group(self, queue: deque[Numbered]) -> int:
         """Carry out the operations of one kind at the front of the queue, together if possible.
@@ -97,16 +97,16 @@ class LogWriter:
                 last = queue[count - 1][1]
                 if isinstance(last, StoreVote):
                     self._store(replace(self._vote, term=last.term, voted_for=last.voted_for))
-            case StoreAdmission(admission):
-                self._store(replace(self._vote, admission=admission))
+            case StoreJoinState(join_state):
+                self._store(replace(self._vote, join_state=join_state))
             case StoreBoot(boot_id):
                 self._store(replace(self._vote, boot_count=boot_id))
             case TruncateFrom(index):
-                self._journal.truncate_from(index)
+                self._wal.truncate_from(index)
             case ResetLog(base):
-                self._journal.reset([base])
+                self._wal.reset([base])
             case DropBefore(index):
-                self._journal.drop_before(index)
+                self._wal.drop_before(index)
             case Done():
                 pass
         for _ in range(count):
@@ -117,11 +117,11 @@ class LogWriter:
         """Append entries. Return how many were written: if there is no room for all, there may be
         room for the first one."""
         try:
-            self._journal.append(entries)
+            self._wal.append(entries)
         except DiskFullError:
             if len(entries) == 1:
                 raise
-            self._journal.append(entries[:1])
+            self._wal.append(entries[:1])
             return 1
         return len(entries)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from coord.wal import Admission
+from coord.wal import JoinState
 
 Entry = tuple[bytes, int, int]  # command, index, term
 
@@ -40,10 +40,10 @@ class StoreVote:
 
 
 @dataclass(frozen=True, slots=True)
-class StoreAdmission:
-    """Store how far this node has been admitted to its cluster."""
+class StoreJoinState:
+    """Store how far this node has joined its cluster."""
 
-    admission: Admission
+    join_state: JoinState
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ WriteOp = (
     | TruncateFrom
     | ResetLog
     | StoreVote
-    | StoreAdmission
+    | StoreJoinState
     | StoreBoot
     | DropBefore
     | Done

@@ -25,7 +25,7 @@ from coord.rpc.services.context import Backend, accepted
 from coord.rpc.services.members import checked_learner
 from coord.rpc.status import refusal
 from coord.runtime import errors
-from coord.security.signing import Admission, NewKey, NodeAuthority, key_in
+from coord.security.signing import IssuedCertificate, NewKey, NodeAuthority, key_in
 from coord.security.tokens import hash_of
 
 PATH: Final = "/coord.v1.Auth/Join"
@@ -94,11 +94,11 @@ class NodeJoins:
             raise errors.no_authority(self._backend.node_id)
         return authority
 
-    async def _sign(self, member: Member, key: NewKey) -> Admission:
+    async def _sign(self, member: Member, key: NewKey) -> IssuedCertificate:
         hosts = dict.fromkeys(_host_of(one) for one in (member.client_address, member.peer_address))
         try:
             signer = await asyncio.to_thread(self._signer)
-            return await asyncio.to_thread(signer.admit, member.node_id, key.key, hosts)
+            return await asyncio.to_thread(signer.issue, member.node_id, key.key, hosts)
         except (OSError, ValueError):
             raise errors.no_authority(self._backend.node_id) from None
 
@@ -116,11 +116,11 @@ def _host_of(address: str) -> str:
     return address.rpartition(":")[0]
 
 
-def _answer(cluster_id: str, admission: Admission, members: Iterable[Member]) -> bytes:
+def _answer(cluster_id: str, issued: IssuedCertificate, members: Iterable[Member]) -> bytes:
     return pb.JoinResponse(
         cluster_id=cluster_id,
-        certificate=admission.certificate,
-        roots=admission.roots,
+        certificate=issued.certificate,
+        roots=issued.roots,
         members=[
             pb.JoinMember(
                 id=member.node_id, peer_address=member.peer_address, address=member.client_address

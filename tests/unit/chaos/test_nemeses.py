@@ -29,7 +29,7 @@ from coord.localcluster.processes import ProcessState
 from tests.support.chaos_clusters import Choosing
 from tests.support.waiting import eventually
 
-RECORDS = bytes(range(1, 201)) * 10 + bytes(93)  # of a journal, and room for more
+RECORDS = bytes(range(1, 201)) * 10 + bytes(93)  # of a WAL, and room for more
 
 
 class Stubborn(ClusterUnderTest):

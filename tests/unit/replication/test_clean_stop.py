@@ -1,4 +1,4 @@
-"""A stop in order leaves a mark, by which a journal that was cut off is told from a torn one."""
+"""A stop in order leaves a mark, by which a WAL that was cut off is told from a torn one."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ import pytest
 from chaos.sim.disk import SimDisk, SimulatedCrash
 from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.storage.writes import AppendEntry, StoreVote
-from coord.wal import CleanStop, DiskFullError, Journal, StorageDamagedError
-from tests.support.journals import DIRECTORY, entries, open_journal, recovered, segments
+from coord.wal import CleanStop, DiskFullError, StorageDamagedError, WriteAheadLog
 from tests.support.replication import RealCluster
+from tests.support.wal import DIRECTORY, entries, open_wal, recovered, segments
 
 PATH = "/node"
 
@@ -30,27 +30,27 @@ def write(storage: OpenStorage, first: int, count: int) -> None:
     storage.writer.sync()
 
 
-def journal_files(disk: SimDisk) -> list[str]:
+def wal_files(disk: SimDisk) -> list[str]:
     return sorted(path for path in disk.paths() if path.startswith(f"{PATH}/journal/"))
 
 
-def test_a_journal_that_is_shorter_than_at_its_stop_is_damaged() -> None:
+def test_a_wal_that_is_shorter_than_at_its_stop_is_damaged() -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(1, 5))
-    journal.sync()
-    end = journal.last_sequence
-    journal.close()
+    wal = open_wal(disk)
+    wal.append(entries(1, 5))
+    wal.sync()
+    end = wal.last_sequence
+    wal.close()
     (path,) = segments(disk)
     whole = disk.get(path)
     for missing in range(1, len(whole) - 60, 7):
         disk.put(path, whole[:-missing])
         with pytest.raises(StorageDamagedError, match="the journal was truncated") as damage:
-            Journal.open(disk, DIRECTORY, stopped_at=end)
+            WriteAheadLog.open(disk, DIRECTORY, stopped_at=end)
         assert "move its data directory away" in str(damage.value)
         assert disk.get(path) == whole[:-missing], "nothing was repaired"
     disk.put(path, whole)
-    Journal.open(disk, DIRECTORY, stopped_at=end).close()
+    WriteAheadLog.open(disk, DIRECTORY, stopped_at=end).close()
     disk.put(path, whole[:-3])
     assert len(recovered(disk)) == 4, "without a mark it is the torn tail of a crash"
 
@@ -70,14 +70,14 @@ def test_the_mark_is_there_after_a_stop_and_gone_in_the_next_run() -> None:
     start(disk).close()
 
 
-def test_a_journal_cut_off_after_a_stop_in_order_refuses_to_start() -> None:
+def test_a_wal_cut_off_after_a_stop_in_order_refuses_to_start() -> None:
     for cut in (1, 30, 100):
         disk = SimDisk()
         storage = start(disk)
         write(storage, 1, 20)
         storage.note_clean_stop()
         storage.close()
-        last = journal_files(disk)[-1]
+        last = wal_files(disk)[-1]
         written = disk.get(last).rstrip(b"\0")
         disk.put(last, written[:-cut])
         for _ in range(2):  # nor at the next try
@@ -90,7 +90,7 @@ def test_the_same_after_a_crash_is_a_torn_tail() -> None:
     storage = start(disk)
     write(storage, 1, 20)
     storage.close()
-    last = journal_files(disk)[-1]
+    last = wal_files(disk)[-1]
     disk.put(last, disk.get(last).rstrip(b"\0")[:-1])
     assert len(start(disk).boot.entries) == 19
 
@@ -149,7 +149,7 @@ def test_no_crash_makes_a_mark_outlive_the_first_write(seed: int) -> None:
         assert len(start(disk).boot.entries) >= 6
 
 
-async def test_a_node_marks_its_stop_and_tells_a_cut_journal(tmp_path: Path) -> None:
+async def test_a_node_marks_its_stop_and_tells_a_cut_wal(tmp_path: Path) -> None:
     async with RealCluster(tmp_path, 1) as cluster:
         for number in range(5):
             await cluster.propose(b"x%d" % number)

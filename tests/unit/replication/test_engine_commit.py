@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.log import EngineLog
 from coord.replication.engine.pysyncobj import EngineSettings, HardenedEngine
 from coord.replication.errors import ApplyFailedError
 from coord.replication.membership import Electorate, membership
@@ -55,26 +55,24 @@ class Owner:
         ]
 
 
-def make(*peers: str) -> tuple[HardenedEngine, EngineJournal, Owner]:
+def make(*peers: str) -> tuple[HardenedEngine, EngineLog, Owner]:
     owner = Owner()
     first = membership(0, members_of("n1", *peers))
-    journal = EngineJournal([], 0, None, 1, lambda _, op: owner.written.append(op), first)
-    engine = HardenedEngine(
-        Electorate("n1", first), journal, owner, EngineSettings(batch_bytes=250)
-    )
+    log = EngineLog([], 0, None, 1, lambda _, op: owner.written.append(op), first)
+    engine = HardenedEngine(Electorate("n1", first), log, owner, EngineSettings(batch_bytes=250))
     for peer in peers:
         engine.connected(peer)
-    return engine, journal, owner
+    return engine, log, owner
 
 
-def lead(*peers: str) -> tuple[HardenedEngine, EngineJournal, Owner]:
-    engine, journal, owner = make(*peers)
+def lead(*peers: str) -> tuple[HardenedEngine, EngineLog, Owner]:
+    engine, log, owner = make(*peers)
     engine.start_election()
     for peer in peers:
         engine.receive(peer, {"type": "response_vote", "term": 1})
     assert engine.role is Role.LEADER
     owner.sent.clear()
-    return engine, journal, owner
+    return engine, log, owner
 
 
 def test_no_election_starts_by_itself() -> None:
@@ -88,29 +86,29 @@ def test_no_election_starts_by_itself() -> None:
 
 @pytest.mark.parametrize("peers", [(), ("n2", "n3"), ("n2", "n3", "n4", "n5")])
 def test_a_leader_commits_only_what_it_has_synced_itself(peers: tuple[str, ...]) -> None:
-    engine, journal, owner = lead(*peers)
+    engine, log, owner = lead(*peers)
     index, term = engine.propose(b"x")
     for peer in peers:
         engine.receive_ack(peer, index + 1, success=True, reset=False)
     engine.tick()
     assert engine.commit_index == 1
     assert owner.applied == []
-    journal.mark_synced(journal.write_sequence)
+    log.mark_synced(log.write_sequence)
     engine.tick()
     assert engine.commit_index == index
     assert owner.applied == [(index, term, b"x")]
 
 
 def test_its_own_copy_alone_commits_nothing() -> None:
-    engine, journal, _ = lead("n2", "n3")
+    engine, log, _ = lead("n2", "n3")
     engine.propose(b"x")
-    journal.mark_synced(journal.write_sequence)
+    log.mark_synced(log.write_sequence)
     engine.tick()
     assert engine.commit_index == 1
 
 
 def test_an_acknowledgement_does_not_send_again_what_is_in_flight() -> None:
-    engine, journal, owner = lead("n2", "n3")
+    engine, log, owner = lead("n2", "n3")
     for _ in range(4):
         engine.propose(b"x" * 100)
     engine.send_now(["n2"])
@@ -119,7 +117,7 @@ def test_an_acknowledgement_does_not_send_again_what_is_in_flight() -> None:
     owner.sent.clear()
     engine.send_now(["n2"])
     assert owner.appends() == []
-    assert engine.next_index("n2") == journal.last_index + 1
+    assert engine.next_index("n2") == log.last_index + 1
 
 
 def test_a_peer_without_room_gets_nothing_and_loses_nothing() -> None:
@@ -134,10 +132,10 @@ def test_a_peer_without_room_gets_nothing_and_loses_nothing() -> None:
 
 
 def test_a_peer_whose_entries_are_gone_is_reported_once_a_round() -> None:
-    engine, journal, owner = lead("n2", "n3")
+    engine, log, owner = lead("n2", "n3")
     for _ in range(5):
         engine.propose(b"x")
-    journal.drop_before(5)
+    log.drop_before(5)
     engine.receive_ack("n2", 2, success=False, reset=True)
     engine.send_now(["n2"])
     assert owner.wanting == ["n2"]
@@ -145,10 +143,10 @@ def test_a_peer_whose_entries_are_gone_is_reported_once_a_round() -> None:
 
 
 def test_a_failing_apply_is_neither_skipped_nor_repeated_silently() -> None:
-    engine, journal, owner = lead()
+    engine, log, owner = lead()
     engine.propose(b"good")
     bad, _ = engine.propose(b"bad")
-    journal.mark_synced(journal.write_sequence)
+    log.mark_synced(log.write_sequence)
     with pytest.raises(ApplyFailedError):
         engine.tick()
     assert engine.applied_index == bad - 1
@@ -156,10 +154,10 @@ def test_a_failing_apply_is_neither_skipped_nor_repeated_silently() -> None:
 
 
 def test_a_later_term_ends_leadership() -> None:
-    engine, journal, _ = lead("n2", "n3")
+    engine, log, _ = lead("n2", "n3")
     engine.observe_term(7)
     assert (engine.role, engine.term, engine.leader_id) == (Role.FOLLOWER, 7, None)
-    assert journal.getCurrentTerm() == 7
+    assert log.getCurrentTerm() == 7
 
 
 def test_a_leader_that_nobody_answers_steps_down() -> None:
@@ -188,12 +186,12 @@ def test_several_engines_keep_their_own_time() -> None:
 
 def test_a_long_backlog_is_applied_in_slices() -> None:
     """Also where few entries hold much: between slices the owner answers others."""
-    engine, journal, owner = lead()
+    engine, log, owner = lead()
     for _ in range(10):
         engine.propose(b"x" * 10_000)
-    journal.mark_synced(journal.write_sequence)
+    log.mark_synced(log.write_sequence)
     applied = []
-    while engine.applied_index < journal.last_index:
+    while engine.applied_index < log.last_index:
         engine.tick()
         applied.append(engine.applied_index)
     assert applied == [5, 8, 11, 12]
@@ -205,14 +203,14 @@ def test_commit_commits_what_a_tick_would(peers: tuple[str, ...]) -> None:
     for order in range(len(peers) + 1):
         ways = []
         for act in (HardenedEngine.commit, HardenedEngine.tick):
-            engine, journal, _ = lead(*peers)
+            engine, log, _ = lead(*peers)
             index, _ = engine.propose(b"x")
             indexes = []
             for step, who in enumerate([*peers[:order], "", *peers[order:]]):
                 if who:
                     engine.receive_ack(who, index + 1, success=True, reset=False)
                 else:
-                    journal.mark_synced(journal.write_sequence)
+                    log.mark_synced(log.write_sequence)
                 act(engine)
                 indexes.append((step, engine.commit_index, engine.applied_index))
             assert indexes[-1][1:] == (index, index)

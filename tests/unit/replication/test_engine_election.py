@@ -268,7 +268,7 @@ def test_an_answer_to_an_earlier_leadership_counts_for_nothing() -> None:
     got: list[int | None] = []
     world.replica.read(got.append)
     world.replica.flush()
-    last = world.replica.journal.last_index
+    last = world.replica.log.last_index
     answer = {"next": last + 1, "success": True, "reset": False, "read": 99}
     world.deliver("n2", "ack", 1, append=1, **answer)
     world.sync()

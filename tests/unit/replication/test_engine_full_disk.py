@@ -42,8 +42,8 @@ def test_a_follower_takes_no_more_entries_than_its_bound() -> None:
     for number in range(1, 101):
         send(world, number, prev=number)
     assert queued(world) == 10
-    assert world.replica.journal.last_index == 11
-    assert world.replica.journal.unsynced_bytes == 10 * ENTRY_BYTES
+    assert world.replica.log.last_index == 11
+    assert world.replica.log.unsynced_bytes == 10 * ENTRY_BYTES
     assert world.take("ack") == [], "neither confirmed, nor asked for again in a storm"
 
 
@@ -62,7 +62,7 @@ def test_what_it_passed_over_is_asked_for_once_there_is_room() -> None:
     assert queued(world) == 20
     world.sync()
     assert [m["next"] for _, m in world.take("ack")] == [22]
-    assert world.replica.journal.unsynced_bytes == 0
+    assert world.replica.log.unsynced_bytes == 0
 
 
 def test_entries_that_are_here_already_are_answered_however_full_the_disk_is() -> None:
@@ -77,12 +77,12 @@ def test_entries_cut_off_while_they_wait_still_count() -> None:
     world = follower()
     send(world, 1, prev=1, count=9)
     world.append("n3", 2, [2, COMMAND], prev=1, append=1)
-    journal = world.replica.journal
-    assert (journal.last_index, journal.unsynced_bytes) == (2, 10 * ENTRY_BYTES)
+    log = world.replica.log
+    assert (log.last_index, log.unsynced_bytes) == (2, 10 * ENTRY_BYTES)
     world.append("n3", 2, [2, COMMAND], prev=2, prev_term=2, append=2)
-    assert journal.last_index == 2
+    assert log.last_index == 2
     world.sync()
-    assert (journal.unsynced_bytes, journal.synced_index) == (0, 2)
+    assert (log.unsynced_bytes, log.synced_index) == (0, 2)
 
 
 def test_acknowledgements_that_wait_for_one_write_are_one() -> None:
@@ -181,7 +181,7 @@ def test_a_leader_stops_sending_to_a_follower_that_confirms_nothing() -> None:
         sent += sum(len(m["entries"]) for peer, m in appends if peer == "n3")
         for peer, message in appends:
             number[peer] = message["append"]
-        last = world.replica.journal.last_index + 1
+        last = world.replica.log.last_index + 1
         world.deliver("n2", "ack", 1, append=number["n2"], next=last, **_TAKEN)
         world.deliver("n3", "seen", 1, append=number["n3"], read=0, full=True)
     assert world.replica.engine.commit_index > 190, "the others go on"
@@ -346,7 +346,7 @@ def test_reads_that_wait_already_are_refused_as_soon_as_it_is_known() -> None:
     world.deliver("n3", "seen", 1, append=1, read=0, full=True)
     assert answers == [None]
     assert world.replica.leading.reads_wait_for_room
-    last = world.replica.journal.last_index
+    last = world.replica.log.last_index
     for peer in ("n2", "n3"):
         answer = {"append": 1, "next": last + 1, "success": True, "reset": False, "read": 0}
         world.deliver(peer, "ack", 1, **answer)
@@ -358,7 +358,7 @@ def test_reads_that_wait_already_are_refused_as_soon_as_it_is_known() -> None:
 
 def test_a_leader_that_has_committed_reads_on_full_disks() -> None:
     world = elected_with_full_disks(False)
-    last = world.replica.journal.last_index
+    last = world.replica.log.last_index
     for peer in ("n2", "n3"):
         answer = {"append": 1, "next": last + 1, "success": True, "reset": False, "read": 0}
         world.deliver(peer, "ack", 1, **answer)

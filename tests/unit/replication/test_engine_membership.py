@@ -57,7 +57,7 @@ def commit(world: ReplicaWorld, *peers: str) -> None:
     world.replica.flush()
     world.sync()
     for peer in peers:
-        acknowledge(world, peer, world.replica.journal.last_index + 1)
+        acknowledge(world, peer, world.replica.log.last_index + 1)
 
 
 def test_a_change_counts_from_the_moment_it_is_in_the_log() -> None:
@@ -157,7 +157,7 @@ def test_a_promoted_node_is_counted_at_once() -> None:
     assert world.replica.engine.commit_index == index
 
 
-def test_a_learner_that_is_behind_away_or_not_admitted_is_not_promoted() -> None:
+def test_a_learner_that_is_behind_away_or_still_joining_is_not_promoted() -> None:
     world = leading()
     world.replica.change_members(AddLearner(N4))
     commit(world, "n2")
@@ -184,7 +184,7 @@ def with_learner() -> ReplicaWorld:
 
 
 def test_a_learner_that_has_stored_nothing_is_not_promoted_however_short_the_log() -> None:
-    """It needs a leader to be admitted, and without its vote there may never be one again."""
+    """It needs a leader to finish joining, and without its vote there may never be one again."""
     world = with_learner()
     assert refused(world, Promote("n4")) is MembershipRefusal.LEARNER_BEHIND
     world.deliver("n4", "seen", 1, append=0, read=0)
@@ -194,7 +194,7 @@ def test_a_learner_that_has_stored_nothing_is_not_promoted_however_short_the_log
 
 
 @pytest.mark.parametrize("silent_s", [0.99, 5.0])
-def test_a_learner_that_falls_silent_does_not_pass_for_admitted(silent_s: float) -> None:
+def test_a_learner_that_falls_silent_does_not_count_as_joined(silent_s: float) -> None:
     world = with_learner()
     world.deliver("n4", "introduce", 0, nonce=1)
     world.time += 0.05
@@ -206,7 +206,7 @@ def test_a_learner_that_falls_silent_does_not_pass_for_admitted(silent_s: float)
     world.replica.change_members(Promote("n4"))
 
 
-def test_a_removal_does_not_rely_on_a_voter_that_is_being_admitted_again() -> None:
+def test_a_removal_does_not_rely_on_a_voter_that_is_rejoining() -> None:
     world = leading()
     world.deliver("n3", "introduce", 0, nonce=1)
     commit(world, "n2", "n3")

@@ -1,4 +1,4 @@
-"""Every combination of a snapshot and a journal that a crash can leave."""
+"""Every combination of a snapshot and a WAL that a crash can leave."""
 
 from __future__ import annotations
 

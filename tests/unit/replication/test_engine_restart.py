@@ -17,8 +17,8 @@ from coord.replication.port import AddLearner, Role
 from coord.replication.raft.replica_ports import Boot
 from coord.replication.raft.snapshots.transfer import describe
 from coord.replication.recovery import BASE_COMMAND
-from coord.replication.storage.writes import StoreAdmission, WriteOp
-from coord.wal import Admission, SnapshotMeta, SnapshotStore
+from coord.replication.storage.writes import StoreJoinState, WriteOp
+from coord.wal import JoinState, SnapshotMeta, SnapshotStore
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
 
@@ -64,7 +64,7 @@ def disk() -> SimDisk:
     """Of a node that may vote."""
     disk = SimDisk()
     storage = opened(disk)
-    storage.writer.carry_out(deque([(1, StoreAdmission(Admission()))]))
+    storage.writer.carry_out(deque([(1, StoreJoinState(JoinState()))]))
     storage.close()
     return disk
 
@@ -107,7 +107,7 @@ def acknowledged(world: ReplicaWorld, *peers: str) -> None:
     world.sync()
     for peer in peers:
         number = world.replica.account.current().flow(peer).last_sent
-        last = world.replica.journal.last_index
+        last = world.replica.log.last_index
         answer = {"append": number, "next": last + 1, "success": True, "reset": False, "read": 0}
         world.deliver(peer, "ack", 1, **answer)
 
@@ -121,7 +121,7 @@ def with_a_snapshot(disk: SimDisk) -> tuple[DiskWorld, SnapshotMeta]:
     acknowledged(world, "n2")
     world.replica.propose(b"x")
     acknowledged(world, "n2")
-    assert world.replica.engine.applied_index == world.replica.journal.last_index == 4
+    assert world.replica.engine.applied_index == world.replica.log.last_index == 4
     world.replica.snapshots.take()
     while world.replica.step_background():
         pass
@@ -173,7 +173,7 @@ def test_a_node_that_is_sent_a_snapshot_learns_its_members(disk: SimDisk) -> Non
     size = store.size(meta)
     other = SimDisk()
     storage = opened(other)
-    storage.writer.carry_out(deque([(1, StoreAdmission(Admission()))]))
+    storage.writer.carry_out(deque([(1, StoreJoinState(JoinState()))]))
     follower = DiskWorld(other)
     follower.append("n2", 1)
     for offset, length in ((0, 0), (0, 100), (100, size - 100)):

@@ -27,7 +27,7 @@ from coord.replication.raft.plausibility import (
     latest_run,
 )
 from coord.replication.storage.writes import StoreBoot, StoreVote
-from coord.wal import Admission, Standing
+from coord.wal import JoinState, Standing
 from tests.support.ballots import IDLE, Ballot
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
@@ -133,14 +133,14 @@ def test_a_number_beyond_reason_has_no_effect(
     if role == "leader":  # in the next term, with one entry more
         limit += number in (Kind.TERM, Kind.INDEX)
     value = limit + 1 if beyond == "by one" else MAX_INDEX
-    before = (world.replica.engine.term, len(world.operations), world.replica.journal.last_index)
+    before = (world.replica.engine.term, len(world.operations), world.replica.log.last_index)
     world.outbox.clear()
     with pytest.raises(InvalidMessageError) as refused:
         world.replica.receive("n2", sample(kind, 100, **{name: value}))
     if not (kind == "append" and name == "prev_term"):  # later than its own leader
         assert isinstance(refused.value, ImplausibleNumberError)
         assert str(value) in str(refused.value)
-    after = (world.replica.engine.term, len(world.operations), world.replica.journal.last_index)
+    after = (world.replica.engine.term, len(world.operations), world.replica.log.last_index)
     assert after == before
     assert world.outbox == []
     assert world.replica._stamps.last_of("n2") < (1, 100), "the real message can still come"
@@ -172,8 +172,8 @@ def test_runs_count_from_the_latest_of_what_is_known() -> None:
 
 
 def test_a_node_that_was_behind_does_not_count_its_runs_from_beyond_reason() -> None:
-    silent = Admission(1, Standing.SILENT)
-    world = ReplicaWorld(admission=silent)
+    silent = JoinState(1, Standing.SILENT)
+    world = ReplicaWorld(join_state=silent)
     with pytest.raises(ImplausibleNumberError, match="known"):
         world.replica.receive("n2", sample("behind", known=MAX_INDEX - 1))
     assert not any(isinstance(operation, StoreBoot) for operation in world.operations)
@@ -201,7 +201,7 @@ def facts(term: int, index: int = 0) -> Facts:
 
 
 def test_a_new_node_takes_a_term_only_from_answers_that_agree() -> None:
-    own = Admission(1, Standing.SILENT)
+    own = JoinState(1, Standing.SILENT)
     known = membership(0, members_of("n1", "n2", "n3"))
     far = 2**40  # a cluster may have come there; a new node has nothing to measure it by
     assert decide("n1", own, True, known, {"n2": facts(far), "n3": facts(far - 1)}) == Follow(far)
@@ -216,7 +216,7 @@ def test_a_new_node_takes_a_term_only_from_answers_that_agree() -> None:
 
 
 def test_a_new_node_hears_the_answers_of_a_cluster_in_a_late_term() -> None:
-    world = ReplicaWorld(admission=Admission(1, Standing.SILENT))
+    world = ReplicaWorld(join_state=JoinState(1, Standing.SILENT))
     world.tick(1.0)
     nonce = world.take("introduce")[0][1]["nonce"]
     late = 2**40

@@ -28,9 +28,10 @@ from coord.replication.peers.handshake import (
     decode_hello,
     encode_hello,
 )
-from coord.replication.peers.runs import MAX_REMEMBERED, OwnRun, PeerRuns
+from coord.replication.peers.runs import MAX_REMEMBERED, PeerRuns
 from coord.replication.peers.runs_keeper import RunsKeeper
 from coord.replication.raft.plausibility import EARLIEST_WALL_MS, MAX_AHEAD
+from coord.replication.raft.replica_ports import OwnRun
 from coord.replication.settings import ReplicationConfig
 from coord.wal import (
     MAX_OWN_RUNS,

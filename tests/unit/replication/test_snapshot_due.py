@@ -30,7 +30,7 @@ class World(ReplicaWorld):
             for _ in range(portion):
                 self.replica.propose(b"x" * 10)
             self.sync()
-            while self.replica.engine.applied_index < self.replica.journal.last_index:
+            while self.replica.engine.applied_index < self.replica.log.last_index:
                 self.tick()
             entries -= portion
         self.tick()

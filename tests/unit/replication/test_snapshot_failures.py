@@ -112,13 +112,13 @@ def test_what_cannot_be_encoded(failure: Exception, at_once: bool) -> None:
     why = str(failure) or type(failure).__name__
     assert f"snapshot attempt 1 failed: {why}" in world.replica.snapshots.problem
     assert world.replica.snapshots.latest is None
-    assert world.replica.journal.first_index == 1, "the log keeps all entries"
+    assert world.replica.log.first_index == 1, "the log keeps all entries"
     assert world.machine.open_sources == 0
     assert world.disk.paths() == [], "nothing half-written is left"
     world.machine.failure = None
     world.work(2.0)
     assert world.replica.snapshots.latest is not None
-    assert world.replica.journal.first_index > 10
+    assert world.replica.log.first_index > 10
     assert (alarms_of(world.replica), world.replica.snapshots.problem) == ((), "")
 
 

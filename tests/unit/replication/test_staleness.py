@@ -124,7 +124,7 @@ def lead(world: World) -> None:
 
 
 def ack(world: World, peer: str, append: int, mark: int = 100) -> None:
-    last = world.replica.journal.last_index
+    last = world.replica.log.last_index
     fields = {"next": last + 1, "success": True, "reset": False, "read": 0, "mark": mark}
     world.deliver(peer, "ack", 1, append=append, **fields)
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from coord.replication.engine.log import EngineJournal
+from coord.replication.engine.log import EngineLog
 from coord.replication.errors import DivergenceError
 from coord.replication.membership import Electorate, membership
 from coord.replication.messages import Message
@@ -78,12 +78,12 @@ class World:
         self.sent: list[tuple[str, Message]] = []
         self.sources: list[FrozenText] = []
         first = membership(0, members_of(*(f"n{number + 1}" for number in range(size))))
-        journal = EngineJournal([], 0, None, 1, lambda sequence, operation: None, first)
+        log = EngineLog([], 0, None, 1, lambda sequence, operation: None, first)
         self.check = StateCheck(
             Electorate("n1", first),
             INTERVAL_S,
             self.freeze,
-            Outbox(self.send, 1, journal),
+            Outbox(self.send, 1, log),
             lambda: self.time,
         )
 

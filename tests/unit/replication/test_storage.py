@@ -1,4 +1,4 @@
-"""The journal's thread: order, groups, a full disk, a broken one, the end."""
+"""The WAL's thread: order, groups, a full disk, a broken one, the end."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from coord.replication.storage.storage import LogStorage
 from coord.replication.storage.writes import (
     AppendEntry,
     DropBefore,
-    StoreAdmission,
+    StoreJoinState,
     StoreVote,
     TruncateFrom,
 )
-from coord.wal import Admission, DiskFullError, Journal, Vote, VoteFile
+from coord.wal import DiskFullError, JoinState, Vote, VoteFile, WriteAheadLog
 from tests.support.waiting import eventually
 
 
@@ -155,10 +155,10 @@ def stored_vote(disk: SimDisk) -> Vote:
 
 def test_votes_overtake_entries_that_the_disk_has_no_room_for() -> None:
     disk = SimDisk()
-    journal, votes = Journal.open(disk, "/journal", reserve_bytes=1_000), VoteFile(disk, "/vote")
+    wal, votes = WriteAheadLog.open(disk, "/journal", reserve_bytes=1_000), VoteFile(disk, "/vote")
     first = Vote(1, None, 7)
     votes.store(first)
-    writer = LogWriter(journal, votes, first)
+    writer = LogWriter(wal, votes, first)
     operations = [
         append(1),
         append(2, 5_000),
@@ -166,7 +166,7 @@ def test_votes_overtake_entries_that_the_disk_has_no_room_for() -> None:
         append(3),
         StoreVote(3, "b"),
         TruncateFrom(3),
-        StoreAdmission(Admission(9)),
+        StoreJoinState(JoinState(9)),
         StoreVote(4, "c"),
     ]
     queue = deque(enumerate(operations, 1))
@@ -183,17 +183,17 @@ def test_votes_overtake_entries_that_the_disk_has_no_room_for() -> None:
     disk.free_bytes = None
     assert writer.carry_out(queue) == 8
     writer.sync()
-    assert stored_vote(disk) == Vote(4, "c", 7, Admission(9))
+    assert stored_vote(disk) == Vote(4, "c", 7, JoinState(9))
     writer.close()
-    kept = Journal.open(disk.clone(), "/journal").recovered
+    kept = WriteAheadLog.open(disk.clone(), "/journal").recovered
     assert [index for _, index, _ in kept] == [1, 2]
 
 
 def test_a_vote_that_has_no_room_either_waits() -> None:
     disk = SimDisk()
-    journal, votes = Journal.open(disk, "/journal"), VoteFile(disk, "/vote")
+    wal, votes = WriteAheadLog.open(disk, "/journal"), VoteFile(disk, "/vote")
     votes.store(Vote(1))
-    writer = LogWriter(journal, votes, Vote(1))
+    writer = LogWriter(wal, votes, Vote(1))
     queue = deque(enumerate([append(1), StoreVote(2, "a")], 1))
     disk.fault = lambda operation, path: (
         OSError(errno.ENOSPC, "full") if operation == "write" else None

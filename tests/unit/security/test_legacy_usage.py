@@ -49,7 +49,7 @@ def test_a_node_keeps_the_usage_until_the_cluster_is_upgraded(released: ClusterF
     leader, follower = (NodeAuthority(released.certificates_of(n), "coord") for n in ("n1", "n2"))
     key, later = key_in(follower.request()).key, NOW + dt.timedelta(days=300)
     assert not leader.renew_own(NOW)
-    assert follower.adopt(leader.admit("n2", key, ()), later)
+    assert follower.adopt(leader.issue("n2", key, ()), later)
     assert has_legacy_usage(certificate_of(released, "n2"))
 
     leader.is_upgraded = follower.is_upgraded = lambda: True
@@ -58,7 +58,7 @@ def test_a_node_keeps_the_usage_until_the_cluster_is_upgraded(released: ClusterF
     assert not leader.renew_own(NOW)
 
     leader.is_upgraded = lambda: False  # as after a restart, before the log is applied
-    assert follower.adopt(leader.admit("n2", key, ()), NOW)
+    assert follower.adopt(leader.issue("n2", key, ()), NOW)
     assert not has_legacy_usage(certificate_of(released, "n2"))
 
 

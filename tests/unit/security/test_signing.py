@@ -39,11 +39,11 @@ def certificate(folder: Path) -> x509.Certificate:
 def test_a_new_node_gets_what_it_needs(files: ClusterFiles, tmp_path: Path) -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     own = files.certificates_of("n1")
-    admission = NodeAuthority(own, "c").admit("n3", key_in(request(key)).key, ["host3"])
+    issued = NodeAuthority(own, "c").issue("n3", key_in(request(key)).key, ["host3"])
     new = tmp_path / "n3"
     new.mkdir()
-    replace_file(new / "ca.crt", admission.roots)
-    replace_file(new / "node.crt", admission.certificate)
+    replace_file(new / "ca.crt", issued.roots)
+    replace_file(new / "node.crt", issued.certificate)
     replace_file(new / "node.key", private_pem(key))
     assert load_node_files(new, Identity("c", Holder.NODE, "n3"), NOW)
     assert not NodeAuthority(new, "c").can_sign()

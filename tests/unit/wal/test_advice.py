@@ -229,7 +229,7 @@ def test_the_advice_on_each_error_is_its_own() -> None:
     assert all("\n" not in text and not text.endswith(".") for text in told.values())
 
 
-async def test_a_node_that_cannot_read_its_journal_says_so_in_one_line(tmp_path: Path) -> None:
+async def test_a_node_that_cannot_read_its_wal_says_so_in_one_line(tmp_path: Path) -> None:
     peer, client = free_port(), free_port()
     config = load_config(
         {

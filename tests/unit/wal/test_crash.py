@@ -1,4 +1,4 @@
-"""A crash at every change the journal makes to its disk, and disks that are full or fail."""
+"""A crash at every change the WAL makes to its disk, and disks that are full or fail."""
 
 from __future__ import annotations
 
@@ -10,26 +10,26 @@ from collections.abc import Callable
 import pytest
 
 from chaos.sim.disk import SimDisk, SimulatedCrash
-from coord.wal import DiskFullError, Journal, SyncFailedError
+from coord.wal import DiskFullError, SyncFailedError, WriteAheadLog
 from coord.wal.format import RECORD_HEADER_BYTES
-from tests.support.journals import CheckedJournal, entries, open_journal, recovered, segments
+from tests.support.wal import CheckedWal, entries, open_wal, recovered, segments
 
 SEGMENT_BYTES = 400
 RESERVE_BYTES = (0, 180)
 
 
-def roll(checked: CheckedJournal) -> None:
+def roll(checked: CheckedWal) -> None:
     for _ in range(8):
         checked.append(2)
         checked.sync()
 
 
-def roll_unsynced(checked: CheckedJournal) -> None:
+def roll_unsynced(checked: CheckedWal) -> None:
     for _ in range(8):
         checked.append(3)
 
 
-def drop(checked: CheckedJournal) -> None:
+def drop(checked: CheckedWal) -> None:
     roll(checked)
     checked.drop(6)
     checked.drop(14)
@@ -38,7 +38,7 @@ def drop(checked: CheckedJournal) -> None:
     checked.drop(17)
 
 
-def drop_after_cut(checked: CheckedJournal) -> None:
+def drop_after_cut(checked: CheckedWal) -> None:
     roll(checked)
     checked.truncate(9)
     checked.append(4)
@@ -48,7 +48,7 @@ def drop_after_cut(checked: CheckedJournal) -> None:
     checked.drop(25)
 
 
-def reset_ahead(checked: CheckedJournal) -> None:
+def reset_ahead(checked: CheckedWal) -> None:
     roll(checked)
     checked.append(1)
     checked.reset(100)
@@ -56,7 +56,7 @@ def reset_ahead(checked: CheckedJournal) -> None:
     checked.sync()
 
 
-def reset_twice(checked: CheckedJournal) -> None:
+def reset_twice(checked: CheckedWal) -> None:
     roll(checked)
     checked.reset(9)
     roll(checked)
@@ -65,7 +65,7 @@ def reset_twice(checked: CheckedJournal) -> None:
     checked.append(1)
 
 
-def cut(checked: CheckedJournal) -> None:
+def cut(checked: CheckedWal) -> None:
     roll(checked)
     checked.truncate(3)
     checked.append(2)
@@ -79,7 +79,7 @@ SCRIPTS = [roll, roll_unsynced, drop, drop_after_cut, reset_ahead, reset_twice, 
 
 @pytest.mark.parametrize("kill_only", [False, True], ids=["power", "kill"])
 @pytest.mark.parametrize("script", SCRIPTS)
-def test_a_crash_at_every_change(script: Callable[[CheckedJournal], None], kill_only: bool) -> None:
+def test_a_crash_at_every_change(script: Callable[[CheckedWal], None], kill_only: bool) -> None:
     point = 0
     finished = False
     while not finished:
@@ -87,7 +87,7 @@ def test_a_crash_at_every_change(script: Callable[[CheckedJournal], None], kill_
         for seed in range(len(RESERVE_BYTES)):
             rng = random.Random(1000 * point + seed)
             disk = SimDisk()
-            checked = CheckedJournal(disk, SEGMENT_BYTES, RESERVE_BYTES[seed])
+            checked = CheckedWal(disk, SEGMENT_BYTES, RESERVE_BYTES[seed])
             disk.crash_after(point)
             try:
                 script(checked)
@@ -122,39 +122,39 @@ def test_a_crash_at_every_change_of_the_first_opening(kill_only: bool) -> None:
             disk = SimDisk()
             disk.crash_after(point)
             with contextlib.suppress(SimulatedCrash):
-                open_journal(disk)
+                open_wal(disk)
             if kill_only:
                 disk.revive()
             else:
                 disk.crash(random.Random(seed))
-            journal = open_journal(disk)
-            assert journal.recovered == []
-            journal.append(entries(1, 2))
-            journal.sync()
+            wal = open_wal(disk)
+            assert wal.recovered == []
+            wal.append(entries(1, 2))
+            wal.sync()
             disk.crash(random.Random(seed))
             assert recovered(disk) == entries(1, 2)
 
 
 def test_drop_before_knows_what_a_reset_wrote() -> None:
     disk = SimDisk()
-    journal = open_journal(disk, 100)
-    journal.reset(entries(100, 2))
-    journal.append(entries(102, 1))
-    assert journal.segment_count == 2
-    assert journal.drop_before(101) == 0
-    assert journal.drop_before(102) == 1
+    wal = open_wal(disk, 100)
+    wal.reset(entries(100, 2))
+    wal.append(entries(102, 1))
+    assert wal.segment_count == 2
+    assert wal.drop_before(101) == 0
+    assert wal.drop_before(102) == 1
 
 
 @pytest.mark.parametrize("free", range(0, 1200, 7))
 def test_a_full_disk_keeps_nothing_of_the_failed_call(free: int) -> None:
     disk = SimDisk()
-    checked = CheckedJournal(disk, SEGMENT_BYTES, RESERVE_BYTES[free % 2])
+    checked = CheckedWal(disk, SEGMENT_BYTES, RESERVE_BYTES[free % 2])
     checked.append(1)
     disk.free_bytes = free
     with contextlib.suppress(DiskFullError):
         while True:
             checked.append(2)
-    size = checked.journal.size_bytes
+    size = checked.wal.size_bytes
     files = [disk.get(path) for path in segments(disk) if path.endswith(".wal")]
     assert size == sum(len(data.rstrip(b"\0")) for data in files)
     assert free % 2 or size == sum(map(len, files))
@@ -164,7 +164,7 @@ def test_a_full_disk_keeps_nothing_of_the_failed_call(free: int) -> None:
         checked.reset(50)
     copy = disk.clone()
     copy.crash(random.Random(free))
-    CheckedJournal(copy, SEGMENT_BYTES)
+    CheckedWal(copy, SEGMENT_BYTES)
     disk.free_bytes = None
     checked.append(2)
     checked.truncate(2)
@@ -178,7 +178,7 @@ def test_a_full_disk_keeps_nothing_of_the_failed_call(free: int) -> None:
 def test_the_last_of_the_room_is_spare_for_small_records() -> None:
     """When no more room can be had, large entries are refused before any of it is used."""
     disk = SimDisk()
-    checked = CheckedJournal(disk, 100_000, 4_000)
+    checked = CheckedWal(disk, 100_000, 4_000)
     disk.free_bytes = 10_000
     with contextlib.suppress(DiskFullError):
         while True:
@@ -190,7 +190,7 @@ def test_the_last_of_the_room_is_spare_for_small_records() -> None:
     assert calls == ["reserve", "reserve"], "nothing is written, so nothing is rolled back"
     for _ in range(5):
         checked.append(1, size=1)
-        checked.truncate(checked.journal.next_index - 1)
+        checked.truncate(checked.wal.next_index - 1)
         checked.append(1, size=8)
         checked.sync()
     with contextlib.suppress(DiskFullError):
@@ -204,25 +204,25 @@ def test_the_last_of_the_room_is_spare_for_small_records() -> None:
 
 def test_a_file_system_that_reserves_nothing_is_written_to_the_end() -> None:
     disk = SimDisk()
-    journal = open_journal(disk, 100_000, 4_000)
+    wal = open_wal(disk, 100_000, 4_000)
     disk.free_bytes = 10_000
     disk.fault = lambda operation, path: (
         OSError(errno.EOPNOTSUPP, "not supported") if operation == "reserve" else None
     )
     with contextlib.suppress(DiskFullError):
         while True:
-            journal.append(entries(journal.next_index or 1, 1))
+            wal.append(entries(wal.next_index or 1, 1))
     assert disk.free_bytes < RECORD_HEADER_BYTES + 20
 
 
 def test_a_full_disk_does_not_stop_dropping() -> None:
     disk = SimDisk()
-    checked = CheckedJournal(disk, SEGMENT_BYTES)
+    checked = CheckedWal(disk, SEGMENT_BYTES)
     roll(checked)
     disk.free_bytes = 0
     with pytest.raises(DiskFullError):
         checked.append(1)
-    assert checked.journal.drop_before(10) > 0
+    assert checked.wal.drop_before(10) > 0
     with pytest.raises(DiskFullError):
         checked.truncate(12)
 
@@ -230,7 +230,7 @@ def test_a_full_disk_does_not_stop_dropping() -> None:
 def test_a_failed_call_does_not_come_back_after_a_crash() -> None:
     for seed in range(30):
         disk = SimDisk()
-        checked = CheckedJournal(disk, 100_000)
+        checked = CheckedWal(disk, 100_000)
         checked.append(1)
         disk.free_bytes = 3 * (RECORD_HEADER_BYTES + 20) + 5
         with pytest.raises(DiskFullError):
@@ -246,38 +246,38 @@ def fail_on(operation: str, code: int = errno.EIO) -> Callable[[str, str], OSErr
     return fault
 
 
-def everything_refuses(journal: Journal) -> None:
+def everything_refuses(wal: WriteAheadLog) -> None:
     for call in (
-        journal.sync,
-        lambda: journal.append(entries(journal.next_index, 1)),
-        lambda: journal.truncate_from(1),
-        lambda: journal.drop_before(1),
-        lambda: journal.reset(()),
+        wal.sync,
+        lambda: wal.append(entries(wal.next_index, 1)),
+        lambda: wal.truncate_from(1),
+        lambda: wal.drop_before(1),
+        lambda: wal.reset(()),
     ):
         with pytest.raises(SyncFailedError):
             call()
 
 
 @pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
-def test_a_failed_sync_ends_the_use_of_the_journal(code: int) -> None:
+def test_a_failed_sync_ends_the_use_of_the_wal(code: int) -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(1, 2))
-    journal.sync()
-    journal.append(entries(3, 2))
+    wal = open_wal(disk)
+    wal.append(entries(1, 2))
+    wal.sync()
+    wal.append(entries(3, 2))
     disk.fault = fail_on("fdatasync", code)
     with pytest.raises(SyncFailedError, match="must stop"):
-        journal.sync()
+        wal.sync()
     changes = disk.changes
     disk.fault = None
-    everything_refuses(journal)
+    everything_refuses(wal)
     assert disk.changes == changes
-    journal.close()
+    wal.close()
     # A later process must not take for durable what the failed sync left in the page cache.
-    journal = open_journal(disk)
-    assert journal.recovered == entries(1, 2)
-    journal.append(entries(3, 1, term=2))
-    journal.sync()
+    wal = open_wal(disk)
+    assert wal.recovered == entries(1, 2)
+    wal.append(entries(3, 1, term=2))
+    wal.sync()
     disk.crash(random.Random(1))
     assert recovered(disk) == [*entries(1, 2), *entries(3, 1, term=2)]
 
@@ -286,14 +286,14 @@ def test_what_a_failed_sync_left_is_made_durable_at_the_next_opening() -> None:
     """The process dies between the failed sync and the cut: the system has the bytes, counts them
     as written, and the disk does not have them."""
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(1, 2))
-    journal.sync()
-    journal.append(entries(3, 1))
+    wal = open_wal(disk)
+    wal.append(entries(1, 2))
+    wal.sync()
+    wal.append(entries(3, 1))
     disk.fault = lambda operation, path: OSError(errno.EIO, "simulated")
     disk.crash_after(1)
     with pytest.raises(SimulatedCrash):
-        journal.sync()
+        wal.sync()
     disk.fault = None
     disk.revive()
     assert recovered(disk) == entries(1, 3)
@@ -302,10 +302,10 @@ def test_what_a_failed_sync_left_is_made_durable_at_the_next_opening() -> None:
 
 def test_opening_without_room_for_a_copy() -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(1, 2))  # no sync; the process is killed
+    wal = open_wal(disk)
+    wal.append(entries(1, 2))  # no sync; the process is killed
     disk.free_bytes = 10
-    open_journal(disk).close()
+    open_wal(disk).close()
     disk.free_bytes = None
     assert recovered(disk.clone()) == entries(1, 2)
 
@@ -313,7 +313,7 @@ def test_opening_without_room_for_a_copy() -> None:
 @pytest.mark.parametrize("operation", ["write", "truncate", "fdatasync", "fsync_dir", "rename"])
 def test_an_io_error_anywhere_is_final(operation: str) -> None:
     disk = SimDisk()
-    checked = CheckedJournal(disk, SEGMENT_BYTES)
+    checked = CheckedWal(disk, SEGMENT_BYTES)
     checked.append(3)
     checked.sync()
     disk.fault = fail_on(operation)
@@ -323,32 +323,32 @@ def test_an_io_error_anywhere_is_final(operation: str) -> None:
         checked.append(1 if operation in {"write", "truncate"} else 5)
     disk.fault = None
     disk.free_bytes = None
-    everything_refuses(checked.journal)
+    everything_refuses(checked.wal)
     disk.crash(random.Random(2))
     checked.restart()
 
 
 def test_an_error_while_dropping_is_final_and_harmless() -> None:
     disk = SimDisk()
-    checked = CheckedJournal(disk, SEGMENT_BYTES)
+    checked = CheckedWal(disk, SEGMENT_BYTES)
     roll(checked)
     disk.fault = fail_on("remove")
     with pytest.raises(SyncFailedError, match="remove"):
         checked.drop(10)
-    everything_refuses(checked.journal)
+    everything_refuses(checked.wal)
     disk.fault = None
     disk.crash(random.Random(3))
     checked.restart()
-    assert checked.journal.drop_before(10) > 0
+    assert checked.wal.drop_before(10) > 0
 
 
 def test_short_writes_are_continued() -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
+    wal = open_wal(disk)
     real = disk.space_for
     disk.space_for = lambda wanted: real(min(wanted, 7))  # type: ignore[method-assign]
-    journal.append(entries(1, 3))
-    journal.sync()
+    wal.append(entries(1, 3))
+    wal.sync()
     assert recovered(disk) == entries(1, 3)
 
 
@@ -356,48 +356,48 @@ def test_sync_costs_one_fdatasync_and_nothing_when_there_is_nothing_new() -> Non
     disk = SimDisk()
     calls: list[str] = []
     disk.fault = lambda operation, path: calls.append(operation)
-    journal = open_journal(disk)
-    journal.append(entries(1, 5))
-    journal.append(entries(6, 5))
+    wal = open_wal(disk)
+    wal.append(entries(1, 5))
+    wal.append(entries(6, 5))
     calls.clear()
-    assert journal.unsynced
-    journal.sync()
-    journal.sync()
-    assert not journal.unsynced
+    assert wal.unsynced
+    wal.sync()
+    wal.sync()
+    assert not wal.unsynced
     assert calls == ["fdatasync"]
 
 
-def test_a_closed_journal_says_so() -> None:
-    journal = open_journal(SimDisk())
-    journal.close()
-    journal.close()
+def test_a_closed_wal_says_so() -> None:
+    wal = open_wal(SimDisk())
+    wal.close()
+    wal.close()
     with pytest.raises(ValueError, match="closed"):
-        journal.append(entries(1, 1))
+        wal.append(entries(1, 1))
 
 
 def test_drop_before_keeps_segments_with_a_later_cut_entry() -> None:
     disk = SimDisk()
-    checked = CheckedJournal(disk, SEGMENT_BYTES)
+    checked = CheckedWal(disk, SEGMENT_BYTES)
     roll(checked)
     checked.truncate(3)
     checked.append(1)
     checked.sync()
     before = segments(disk)
-    assert checked.journal.drop_before(3) == 0
+    assert checked.wal.drop_before(3) == 0
     assert segments(disk) == before
     assert recovered(disk, SEGMENT_BYTES) == checked.log
 
 
 def test_reset_to_nothing_and_on() -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(1, 5))
-    journal.reset((), next_index=40)
-    assert journal.next_index == 40
+    wal = open_wal(disk)
+    wal.append(entries(1, 5))
+    wal.reset((), next_index=40)
+    assert wal.next_index == 40
     assert recovered(disk.clone()) == []
     with pytest.raises(ValueError, match="does not continue"):
-        journal.append(entries(41, 1))
-    journal.append(entries(40, 2))
-    journal.sync()
+        wal.append(entries(41, 1))
+    wal.append(entries(40, 2))
+    wal.sync()
     assert recovered(disk.clone()) == entries(40, 2)
     assert len(segments(disk)) == 1

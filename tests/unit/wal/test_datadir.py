@@ -16,9 +16,9 @@ from coord.wal import (
     DataDirectory,
     DataDirectoryError,
     DiskFullError,
-    Journal,
     OsFileSystem,
     StorageDamagedError,
+    WriteAheadLog,
 )
 
 HOLD = """
@@ -43,7 +43,7 @@ def test_open_again_and_paths(tmp_path: Path) -> None:
     again = DataDirectory.open(str(path), "c", "n1", wall_ms=99)
     assert again.initialized
     assert again.identity == directory.identity
-    Journal.open(OsFileSystem(), again.journal_directory).close()
+    WriteAheadLog.open(OsFileSystem(), again.wal_directory).close()
     assert sorted(os.listdir(path)) == ["IDENTITY", "LOCK", "journal"]
     assert again.vote_path == f"{path}/vote"
     assert again.snapshot_directory == f"{path}/snapshots"

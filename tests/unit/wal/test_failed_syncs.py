@@ -15,7 +15,7 @@ from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.storage.writes import AppendEntry, ResetLog, StoreVote, TruncateFrom, WriteOp
 from coord.wal import DiskFullError, Entry, SnapshotMeta, SnapshotStore, StorageError, Vote
 from coord.wal.io import MOVED_SUFFIX
-from tests.support.journals import entries
+from tests.support.wal import entries
 
 NODE = "/node"
 SYNCS = frozenset({"fdatasync", "fsync_dir"})
@@ -91,7 +91,7 @@ def at_stake(disk: SimDisk) -> list[str]:
 def seen(storage: OpenStorage) -> tuple[list[Entry], Vote, SnapshotMeta | None]:
     """What a node starts from, but for the number of its run."""
     boot = storage.boot
-    vote = Vote(boot.term, boot.voted_for, 0, boot.admission)
+    vote = Vote(boot.term, boot.voted_for, 0, boot.join_state)
     return list(boot.entries), vote, boot.snapshot
 
 

@@ -1,4 +1,4 @@
-"""The journal on the machine's own file system, and the simulated disk against it."""
+"""The WAL on the machine's own file system, and the simulated disk against it."""
 
 from __future__ import annotations
 
@@ -9,36 +9,36 @@ from pathlib import Path
 import pytest
 
 from chaos.sim.disk import SimDisk, SimulatedCrash
-from coord.wal import FileSystem, Journal, OsFileSystem, SnapshotMeta, SnapshotStore
-from tests.support.journals import entries
+from coord.wal import FileSystem, OsFileSystem, SnapshotMeta, SnapshotStore, WriteAheadLog
+from tests.support.wal import entries
 
 
-def test_a_journal_on_real_files(tmp_path: Path) -> None:
+def test_a_wal_on_real_files(tmp_path: Path) -> None:
     fs, directory = OsFileSystem(), str(tmp_path / "a" / "journal")
-    journal = Journal.open(fs, directory, 1000)
+    wal = WriteAheadLog.open(fs, directory, 1000)
     for index in range(1, 60, 3):
-        journal.append(entries(index, 3))
-        journal.sync()
-    journal.truncate_from(58)
-    journal.append(entries(58, 2, term=4))
-    journal.sync()
-    assert journal.drop_before(20) > 0
-    journal.close()
-    journal = Journal.open(fs, directory, 1000)
-    first = journal.recovered[0][1]
+        wal.append(entries(index, 3))
+        wal.sync()
+    wal.truncate_from(58)
+    wal.append(entries(58, 2, term=4))
+    wal.sync()
+    assert wal.drop_before(20) > 0
+    wal.close()
+    wal = WriteAheadLog.open(fs, directory, 1000)
+    first = wal.recovered[0][1]
     assert 1 < first <= 20
-    assert journal.recovered == [*entries(first, 58 - first), *entries(58, 2, term=4)]
-    journal.reset(entries(100, 2))
-    journal.append(entries(102, 1))
-    journal.sync()
-    journal.close()
+    assert wal.recovered == [*entries(first, 58 - first), *entries(58, 2, term=4)]
+    wal.reset(entries(100, 2))
+    wal.append(entries(102, 1))
+    wal.sync()
+    wal.close()
     last = max(Path(directory).iterdir())
     last.write_bytes(last.read_bytes()[:-1])
-    journal = Journal.open(fs, directory, 1000)
-    assert journal.recovered == entries(100, 2)
-    assert journal.recovery.torn_path == str(last)
+    wal = WriteAheadLog.open(fs, directory, 1000)
+    assert wal.recovered == entries(100, 2)
+    assert wal.recovery.torn_path == str(last)
     assert len(list(Path(directory).iterdir())) == 1
-    journal.close()
+    wal.close()
 
 
 def test_snapshots_on_real_files(tmp_path: Path) -> None:

@@ -1,11 +1,11 @@
-"""What the journal makes of torn tails, flipped bits, and missing files."""
+"""What the WAL makes of torn tails, flipped bits, and missing files."""
 
 from __future__ import annotations
 
 import pytest
 
 from chaos.sim.disk import SimDisk
-from coord.wal import Journal, StorageDamagedError, StorageUnusableError
+from coord.wal import StorageDamagedError, StorageUnusableError, WriteAheadLog
 from coord.wal.format import (
     RECORD_HEADER_BYTES,
     SEGMENT_HEADER_BYTES,
@@ -13,10 +13,10 @@ from coord.wal.format import (
     decode_segment_header,
     encode_record_header,
 )
-from tests.support.journals import (
+from tests.support.wal import (
     DIRECTORY,
     entries,
-    open_journal,
+    open_wal,
     outcome,
     recovered,
     segments,
@@ -24,70 +24,70 @@ from tests.support.journals import (
 
 
 def written(count: int, *, each_synced: bool = True, size: int = 20) -> SimDisk:
-    """A disk with a journal of `count` entries in one segment."""
+    """A disk with a WAL of `count` entries in one segment."""
     disk = SimDisk()
-    journal = open_journal(disk)
+    wal = open_wal(disk)
     for entry in entries(1, count, size=size):
-        journal.append([entry])
+        wal.append([entry])
         if each_synced:
-            journal.sync()
-    journal.sync()
-    journal.close()
+            wal.sync()
+    wal.sync()
+    wal.close()
     return disk
 
 
 def test_append_and_reopen() -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(1, 3))
-    journal.append([(b"", 4, 2)])
-    journal.sync()
-    journal.close()
-    journal = open_journal(disk)
-    assert journal.recovered == [*entries(1, 3), (b"", 4, 2)]
-    assert journal.next_index == 5
-    report = journal.recovery
+    wal = open_wal(disk)
+    wal.append(entries(1, 3))
+    wal.append([(b"", 4, 2)])
+    wal.sync()
+    wal.close()
+    wal = open_wal(disk)
+    assert wal.recovered == [*entries(1, 3), (b"", 4, 2)]
+    assert wal.next_index == 5
+    report = wal.recovery
     assert (report.entries, report.first_index, report.last_index) == (4, 1, 4)
     assert report.torn_bytes == 0
-    assert report.size_bytes == journal.size_bytes == disk.size(segments(disk)[0])
-    assert journal.take_recovered() == [*entries(1, 3), (b"", 4, 2)]
-    assert journal.recovered == []
+    assert report.size_bytes == wal.size_bytes == disk.size(segments(disk)[0])
+    assert wal.take_recovered() == [*entries(1, 3), (b"", 4, 2)]
+    assert wal.recovered == []
 
 
 def test_truncate_and_continue() -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(1, 10))
-    journal.truncate_from(7)
-    journal.append(entries(7, 2, term=2))
-    journal.truncate_from(20)  # nothing there
-    journal.sync()
+    wal = open_wal(disk)
+    wal.append(entries(1, 10))
+    wal.truncate_from(7)
+    wal.append(entries(7, 2, term=2))
+    wal.truncate_from(20)  # nothing there
+    wal.sync()
     assert recovered(disk.clone()) == [*entries(1, 6), *entries(7, 2, term=2)]
-    journal.truncate_from(1)
-    journal.append(entries(1, 1, term=3))
-    journal.sync()
+    wal.truncate_from(1)
+    wal.append(entries(1, 1, term=3))
+    wal.sync()
     assert recovered(disk.clone()) == entries(1, 1, term=3)
 
 
 def test_the_log_may_begin_anywhere_once() -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(100, 2))
+    wal = open_wal(disk)
+    wal.append(entries(100, 2))
     with pytest.raises(ValueError, match="does not continue"):
-        journal.append(entries(103, 1))
+        wal.append(entries(103, 1))
     with pytest.raises(ValueError, match="does not continue"):
-        journal.append([*entries(102, 1), *entries(104, 1)])
-    journal.append(entries(102, 1))
-    journal.sync()
+        wal.append([*entries(102, 1), *entries(104, 1)])
+    wal.append(entries(102, 1))
+    wal.sync()
     assert recovered(disk) == entries(100, 3)
 
 
 def test_indexes_begin_at_one() -> None:
-    journal = open_journal(SimDisk())
+    wal = open_wal(SimDisk())
     with pytest.raises(ValueError, match="start at 1"):
-        journal.append(entries(0, 1))
+        wal.append(entries(0, 1))
     with pytest.raises(ValueError, match="index 0"):
-        journal.truncate_from(0)
+        wal.truncate_from(0)
 
 
 @pytest.mark.parametrize("room", [0, 700])
@@ -97,15 +97,15 @@ def test_every_truncation_recovers_a_prefix(last: str, room: int) -> None:
     disk = written(4)
     ends = [SEGMENT_HEADER_BYTES + n * (RECORD_HEADER_BYTES + 20) for n in range(5)]
     states = [entries(1, n) for n in range(5)]
-    journal = open_journal(disk)
+    wal = open_wal(disk)
     if last == "truncate":
-        journal.truncate_from(2)
+        wal.truncate_from(2)
         states.append(entries(1, 1))
     else:
         more = entries(5, 1, size=1500 if last == "large" else 20)
-        journal.append(more)
+        wal.append(more)
         states.append(entries(1, 4) + more)
-    journal.sync()
+    wal.sync()
     (path,) = segments(disk)
     data = disk.get(path)
     ends.append(len(data))
@@ -114,9 +114,9 @@ def test_every_truncation_recovers_a_prefix(last: str, room: int) -> None:
         copy.put(path, data[:cut] + bytes(room))
         survivors = max(n for n, end in enumerate(ends) if end <= cut)
         torn = data[ends[survivors] : cut].rstrip(b"\0")
-        journal = open_journal(copy)
-        assert journal.recovered == states[survivors], cut
-        assert journal.recovery.torn_bytes == len(torn)
+        wal = open_wal(copy)
+        assert wal.recovered == states[survivors], cut
+        assert wal.recovery.torn_bytes == len(torn)
         assert copy.size(path) == ends[survivors]
         assert recovered(copy) == states[survivors]
 
@@ -135,23 +135,23 @@ def test_every_truncated_segment_header_is_damage() -> None:
 def test_every_bit_flip_of_the_last_record_recovers_to_before_it(kind: str, room: int) -> None:
     disk = written(3)
     before = disk.size(segments(disk)[0])
-    journal = open_journal(disk)
+    wal = open_wal(disk)
     if kind == "truncate":
-        journal.truncate_from(2)
+        wal.truncate_from(2)
     else:
-        journal.append([(b"\x00" * 30 if kind == "zeros" else b"hello world", 4, 1)])
-    journal.sync()
+        wal.append([(b"\x00" * 30 if kind == "zeros" else b"hello world", 4, 1)])
+    wal.sync()
     (path,) = segments(disk)
     data = disk.get(path)
     for bit in range(before * 8, len(data) * 8):
         copy = disk.clone()
         copy.put(path, data + bytes(room))
         copy.flip_bit(path, bit)
-        journal = open_journal(copy)
-        assert journal.recovered == entries(1, 3), bit
-        assert journal.recovery.torn_offset == before
-        journal.append(entries(4, 1, term=9))
-        journal.sync()
+        wal = open_wal(copy)
+        assert wal.recovered == entries(1, 3), bit
+        assert wal.recovery.torn_offset == before
+        wal.append(entries(4, 1, term=9))
+        wal.sync()
         assert recovered(copy) == [*entries(1, 3), *entries(4, 1, term=9)]
 
 
@@ -174,10 +174,10 @@ def test_every_bit_flip_before_the_last_record_is_damage(each_synced: bool, room
 
 def test_a_lost_sector_in_the_unsynced_tail_is_cut() -> None:
     disk = written(2)
-    journal = open_journal(disk)
-    start = journal.size_bytes
-    journal.append([*entries(3, 1, size=2000), *entries(4, 1)])
-    journal.sync()
+    wal = open_wal(disk)
+    start = wal.size_bytes
+    wal.append([*entries(3, 1, size=2000), *entries(4, 1)])
+    wal.sync()
     (path,) = segments(disk)
     data = bytearray(disk.get(path))
     data[start + 512 - start % 512 :][:512] = bytes(512)
@@ -187,8 +187,8 @@ def test_a_lost_sector_in_the_unsynced_tail_is_cut() -> None:
     copy.put(path, bytes(data))
     assert recovered(copy) == entries(1, 2)
     # The same loss where a later record says that it had been synced is damage.
-    journal.append(entries(5, 1))
-    journal.sync()
+    wal.append(entries(5, 1))
+    wal.sync()
     disk.put(path, bytes(data) + disk.get(path)[len(data) :])
     assert outcome(disk) == "damaged"
 
@@ -198,32 +198,32 @@ def test_room_behind_the_records_is_no_torn_tail() -> None:
     (path,) = segments(disk)
     whole = disk.get(path)
     disk.put(path, whole + bytes(5000))
-    journal = open_journal(disk)
-    assert journal.recovered == entries(1, 2)
-    assert journal.recovery.torn_bytes == 0
+    wal = open_wal(disk)
+    assert wal.recovered == entries(1, 2)
+    assert wal.recovery.torn_bytes == 0
     assert disk.get(path) == whole
     disk.put(path, whole + bytes(5000))
     disk.free_bytes = 10  # so that there is no room for a copy
-    open_journal(disk).close()
+    open_wal(disk).close()
     assert disk.get(path) == whole
 
 
 def test_room_is_reserved_ahead_and_given_back_by_a_seal() -> None:
     disk = SimDisk()
-    journal = open_journal(disk, 600, reserve_bytes=300)
+    wal = open_wal(disk, 600, reserve_bytes=300)
     calls: list[str] = []
     disk.fault = lambda operation, path: calls.append(operation)
     for entry in entries(1, 4):
-        journal.append([entry])
-        journal.sync()
+        wal.append([entry])
+        wal.sync()
     assert calls.count("reserve") == 1
     (path,) = segments(disk)
     assert disk.size(path) == SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + 20 + 300
     assert recovered(disk.clone()) == entries(1, 4)
-    journal.append(entries(5, 6))
+    wal.append(entries(5, 6))
     first, _ = segments(disk)
     assert disk.durable(first) == disk.get(first).rstrip(b"\0")
-    journal.sync()
+    wal.sync()
     for room in (0, 100):
         copy = disk.clone()  # the system may have lost the cut behind a seal, but not the seal
         copy.put(first, disk.get(first) + bytes(room))
@@ -249,33 +249,33 @@ def test_a_forged_record_inside_a_command_is_no_evidence_of_damage() -> None:
     header = decode_segment_header(disk.get(path))
     assert header is not None
     forged = encode_record_header(RecordKind.ENTRY, 9, 8, 9, 1, b"", header.crc)
-    journal = open_journal(disk)
-    journal.append([(forged * 3, 2, 1)])
-    journal.append([(forged * 3, 3, 1)])
-    journal.sync()
+    wal = open_wal(disk)
+    wal.append([(forged * 3, 2, 1)])
+    wal.append([(forged * 3, 3, 1)])
+    wal.sync()
     disk.put(path, disk.get(path)[:-1])
     assert recovered(disk) == [*entries(1, 1), (forged * 3, 2, 1)]
 
 
 def test_records_of_another_segment_are_not_taken() -> None:
     disk = SimDisk()
-    journal = open_journal(disk, 200)
-    journal.append(entries(1, 2))
-    journal.append(entries(3, 2))
-    journal.sync()
+    wal = open_wal(disk, 200)
+    wal.append(entries(1, 2))
+    wal.append(entries(3, 2))
+    wal.sync()
     first, second = segments(disk)
     disk.put(second, disk.get(second)[:SEGMENT_HEADER_BYTES] + disk.get(first)[48:])
     assert outcome(disk, 200) == entries(1, 2)
 
 
 def rolled(count: int = 12, segment_bytes: int = 250) -> SimDisk:
-    """A disk with a journal over several segments."""
+    """A disk with a WAL over several segments."""
     disk = SimDisk()
-    journal = open_journal(disk, segment_bytes)
+    wal = open_wal(disk, segment_bytes)
     for entry in entries(1, count):
-        journal.append([entry])
-        journal.sync()
-    journal.close()
+        wal.append([entry])
+        wal.sync()
+    wal.close()
     assert len(segments(disk)) >= 4
     return disk
 
@@ -283,17 +283,17 @@ def rolled(count: int = 12, segment_bytes: int = 250) -> SimDisk:
 def test_segments_roll_over() -> None:
     disk = rolled()
     assert recovered(disk, 250) == entries(1, 12)
-    journal = open_journal(disk, 250)
-    assert journal.recovery.segments == len(segments(disk)) == journal.segment_count
+    wal = open_wal(disk, 250)
+    assert wal.recovery.segments == len(segments(disk)) == wal.segment_count
 
 
 def test_a_batch_larger_than_a_segment_gets_one_of_its_own() -> None:
     disk = SimDisk()
-    journal = open_journal(disk, 250)
-    journal.append(entries(1, 1))
-    journal.append(entries(2, 50))
-    journal.append(entries(52, 1))
-    journal.sync()
+    wal = open_wal(disk, 250)
+    wal.append(entries(1, 1))
+    wal.append(entries(2, 50))
+    wal.append(entries(52, 1))
+    wal.sync()
     assert len(segments(disk)) == 3
     assert recovered(disk, 250) == entries(1, 52)
 
@@ -356,16 +356,16 @@ def test_an_unreadable_segment_is_no_damage() -> None:
     assert "away" not in str(caught.value)
 
 
-def test_a_journal_that_must_exist() -> None:
+def test_a_wal_that_must_exist() -> None:
     with pytest.raises(StorageDamagedError, match="missing"):
-        Journal.open(SimDisk(), DIRECTORY, must_exist=True)
+        WriteAheadLog.open(SimDisk(), DIRECTORY, must_exist=True)
     disk = written(1)
-    assert Journal.open(disk, DIRECTORY, must_exist=True).recovered == entries(1, 1)
+    assert WriteAheadLog.open(disk, DIRECTORY, must_exist=True).recovered == entries(1, 1)
 
 
 def test_opening_syncs_what_only_a_killed_process_had_written() -> None:
     disk = SimDisk()
-    journal = open_journal(disk)
-    journal.append(entries(1, 2))  # no sync; the process is killed, the machine is not
-    open_journal(disk).close()
+    wal = open_wal(disk)
+    wal.append(entries(1, 2))  # no sync; the process is killed, the machine is not
+    open_wal(disk).close()
     assert recovered(disk.clone()) == entries(1, 2)

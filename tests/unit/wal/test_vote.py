@@ -11,8 +11,8 @@ import pytest
 from chaos.sim.disk import SimDisk, SimulatedCrash
 from coord.replication.membership import MAX_MEMBERS
 from coord.wal import (
-    Admission,
     DiskFullError,
+    JoinState,
     Standing,
     StorageDamagedError,
     SyncFailedError,
@@ -35,7 +35,7 @@ def test_store_and_load() -> None:
     disk = new_disk()
     file = VoteFile(disk, PATH)
     assert file.load() is None
-    joining = Admission(2**62, Standing.FOLLOWS, (("n1", 7), ("n2", 2**62)))
+    joining = JoinState(2**62, Standing.FOLLOWS, (("n1", 7), ("n2", 2**62)))
     votes = (Vote(0), Vote(3, "n2", 1), Vote(2**62, None, 9), Vote(4, "knoten-ü", 2, joining))
     for vote in votes:
         file.store(vote)
@@ -303,7 +303,7 @@ def test_a_disk_that_does_not_write_in_place_and_is_full(taken: int, copy: int) 
 def test_the_most_founders_fit_and_too_large_a_vote_is_refused() -> None:
     def vote(members: int) -> Vote:
         founders = tuple((f"{number:064}", 2**62) for number in range(members))
-        return Vote(2**63, "x" * 64, 2**62, Admission(2**62, Standing.VOTES, founders))
+        return Vote(2**63, "x" * 64, 2**62, JoinState(2**62, Standing.VOTES, founders))
 
     disk = stored(vote(MAX_MEMBERS))
     assert loaded(disk) == vote(MAX_MEMBERS)

@@ -1,5 +1,5 @@
-"""The admission of a replica to its cluster: the questions to the other members, the answers to
-theirs, and the actions that `admission` decides on. A replica that votes only answers."""
+"""The protocol by which a replica joins its cluster. It queries the other members, answers their
+queries, and acts on the decisions of `join_rules`. A replica that votes only answers."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ from coord.replication.raft.membership.join_rules import (
 )
 from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.replica_context import ReplicaContext
-from coord.wal import Admission, Standing
+from coord.wal import JoinState, Standing
 
 ASK_AGAIN_S = 0.1
 FORGET_APPLICANT_S = 1.0
 
 
-class AdmissionProtocol:
-    """The admission role of a replica.
+class JoinProtocol:
+    """The joining role of a replica.
 
     `handlers` has the handler of each message type. `nonce` marks the questions of this run."""
 
     def __init__(self, context: ReplicaContext, known: KnownPeers, nonce: int) -> None:
         self._context = context
-        self._own = context.admission
+        self._own = context.own_join
         self._electorate = context.electorate
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._outbox = context.outbox
         self._election = context.election
         self._account = context.account
@@ -105,36 +105,36 @@ class AdmissionProtocol:
         return True
 
     def _finish_rejoining(self) -> bool:
-        engine, journal = self._engine, self._journal
+        engine, log = self._engine, self._log
         term, told = self._told
         if engine.leader_id is None or term != engine.term:
             return False
-        if not has_caught_up(told, journal.term_at(told), term, journal.synced_index):
+        if not has_caught_up(told, log.term_at(told), term, log.synced_index):
             return False
         engine.vote_for_leader()
         self._begin_to_vote(replace(self._own.stored, founders=()))
         return True
 
-    def _begin_to_vote(self, admission: Admission) -> None:
+    def _begin_to_vote(self, join_state: JoinState) -> None:
         self._own.waits_for = ""
         self._answers.clear()
         # All peers have to learn that this node votes, even those that never asked.
         for peer_id in self._electorate.peers:
             self._applicants.setdefault(peer_id, (0, -math.inf))
-        self._set(replace(admission, standing=Standing.VOTES))
+        self._set(replace(join_state, standing=Standing.VOTES))
         self._election.may_stand(self._now())
 
-    def _set(self, admission: Admission) -> None:
-        """Store the admission, and tell the peers that asked once it is durable."""
-        self._own.note(admission)
-        self._journal.store_admission(admission)
+    def _set(self, join_state: JoinState) -> None:
+        """Store the join state, and notify the peers that asked once it is durable."""
+        self._own.note(join_state)
+        self._log.store_join_state(join_state)
         for peer_id, (nonce, _) in sorted(self._applicants.items()):
             self._answer(peer_id, nonce)
 
     def _is_virgin(self) -> bool:
-        journal = self._journal
-        fresh = journal.getCurrentTerm() == 0 and journal.getVotedForNodeId() is None
-        return fresh and journal.last_index <= 1
+        log = self._log
+        fresh = log.getCurrentTerm() == 0 and log.getVotedForNodeId() is None
+        return fresh and log.last_index <= 1
 
     def _answer(self, peer_id: str, nonce: int) -> None:
         """Answer a peer from durable facts: the answer waits until all earlier writes are
@@ -153,7 +153,7 @@ class AdmissionProtocol:
         self._outbox.promise(peer_id, answer)
 
     def _on_introduce(self, peer_id: str, message: Message) -> None:
-        """Answer a peer that asks for admission.
+        """Answer a peer that asks to join.
 
         First forget what the peer had acknowledged before it lost its data: the peer relies on
         that."""
@@ -168,7 +168,7 @@ class AdmissionProtocol:
         Otherwise the peer would take messages from an earlier life of this node for later ones."""
         if not self._own.follows and message["known"] >= self._outbox.boot_id:
             self._outbox.boot_id = message["known"] + 1
-            self._journal.store_boot(self._outbox.boot_id)
+            self._log.store_boot(self._outbox.boot_id)
 
     def _on_introduction(self, peer_id: str, message: Message) -> None:
         if message["votes"]:

@@ -1,4 +1,4 @@
-"""Admission: the rules for taking part in a cluster, and for voting in it. Pure.
+"""The rules for joining a cluster, and for voting in it. Pure.
 
 A node that lost its data directory has forgotten its votes and its acknowledgements. If it voted at
 once, it could vote twice in a term, or help to elect a leader that lacks entries which the node had
@@ -37,7 +37,7 @@ from dataclasses import dataclass
 
 from coord.replication.membership import Membership, same_ids
 from coord.replication.raft.plausibility import MAX_AHEAD
-from coord.wal import Admission, Founders, Standing
+from coord.wal import Founders, JoinState, Standing
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ Decision = Choose | Follow | BeginToVote | Wait
 
 
 def decide(
-    self_id: str, own: Admission, virgin: bool, known: Membership, answers: Mapping[str, Facts]
+    self_id: str, own: JoinState, virgin: bool, known: Membership, answers: Mapping[str, Facts]
 ) -> Decision:
     """Return what a node that does not vote yet does next.
 
@@ -181,7 +181,7 @@ def _join(peers: Sequence[str], answers: Mapping[str, Facts]) -> Decision:
 
 
 def _found(
-    self_id: str, own: Admission, virgin: bool, known: Membership, answers: Mapping[str, Facts]
+    self_id: str, own: JoinState, virgin: bool, known: Membership, answers: Mapping[str, Facts]
 ) -> Decision:
     """Decide while no node votes: either the cluster is being founded, or the nodes that voted have
     lost their data."""

@@ -57,8 +57,8 @@ class KnownPeers:
     def _all_addresses(self) -> dict[str, str]:
         context = self._context
         present = context.electorate.membership
-        sources = [context.journal.memberships.at(context.engine.commit_index), present]
-        if not context.admission.votes:
+        sources = [context.log.memberships.at(context.engine.commit_index), present]
+        if not context.own_join.votes:
             sources.insert(0, context.seeds)
         if self._told is not None and self._told.index > present.index:
             sources.append(self._told)

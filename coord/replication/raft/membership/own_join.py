@@ -1,23 +1,23 @@
-"""The admission of this node to its cluster, in the form that the roles of its replica need."""
+"""The join state of this node, in the form that the roles of its replica need."""
 
 from __future__ import annotations
 
-from coord.wal import Admission, Standing
+from coord.wal import JoinState, Standing
 
 
-class OwnAdmission:
-    """The state of this node's admission.
+class OwnJoin:
+    """How far this node has joined its cluster.
 
-    `stored`: the admission in the vote file. `votes`: the node takes part in elections. `follows`:
+    `stored`: the state in the vote file. `votes`: the node takes part in elections. `follows`:
     the node may take appends and snapshots, and acknowledge them. `waits_for`: the reason why the
     node does not vote yet, for people."""
 
-    def __init__(self, stored: Admission) -> None:
+    def __init__(self, stored: JoinState) -> None:
         self.waits_for = ""
         self.note(stored)
 
-    def note(self, stored: Admission) -> None:
-        """Take over the admission that is being stored."""
+    def note(self, stored: JoinState) -> None:
+        """Adopt the state that is being stored."""
         self.stored = stored
         self.votes = stored.standing is Standing.VOTES
         self.follows = stored.standing is not Standing.SILENT

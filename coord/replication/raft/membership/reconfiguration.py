@@ -23,7 +23,7 @@ from coord.replication.port import (
     Promote,
     Remove,
 )
-from coord.replication.raft.membership.join_protocol import AdmissionProtocol
+from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.replica_context import ReplicaContext
 
@@ -35,17 +35,15 @@ MAX_LAG_BYTES: Final = 8 * 1024 * 1024
 class Reconfiguration:
     """The membership role of a replica. `handlers` has the handler of each message type."""
 
-    def __init__(
-        self, context: ReplicaContext, known: KnownPeers, admission: AdmissionProtocol
-    ) -> None:
+    def __init__(self, context: ReplicaContext, known: KnownPeers, joining: JoinProtocol) -> None:
         self._context = context
         self._self_id = context.self_id
         self._electorate = context.electorate
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._outbox = context.outbox
         self._known = known
-        self._admission = admission
+        self._joining = joining
         self._removed_by: Membership | None = None
         self.handlers: dict[str, Callable[[str, Message], None]] = {"members": self._on_members}
 
@@ -54,7 +52,7 @@ class Reconfiguration:
     @property
     def is_adopted(self) -> bool:
         """True if `adopt` has nothing to do."""
-        latest = self._journal.memberships.latest
+        latest = self._log.memberships.latest
         return latest is self._electorate.membership and self._removed_by is None
 
     def adopt(self) -> bool:
@@ -62,7 +60,7 @@ class Reconfiguration:
 
         Raises RemovedFromClusterError if this node is no longer a member."""
         self._check_removed()
-        latest, electorate = self._journal.memberships.latest, self._electorate
+        latest, electorate = self._log.memberships.latest, self._electorate
         if latest is electorate.membership:
             return False
         electorate.adopt(latest)
@@ -74,7 +72,7 @@ class Reconfiguration:
 
     def committed(self, index: int, term: int) -> None:
         """Note that the membership entry at `index`, of `term`, is committed."""
-        memberships = self._journal.memberships
+        memberships = self._log.memberships
         present, before = memberships.at(index), memberships.at(index - 1)
         if self._engine.term == term and self._engine.leader_id == self._self_id:
             for member in before.members:
@@ -124,7 +122,7 @@ class Reconfiguration:
             return
         if (
             message["committed"]
-            and self._context.admission.votes
+            and self._context.own_join.votes
             and told.find(self._self_id) is None
         ):
             self._removed_by = told
@@ -169,20 +167,20 @@ class Reconfiguration:
 
     def _check_promotion(self, node_id: str) -> None:
         connected, levels = self._context.connected, self._context.levels
-        journal, match = self._journal, self._engine.match_index(node_id)
-        lag = journal.last_index - match
+        log, match = self._log, self._engine.match_index(node_id)
+        lag = log.last_index - match
         if node_id in levels.behind():
             refuse(
                 MembershipRefusal.LEARNER_BEHIND,
                 f"{node_id} does not support the cluster's feature level {levels.required}: "
                 f"upgrade {node_id} first",
             )
-        behind = lag > MAX_LAG_ENTRIES or journal.bytes_after(match) > MAX_LAG_BYTES
+        behind = lag > MAX_LAG_ENTRIES or log.bytes_after(match) > MAX_LAG_BYTES
         if node_id not in connected or behind or not match:
             refuse(
                 MembershipRefusal.LEARNER_BEHIND,
                 f"{node_id} is not up to date: it has the log up to {match} of "
-                f"{journal.last_index}{'' if node_id in connected else ' and is not connected'}",
+                f"{log.last_index}{'' if node_id in connected else ' and is not connected'}",
             )
         if not self._could_vote(node_id):
             refuse(
@@ -210,13 +208,13 @@ class Reconfiguration:
             )
 
     def _could_vote(self, peer_id: str) -> bool:
-        """Return whether the peer has answered lately, and no longer asked for admission then.
+        """Return whether the peer has answered lately, and no longer asked to join then.
 
-        Silence proves nothing. A node needs a leader to be admitted, so a majority that relies on
-        such a node cannot replace this leader."""
+        Silence proves nothing. A node needs a leader to finish joining, so a majority that relies
+        on such a node cannot replace this leader."""
         context = self._context
         heard_at = context.account.current().heard_at.get(peer_id)
         if heard_at is None or peer_id not in context.connected:
             return False
         lately = context.now() - heard_at <= context.settings.election.max_s
-        return lately and peer_id not in self._admission.applicants(heard_at)
+        return lately and peer_id not in self._joining.applicants(heard_at)

@@ -50,7 +50,7 @@ class SnapshotExchange:
         self._ports = context.ports
         self._outbox = context.outbox
         self._engine = context.engine
-        self._journal = context.journal
+        self._log = context.log
         self._account = context.account
         self._connected = context.connected
         self._first = context.first
@@ -86,12 +86,12 @@ class SnapshotExchange:
     def _is_due(self, entries: int) -> bool:
         if entries >= self._settings.snapshot_entries:
             return True
-        grown_bytes = self._journal.size_bytes - self._compacted[1]
+        grown_bytes = self._log.size_bytes - self._compacted[1]
         if not self._is_worth_it(entries, grown_bytes):
             return False
         # Entries that are not applied yet, as after a restart, would not be in a snapshot taken
         # now.
-        grown_bytes -= self._journal.bytes_after(self._engine.applied_index)
+        grown_bytes -= self._log.bytes_after(self._engine.applied_index)
         return self._is_worth_it(entries, grown_bytes)
 
     def _is_worth_it(self, entries: int, grown_bytes: int) -> bool:
@@ -115,9 +115,9 @@ class SnapshotExchange:
             return
         meta = SnapshotMeta(
             index=index,
-            term=self._journal.term_at(index) or 0,
+            term=self._log.term_at(index) or 0,
             prev_index=index - 1,
-            prev_term=self._journal.term_at(index - 1) or 0,
+            prev_term=self._log.term_at(index - 1) or 0,
             members=self._members_at(index),
             created_wall_ms=self._ports.wall_ms(),
         )
@@ -139,7 +139,7 @@ class SnapshotExchange:
         """True if only writes that do not make the state larger are accepted.
 
         The log is held in memory and on disk until a snapshot replaces it."""
-        return self._journal.size_bytes >= self._settings.max_log_bytes
+        return self._log.size_bytes >= self._settings.max_log_bytes
 
     @property
     def rest(self) -> float:
@@ -167,7 +167,7 @@ class SnapshotExchange:
 
     def _members_at(self, index: int) -> bytes:
         """Return the encoded members as of `index`, or b"" if they were never changed."""
-        membership = self._journal.memberships.at(index)
+        membership = self._log.memberships.at(index)
         return encode_members(membership.members) if membership.index else b""
 
     def step(self) -> bool:
@@ -186,14 +186,14 @@ class SnapshotExchange:
         keep_from = index - self._settings.keep_entries
         for sender in self._account.current().snapshots.values():
             keep_from = min(keep_from, sender.meta.index)
-        if self._journal.bytes_after(keep_from) > self._settings.snapshot_bytes // 2:
+        if self._log.bytes_after(keep_from) > self._settings.snapshot_bytes // 2:
             keep_from = index  # large entries: the tail must not keep the log from shrinking
-        if self._journal.term_at(keep_from) is not None:
-            self._journal.drop_before(keep_from)
+        if self._log.term_at(keep_from) is not None:
+            self._log.drop_before(keep_from)
         self._note_compacted(index)
 
     def _note_compacted(self, index: int) -> None:
-        size = self._journal.size_bytes - self._journal.bytes_after(index)
+        size = self._log.size_bytes - self._log.bytes_after(index)
         self._compacted = (index, size)
 
     # Sending snapshots
@@ -298,9 +298,9 @@ class SnapshotExchange:
             return
         if meta.index > self._engine.commit_index:
             loaded()
-            if self._journal.term_at(meta.index) != meta.term:
+            if self._log.term_at(meta.index) != meta.term:
                 base = (BASE_COMMAND, meta.index, meta.term)
-                self._journal.reset_to(base, membership_of(meta, self._first))
+                self._log.reset_to(base, membership_of(meta, self._first))
             self._engine.snapshot_installed(meta.index)
             self.latest = meta
             self._succeeded()

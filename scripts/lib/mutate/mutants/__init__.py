@@ -10,7 +10,6 @@ from scripts.lib.mutate.mutants import (
     charges,
     core,
     identity,
-    journal,
     keys,
     ordering,
     output,
@@ -20,6 +19,7 @@ from scripts.lib.mutate.mutants import (
     sdk,
     testing,
     waits,
+    wal,
 )
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -28,7 +28,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *charges.MUTANTS,
     *ordering.MUTANTS,
     *keys.MUTANTS,
-    *journal.MUTANTS,
+    *wal.MUTANTS,
     *waits.MUTANTS,
     *identity.MUTANTS,
     *replication.MUTANTS,

@@ -9,7 +9,7 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 _COMMIT: Final = "tests/unit/replication/test_engine_commit.py"
 _ELECTION: Final = "tests/unit/replication/test_engine_election.py"
 _FULL_DISK: Final = "tests/unit/replication/test_engine_full_disk.py"
-_ADMISSION: Final = "tests/unit/replication/test_engine_admission.py"
+_JOINING: Final = "tests/unit/replication/test_engine_joining.py"
 _APPEND: Final = "tests/unit/replication/test_filter_append.py"
 _MEMBERSHIP: Final = "tests/unit/replication/test_engine_membership.py"
 _STALENESS: Final = "tests/unit/replication/test_staleness.py"
@@ -21,14 +21,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "acknowledged-before-synced",
         "coord/replication/raft/outbox.py",
-        "if self._journal.synced_sequence >= barrier:",
+        "if self._log.synced_sequence >= barrier:",
         "if True:",
         _ELECTION,
     ),
     mutant(
         "vote-sent-before-stored",
         "coord/replication/raft/outbox.py",
-        "if self._journal.vote_is_stored:",
+        "if self._log.vote_is_stored:",
         "if True:",
         _ELECTION,
     ),
@@ -86,12 +86,12 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/replication/engine/log.py",
         "self._emit(StoreVote(term, votedForNodeId))",
         "self._emit(StoreVote(term, None))",
-        _ADMISSION,
+        _JOINING,
     ),
     mutant(
         "leader-counts-its-unsynced-copy",
         "coord/replication/engine/pysyncobj.py",
-        "durable = min(self._SyncObj__raftCommitIndex, self._journal.synced_index)",
+        "durable = min(self._SyncObj__raftCommitIndex, self._log.synced_index)",
         "durable = self._SyncObj__raftCommitIndex",
         _COMMIT,
     ),
@@ -180,7 +180,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _MEMBERSHIP,
     ),
     mutant(
-        "silence-passes-for-admission",
+        "silence-passes-for-joining",
         "coord/replication/raft/membership/reconfiguration.py",
         "applicants(heard_at)",
         "applicants(context.now())",
@@ -191,14 +191,14 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/replication/raft/progress.py",
         "self._engine.forget_match(peer_id)",
         "pass",
-        _ADMISSION,
+        _JOINING,
     ),
     mutant(
-        "readmitted-node-takes-the-lowest-term",
+        "rejoining-node-takes-the-lowest-term",
         "coord/replication/raft/membership/join_rules.py",
         "return Follow(max(answers[peer].term for peer in peers))",
         "return Follow(min(answers[peer].term for peer in peers))",
-        "tests/unit/replication/test_admission_rules.py",
+        "tests/unit/replication/test_join_rules.py",
     ),
     mutant(
         "half-of-the-states-are-a-majority",
@@ -208,7 +208,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "tests/unit/replication/test_state_check.py",
     ),
     mutant(
-        "build-below-the-level-admitted",
+        "build-below-the-level-joins",
         "coord/replication/raft/levels.py",
         "return level < self.required",
         "return False",

@@ -18,12 +18,12 @@ from coord.replication.raft.membership.join_rules import (
     decide,
     has_caught_up,
 )
-from coord.wal import Admission, Standing
+from coord.wal import JoinState, Standing
 from tests.support.replication import members_of
 
 ALL = (("n1", 1), ("n2", 2), ("n3", 3))
-NEW = Admission(1, Standing.SILENT)
-CHOSEN = Admission(1, Standing.SILENT, ALL)
+NEW = JoinState(1, Standing.SILENT)
+CHOSEN = JoinState(1, Standing.SILENT, ALL)
 
 
 def of_size(size: int) -> Membership:
@@ -43,14 +43,14 @@ def voter(incarnation: int, term: int, **more: Any) -> Facts:
     return fresh(incarnation, **{"virgin": False, "votes": True, "term": term, **more})
 
 
-def judge(own: Admission, virgin: bool = True, size: int = 3, **answers: Facts) -> Decision:
+def judge(own: JoinState, virgin: bool = True, size: int = 3, **answers: Facts) -> Decision:
     told = {peer: replace(facts, membership=of_size(size)) for peer, facts in answers.items()}
     return decide("n1", own, virgin, of_size(size), told)
 
 
 def test_one_node_alone_founds_its_cluster() -> None:
     assert judge(NEW, size=1) == Choose((("n1", 1),))
-    assert judge(Admission(1, Standing.SILENT, (("n1", 1),)), size=1) == BeginToVote()
+    assert judge(JoinState(1, Standing.SILENT, (("n1", 1),)), size=1) == BeginToVote()
 
 
 def test_founders_are_chosen_when_all_have_answered_and_are_new() -> None:
@@ -103,9 +103,9 @@ def test_a_majority_has_to_have_kept_its_data() -> None:
 
 
 def test_one_who_follows_is_only_waiting_for_the_log() -> None:
-    following = Admission(1, Standing.FOLLOWS)
+    following = JoinState(1, Standing.FOLLOWS)
     assert isinstance(judge(following, n2=voter(2, 5), n3=voter(3, 8)), Wait)
-    founder = Admission(1, Standing.FOLLOWS, ALL)
+    founder = JoinState(1, Standing.FOLLOWS, ALL)
     assert judge(founder, n2=voter(2, 5, founders=ALL)) == BeginToVote()
 
 

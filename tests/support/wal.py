@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from chaos.sim.disk import SimDisk
-from coord.wal import DiskFullError, Entry, Journal, StorageDamagedError
+from coord.wal import DiskFullError, Entry, StorageDamagedError, WriteAheadLog
 
 DIRECTORY = "/data/journal"
 
@@ -18,15 +18,15 @@ def entries(first: int, count: int, term: int = 1, size: int = 20) -> list[Entry
     ]
 
 
-def open_journal(disk: SimDisk, segment_bytes: int = 1 << 20, reserve_bytes: int = 0) -> Journal:
-    return Journal.open(disk, DIRECTORY, segment_bytes, reserve_bytes=reserve_bytes)
+def open_wal(disk: SimDisk, segment_bytes: int = 1 << 20, reserve_bytes: int = 0) -> WriteAheadLog:
+    return WriteAheadLog.open(disk, DIRECTORY, segment_bytes, reserve_bytes=reserve_bytes)
 
 
 def recovered(disk: SimDisk, segment_bytes: int = 1 << 20) -> list[Entry]:
-    """What a journal opened on the disk now has."""
-    journal = open_journal(disk, segment_bytes)
-    journal.close()
-    return journal.recovered
+    """What a WAL opened on the disk now has."""
+    wal = open_wal(disk, segment_bytes)
+    wal.close()
+    return wal.recovered
 
 
 def segments(disk: SimDisk) -> list[str]:
@@ -41,16 +41,16 @@ def outcome(disk: SimDisk, segment_bytes: int = 1 << 20) -> list[Entry] | str:
         return "damaged"
 
 
-class CheckedJournal:
-    """A journal and a deliberately simple model of what may come back after a crash.
+class CheckedWal:
+    """A WAL and a deliberately simple model of what may come back after a crash.
 
     `states` are the logs (complete, as if nothing were ever dropped from the front) that a crash
-    now may leave; the last is what the journal holds. `floor`: entries below may be gone."""
+    now may leave; the last is what the WAL holds. `floor`: entries below may be gone."""
 
     def __init__(self, disk: SimDisk, segment_bytes: int, reserve_bytes: int = 0) -> None:
         self.disk = disk
         self.sizes = segment_bytes, reserve_bytes
-        self.journal = open_journal(disk, *self.sizes)
+        self.wal = open_wal(disk, *self.sizes)
         self.states: list[list[Entry]] = [[]]
         self.floor = 0
         self.term = 1
@@ -60,30 +60,30 @@ class CheckedJournal:
         return self.states[-1]
 
     def append(self, count: int, size: int = 20) -> None:
-        index = self.log[-1][1] + 1 if self.log else self.journal.next_index or 1
+        index = self.log[-1][1] + 1 if self.log else self.wal.next_index or 1
         more = entries(index, count, self.term, size)
         prefixes = [self.log + more[: n + 1] for n in range(count)]
-        self._attempt(lambda: self.journal.append(more), prefixes)
+        self._attempt(lambda: self.wal.append(more), prefixes)
 
     def truncate(self, index: int) -> None:
         self.term += 1
         kept = [entry for entry in self.log if entry[1] < index]
-        self._attempt(lambda: self.journal.truncate_from(index), [kept])
+        self._attempt(lambda: self.wal.truncate_from(index), [kept])
 
     def reset(self, index: int) -> None:
         self.term += 1
         first = entries(index, 2, self.term)
-        self._attempt(lambda: self.journal.reset(first), [first])
+        self._attempt(lambda: self.wal.reset(first), [first])
         self.states = self.states[-1:]
         self.floor = index
 
     def sync(self) -> None:
-        self.journal.sync()
+        self.wal.sync()
         self.states = self.states[-1:]
 
     def drop(self, index: int) -> None:
         self.floor = max(self.floor, index)
-        self.journal.drop_before(index)
+        self.wal.drop_before(index)
 
     def _attempt(self, action: Callable[[], object], outcomes: list[list[Entry]]) -> None:
         """Run it; a definite error leaves the states alone, a crash may leave any outcome."""
@@ -97,9 +97,9 @@ class CheckedJournal:
 
     def restart(self) -> None:
         """Open again what is on the disk and compare with the model."""
-        self.journal.close()
-        self.journal = open_journal(self.disk, *self.sizes)
-        found = self.journal.recovered
+        self.wal.close()
+        self.wal = open_wal(self.disk, *self.sizes)
+        found = self.wal.recovered
         matching = [state for state in self.states if self._matches(found, state)]
         assert matching, f"{_short(found)} is none of {list(map(_short, self.states))}"
         self.states = [matching[-1]]

@@ -9,13 +9,13 @@ from coord.replication.host.boot import open_storage
 from coord.replication.membership import encode_members
 from coord.replication.port import Role
 from coord.replication.raft.replica_ports import Boot
-from coord.replication.storage.writes import StoreAdmission, StoreBoot, StoreVote
-from coord.wal import Admission, Standing
+from coord.replication.storage.writes import StoreBoot, StoreJoinState, StoreVote
+from coord.wal import JoinState, Standing
 from tests.support.replica_world import ReplicaWorld
 from tests.support.replication import members_of
 
 FOUNDERS = (("n1", 1), ("n2", 2), ("n3", 3))
-NEW = Admission(1, Standing.SILENT)
+NEW = JoinState(1, Standing.SILENT)
 ENTRY = b"\x00a"
 MEMBERS = members_of("n1", "n2", "n3")
 
@@ -23,8 +23,8 @@ MEMBERS = members_of("n1", "n2", "n3")
 class World(ReplicaWorld):
     """Replica n1 of three, new; the test plays the others and the disk."""
 
-    def __init__(self, admission: Admission = NEW, term: int = 0) -> None:
-        super().__init__(term=term, members=MEMBERS, admission=admission)
+    def __init__(self, join_state: JoinState = NEW, term: int = 0) -> None:
+        super().__init__(term=term, members=MEMBERS, join_state=join_state)
         asked = [m["nonce"] for _, m in self.outbox if m["type"] == "introduce"]
         self.nonce = asked[0] if asked else 0
 
@@ -73,14 +73,14 @@ def test_a_new_node_says_nothing_and_never_stands() -> None:
         world.tick(0.2)
     assert {m["type"] for _, m in world.outbox} == {"introduce"}
     assert (world.replica.engine.term, world.replica.role) == (0, Role.LEARNER)
-    assert "n2, n3" in world.replica.admission.waits_for
+    assert "n2, n3" in world.replica.own_join.waits_for
 
 
 def test_answers_to_another_run_do_not_count() -> None:
     world = World()
     world.answer("n2", 5)
     world.answer("n3", 5, nonce=world.nonce + 1)
-    assert not world.replica.admission.follows
+    assert not world.replica.own_join.follows
 
 
 def test_founding_is_durable_before_it_is_told() -> None:
@@ -105,7 +105,7 @@ def test_founding_is_durable_before_it_is_told() -> None:
 
 
 def test_a_founder_that_asks_late_is_vouched_for_by_one_in_a_later_term() -> None:
-    world = World(Admission(1, Standing.SILENT, FOUNDERS))
+    world = World(JoinState(1, Standing.SILENT, FOUNDERS))
     world.answer("n2", 1, founders=[["n1", 8], ["n2", 2], ["n3", 3]])
     assert world.replica.role is Role.LEARNER
     world.answer("n2", 1, founders=[list(f) for f in FOUNDERS])
@@ -158,29 +158,29 @@ def test_leaders_before_the_answered_terms_are_refused() -> None:
     world = rejoining(5)
     world.copy("n2", 4, 4, prev=(1, 0), commit=2)
     assert {m["type"] for _, m in world.outbox} == {"stale"}
-    assert world.replica.journal.last_index == 1
+    assert world.replica.log.last_index == 1
 
 
 def test_restarted_while_it_follows_it_needs_no_more_answers() -> None:
-    world = World(Admission(1, Standing.FOLLOWS), term=5)
+    world = World(JoinState(1, Standing.FOLLOWS), term=5)
     assert not world.asked_for_vote("n3", 6)
     world.copy("n2", 6, 6, prev=(1, 0), commit=2)
     world.sync()
     assert world.replica.role is Role.FOLLOWER
-    assert world.operations[-1] == StoreAdmission(Admission(1, Standing.VOTES))
+    assert world.operations[-1] == StoreJoinState(JoinState(1, Standing.VOTES))
 
 
 def test_restarted_before_it_follows_it_asks_again() -> None:
     world = World(term=5)
     world.answer("n2", 6)
     world.copy("n2", 6, 6, prev=(1, 0), commit=2)
-    assert not world.replica.admission.follows
+    assert not world.replica.own_join.follows
     world.answer("n3", 5)
-    assert world.replica.admission.follows
+    assert world.replica.own_join.follows
 
 
 def test_a_leader_forgets_what_a_node_confirmed_before_it_answers_it() -> None:
-    world = World(Admission())
+    world = World(JoinState())
     world.tick(5.0)
     world.deliver("n2", "pre_vote_reply", 0, wanted=1, granted=True)
     world.sync()
@@ -196,7 +196,7 @@ def test_a_leader_forgets_what_a_node_confirmed_before_it_answers_it() -> None:
 
 
 def test_leadership_is_not_offered_to_one_who_does_not_vote() -> None:
-    world = World(Admission())
+    world = World(JoinState())
     world.tick(5.0)
     world.deliver("n2", "pre_vote_reply", 0, wanted=1, granted=True)
     world.sync()
@@ -205,7 +205,7 @@ def test_leadership_is_not_offered_to_one_who_does_not_vote() -> None:
     assert world.replica.transfer(None, lambda _: None) == "n3"
 
 
-def test_directories_from_before_admission_vote_and_new_ones_do_not() -> None:
+def test_directories_without_a_join_state_vote_and_new_ones_do_not() -> None:
     disk = SimDisk()
 
     def opened(incarnation: int) -> Boot:
@@ -213,10 +213,10 @@ def test_directories_from_before_admission_vote_and_new_ones_do_not() -> None:
         storage.close()
         return storage.boot
 
-    assert opened(7).admission == Admission(7, Standing.SILENT)
-    assert opened(8).admission == Admission(7, Standing.SILENT)
-    world = World(Admission())
-    assert world.replica.admission.votes
+    assert opened(7).join_state == JoinState(7, Standing.SILENT)
+    assert opened(8).join_state == JoinState(7, Standing.SILENT)
+    world = World(JoinState())
+    assert world.replica.own_join.votes
     world.tick(5.0)
     assert world.take("pre_vote") != []
 
@@ -235,7 +235,7 @@ def test_a_node_whose_runs_count_from_too_low_is_told_and_counts_on() -> None:
 
 
 def test_who_asks_with_an_earlier_run_than_known_is_told() -> None:
-    world = World(Admission())
+    world = World(JoinState())
     world.deliver("n2", "introduce", 0, boot=9, nonce=1)
     world.outbox.clear()
     world.deliver("n2", "introduce", 0, boot=4, nonce=2)
@@ -245,6 +245,6 @@ def test_who_asks_with_an_earlier_run_than_known_is_told() -> None:
 
 
 def test_a_node_that_takes_part_does_not_change_how_its_runs_count() -> None:
-    world = World(Admission())
+    world = World(JoinState())
     world.deliver("n2", "behind", 0, known=50)
     assert StoreBoot(51) not in world.operations

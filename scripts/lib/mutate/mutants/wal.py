@@ -27,7 +27,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/wal/log.py",
         "            raise self._failure\n        if",
         "            self._failure = None\n        if",
-        f"{_CRASH}::test_a_failed_sync_ends_the_use_of_the_journal",
+        f"{_CRASH}::test_a_failed_sync_ends_the_use_of_the_wal",
     ),
     mutant(
         "record-checksum-not-checked",

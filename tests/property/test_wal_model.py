@@ -1,4 +1,4 @@
-"""Random histories of a journal on a disk that crashes, fills up and fails, against a model: what
+"""Random histories of a WAL on a disk that crashes, fills up and fails, against a model: what
 was synced survives, and nothing else appears than a prefix of what was not."""
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from chaos.sim.disk import SimDisk, SimulatedCrash
 from coord.wal import DiskFullError, SyncFailedError
 from tests.support.effort import examples
-from tests.support.journals import CheckedJournal
+from tests.support.wal import CheckedWal
 
 
 class JournalHistory(RuleBasedStateMachine):
@@ -25,7 +25,7 @@ class JournalHistory(RuleBasedStateMachine):
     def open(self, segment_bytes: int, reserve_bytes: int, seed: int) -> None:
         self.rng = random.Random(seed)
         self.disk = SimDisk()
-        self.checked = CheckedJournal(self.disk, segment_bytes, reserve_bytes)
+        self.checked = CheckedWal(self.disk, segment_bytes, reserve_bytes)
 
     def guarded(self, action: str, *args: int) -> None:
         try:
