@@ -65,18 +65,26 @@ class Outgoing:
         self.end()
         self._parts.clear()
         writer = self._writer
-        if writer is not None:
-            await asyncio.wait({writer}, timeout=LAST_WRITE_S)
-            writer.cancel()
-            await asyncio.gather(writer, return_exceptions=True)
-        self._account.close()
+        try:
+            if writer is not None:
+                await asyncio.wait({writer}, timeout=LAST_WRITE_S)
+                writer.cancel()
+                await asyncio.wait({writer})
+        finally:  # gRPC cancels the call when its client disconnects
+            if writer is not None:
+                writer.cancel()
+            self._account.close()
 
     async def _run(self) -> None:
         """Write until no parts are left. If a write fails, the stream has ended. gRPC reports that
         to the reader, and nothing more is written."""
         while self._parts:
             message = self._next_message()
-            await self._write(message)
+            try:
+                await self._write(message)
+            except Exception:  # gRPC has no public type for this error
+                self.end()
+                return
             self._account.give_back(len(message))
             self._sent.set()
         self._writer = None

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 
 import pytest
 
 from coord.rpc.streams import outgoing
+from coord.rpc.streams.answer_room import Account, AnswerRoom
 from coord.rpc.streams.outgoing import Outgoing
 from tests.support.waiting import eventually
 
@@ -50,3 +52,30 @@ async def test_a_message_that_nobody_takes_does_not_hold_up_the_end(
     await eventually(lambda: wire.begun)
     await asyncio.wait_for(out.close(), 5)
     assert wire.written == []
+
+
+async def test_a_failed_write_is_no_unhandled_error():
+    async def write(message):
+        raise OSError("the client is gone")
+
+    unhandled = []
+    asyncio.get_running_loop().set_exception_handler(lambda loop, about: unhandled.append(about))
+    out = Outgoing(write)
+    out.put(b"answer")
+    await out.flushed()
+    del out
+    gc.collect()
+    assert not unhandled
+
+
+async def test_a_call_that_is_cancelled_while_it_closes_frees_its_bytes():
+    wire, room = Wire(), AnswerRoom()
+    out = Outgoing(wire.write, Account(room, "client"))
+    out.put(b"stuck")
+    await eventually(lambda: wire.begun)
+    closing = asyncio.create_task(out.close())
+    await asyncio.sleep(0)
+    closing.cancel()
+    await asyncio.wait([closing])
+    assert room.bytes_held == 0
+    await asyncio.wait_for(out.flushed(), 5)
