@@ -26,7 +26,7 @@ from coord.core.journal.state import (
 )
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
-from coord.core.tasks.commands.shared import limits_of_task, span_of_task
+from coord.core.tasks.commands.shared import limits_of_task, span_of_task, task_id_in
 from coord.core.tasks.commands.submit import SubmitTasks, Submitted, submit
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.family import child_in_signal
@@ -67,10 +67,6 @@ def _source(state: State, namespace: str, command: ForkTask) -> Iterable[Span]:
 
 def _limits(state: State, namespace: str, command: ForkTask) -> Iterable[Span]:
     return [only(name) for name in limits_of_task(state, namespace, command.task_id)]
-
-
-def _task_id(command: ForkTask) -> str:
-    return command.task_id
 
 
 _FORKS: Final = (
@@ -211,7 +207,7 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {(Reason.INVALID_ARGUMENT, _FORK): _
 FORK: Final = CommandSpec(
     ForkTask,
     _fork,
-    access=Access("coord.v1.Journal/Fork", _FORKS, _task_id),
+    access=Access("coord.v1.Journal/Fork", _FORKS, task_id_in),
     validate=_validate_fork,
     settle=_settle_source,
     cost=_fork_cost,

@@ -23,9 +23,10 @@ from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.base.request import Done
 from coord.core.domain import CommandSpec
-from coord.core.scheduling import admission, limits
+from coord.core.scheduling import admission
 from coord.core.scheduling.admission import Ending
 from coord.core.scheduling.errors import limit_not_found
+from coord.core.scheduling.limits import limits
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.limits.keys import obstacles_of, subject_of
 from coord.core.scheduling.limits.limits import Limit, Moment
