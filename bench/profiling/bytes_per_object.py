@@ -18,13 +18,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from coord.core.account import state_size
 from coord.core.base.build import COMPILED
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.domains import state_size
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState
 from coord.core.kv.writes import KvCompact, KvPut

@@ -28,9 +28,9 @@ from coord.codec.tasks.commands import TaskKind
 from coord.core.base.build import COMPILED
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
+from coord.core.domains import validate
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
-from coord.core.validate import validate
 from coord.pb import common_pb2
 from coord.pb import task_pb2 as pb
 

@@ -10,8 +10,8 @@ prefix, state machine safety). Digests at equal applied indexes are equal, and e
 state machine that just applied the log. An acknowledged entry is durable on a majority by then, and
 is never lost.
 
-State: the invariants of the core hold (`coord.core.checks`), within a state and from one state to a
-later one.
+State: the invariants of the core hold (`coord.core.invariants`), within a state and from one state
+to a later one.
 
 Scheduling: no more is in use than limits, workers and keys allow, and what counts as in use is what
 running tasks have (`chaos.sim.admission`).
@@ -41,7 +41,7 @@ from coord.codec.commands import decode
 from coord.codec.envelope import Envelope, decode_envelope, to_batch
 from coord.core.base.invariants import InvariantViolation
 from coord.core.batch import Applied
-from coord.core.checks import Marks, check_delta, check_state, mark
+from coord.core.invariants import Marks, check_delta, check_state, mark
 from coord.core.locks.commands import LockReply
 from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.match import Matched, MatchTasks

@@ -1,5 +1,5 @@
 """The conversion of request messages to core commands. It enforces only the shape of a request;
-bounds are checked by `coord.core.validate`.
+bounds are checked by `coord.core.domains.validate`.
 
 Each attribute of an item is read only once and no list is copied twice, because every task passes
 through this code. The bytes in a log entry were already decoded by the leader that accepted them,

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
+from coord.core.base.access import ANONYMOUS, INTERNAL, Principal
 
 _SEPARATOR: Final = ":"
 _TEXTS: Final = {ANONYMOUS: "anonymous", INTERNAL: ""}

@@ -1,0 +1,1 @@
+"""The state machine: pure, deterministic and divided into domains."""

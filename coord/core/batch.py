@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from coord.core.base.access import ANONYMOUS, Principal
 from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.core.base.principal import ANONYMOUS, Principal
 from coord.core.base.request import Event, RequestId
 
 Command = Any

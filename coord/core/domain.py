@@ -46,7 +46,7 @@ running total and costs nothing, because it is called before a request is accept
 
 Cost = Callable[[State, str, Any], int]
 """A function that returns the microseconds that it takes to apply a command in a namespace, beyond
-the part that all commands have in common (`coord.core.cost`)."""
+the part that all commands have in common (`coord.core.domains.cost_us`)."""
 
 Grows = Callable[[Any], bool]
 """A function that returns whether a command may leave more payload behind than there was before.
@@ -101,8 +101,8 @@ class Retention(NamedTuple):
 
 
 class Steps(NamedTuple):
-    """The rules for a transition between two states, for `coord.core.checks`. `mark` extracts what
-    is needed from one state; `check` compares the marks of an earlier and a later state."""
+    """The rules for a transition between two states, for `coord.core.invariants`. `mark` extracts
+    what is needed from one state; `check` compares the marks of an earlier and a later state."""
 
     mark: Callable[[State], Any]
     check: Callable[[Any, Any], None]

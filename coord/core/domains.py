@@ -1,12 +1,17 @@
-"""The domains of the state machine. Derived data is rebuilt in this order: tasks read the settings
-of the cluster, and the sessions that hold them."""
+"""The domains of the state machine, and what their declarations say about a command or a state.
+
+Derived data is rebuilt in the order of `DOMAINS`: tasks read the settings of the cluster, and the
+sessions that hold them."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from coord.core.auth.domain import AUTH
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
+from coord.core.batch import Command
 from coord.core.children.jobs import CHILDREN
 from coord.core.cluster.commands import CLUSTER
 from coord.core.deployments.commands import DEPLOYMENTS
@@ -17,6 +22,7 @@ from coord.core.locks.commands import LOCKS
 from coord.core.registry import Registry
 from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.commands import SESSIONS
+from coord.core.state import State
 from coord.core.tasks.domain import TASKS
 from coord.core.waits.commands import WAITS
 from coord.core.workflows.domain import WORKFLOWS
@@ -38,6 +44,9 @@ DOMAINS: Final[tuple[Domain, ...]] = (
 
 REGISTRY: Final = Registry(DOMAINS)
 
+_REQUEST_US: Final = 30
+_BYTES_A_US: Final = 700  # of payloads and values, which are copied
+
 
 def text_of(rejected: Rejected) -> str:
     """Return the text of a refusal, as it is shown to the caller."""
@@ -47,3 +56,38 @@ def text_of(rejected: Rejected) -> str:
 def shown_metadata(rejected: Rejected) -> dict[str, str]:
     """Return the metadata of a refusal, as it is shown to the caller."""
     return REGISTRY.wording.shown_metadata(rejected)
+
+
+def validate(command: Command, level: int = HIGHEST_LEVEL) -> Rejected | None:
+    """Return why `command` is refused (INVALID_ARGUMENT, TOO_LARGE, ...), or None if it is within
+    bounds.
+
+    Every command is checked twice: here by a service, before it is logged, and by the state machine
+    at its current feature level, which may be less strict. The message names the field and the
+    allowed values."""
+    return REGISTRY.commands[type(command)].validate(command, level)
+
+
+def cost_us(
+    state: State,
+    command: Command,
+    size: int,
+    registry: Registry = REGISTRY,
+    namespace: str = DEFAULT_NAMESPACE,
+) -> int:
+    """Return the estimated time in microseconds to apply one command of `size` bytes.
+
+    A committed entry cannot be refused, so the leader uses these estimates to decide how many
+    commands an entry may hold. They were measured on one core of a virtual machine with the core in
+    plain Python, include decoding, and are rounded up (`scripts/bench --scenario bounds` measures
+    them again). They are based on the applied state, which changes little until the entry is
+    applied; the limits bound every single command."""
+    of_its_own = registry.commands[type(command)].cost
+    fixed = _REQUEST_US + size // _BYTES_A_US
+    return fixed if of_its_own is None else fixed + of_its_own(state, namespace, command)
+
+
+def state_size(state: State, registry: Registry = REGISTRY) -> int:
+    """Return the size of the whole state in bytes. It is a running total and costs nothing to
+    read."""
+    return sum([domain.size(state.parts[domain.name]) for domain in registry.domains])

@@ -11,23 +11,21 @@ from collections.abc import Iterable
 from typing import Any
 
 from coord.core.auth.authorize import Guard
+from coord.core.base.bounds import validate_request_id
+from coord.core.base.context import Context
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
-from coord.core.base.refusal import Rejected, session_not_found
-from coord.core.base.sentences import Wording
+from coord.core.base.refusal import session_not_found
 from coord.core.batch import Applied, Batch, Command, Reply, Request
 from coord.core.digest import Digester, digest
 from coord.core.domain import CommandSpec, Domain
 from coord.core.domains import DOMAINS, REGISTRY
-from coord.core.expiry import expire_due, follow, go_on, has_chores
-from coord.core.registry import Registry
+from coord.core.legacy import before_level_2
+from coord.core.registry import Bound, Registry
 from coord.core.sessions.dedupe import find_reply, keep_reply
 from coord.core.sessions.liveness import touch
 from coord.core.snapshot import GivenNamedRow, StateView, restore
 from coord.core.state import State
-from coord.core.tasks.attempts.leases import ItemOutcome
-from coord.core.tasks.commands.reports import ItemOutcomes
-from coord.core.validate import validate_request_id
 
 
 class Machine:
@@ -59,9 +57,9 @@ class Machine:
         """Apply one log entry. Return one reply for each request, and the events, both in order."""
         ctx, bound = self.state.ctx, self._bound
         ctx.start_batch(batch.now_ms, batch.wall_ms)
-        expire_due(ctx, bound)
-        if has_chores(bound):
-            go_on(ctx, bound)
+        _expire_due(ctx, bound)
+        if _has_chores(bound):
+            _run_chores(ctx, bound)
         identity, handle = self._guard.tables, self._handle
         replies = [
             # A bootstrap guards what comes behind it.
@@ -73,14 +71,14 @@ class Machine:
     @property
     def has_chores(self) -> bool:
         """True if any unfinished work is left for the next entries."""
-        return has_chores(self._bound)
+        return _has_chores(self._bound)
 
     def next_deadline_ms(self, until_ms: int) -> int | None:
         """Return the cluster time at which an empty batch would change something, if that is not
         after `until_ms`. Otherwise return a time after `until_ms` at which to ask again, or None if
         nothing will ever be due."""
         ctx = self.state.ctx
-        return ctx.now_ms if has_chores(self._bound) else ctx.next_timer_ms(until_ms)
+        return ctx.now_ms if _has_chores(self._bound) else ctx.next_timer_ms(until_ms)
 
     def freeze(self) -> StateView:
         """Return a view of the current state, to be read in slices while batches are applied."""
@@ -121,7 +119,7 @@ class Machine:
         session_id = ctx.session_id = 0 if request_id is None else request_id.session_id
         if not ctx.expiries_left and spec.settle is not None:
             spec.settle(ctx, tables, command)
-            follow(ctx, self._bound)
+            _follow(ctx, self._bound)
         if request_id is None or not session_id:
             return self._dispatch(spec, tables, command)
         sessions = self.state.session_tables
@@ -150,7 +148,7 @@ class Machine:
         if refused is not None:
             return refused
         reply = spec.handler(ctx, tables, command)
-        follow(ctx, self._bound)
+        _follow(ctx, self._bound)
         if guard is not None:
             guard.record(command, reply)
         return reply if ctx.level >= 2 else before_level_2(reply, self._registry.wording)
@@ -165,17 +163,50 @@ def _registry_of(domains: tuple[Domain, ...]) -> Registry:
     return REGISTRY if domains is DOMAINS else Registry(domains)
 
 
-def before_level_2(reply: Reply, wording: Wording) -> Reply:
-    """Return a reply in the form that builds without level 2 keep and digest: refusals contain
-    their text."""
-    if isinstance(reply, Rejected):
-        return wording.before_level_2(reply)
-    if isinstance(reply, ItemOutcomes):
-        return ItemOutcomes(tuple([_in_words(one, wording) for one in reply.items]))
-    return reply
+def _expire_due(ctx: Context, bound: Bound) -> None:
+    """Process what is due at the current time, cluster time first, in the order (deadline, kind,
+    id): sessions, locks, waits, leases, timeouts, delays and retention.
+
+    `Limits.max_expiries_per_batch` bounds the work, so that a hundred thousand leases that end at
+    the same moment do not block a node. The ticker proposes further batches while something is
+    overdue. Meanwhile nothing overdue is treated as valid: `CommandSpec.settle` brings whatever a
+    request names up to date before that request is handled."""
+    due_of = bound.due
+    while ctx.expiries_left and (due := ctx.timers.pop_due(ctx.now_ms)) is not None:
+        ctx.expiries_left -= 1
+        carry_out, tables = due_of[due[0]]
+        carry_out(ctx, tables, due[1])
+    while ctx.expiries_left and (due := ctx.wall_timers.pop_due(ctx.wall_ms)) is not None:
+        ctx.expiries_left -= 1
+        carry_out, tables = due_of[due[0]]
+        carry_out(ctx, tables, due[1])
+    if ctx.level:
+        for forget, tables in bound.retentions:
+            forget(ctx, tables)
+    _follow(ctx, bound)
 
 
-def _in_words(item: ItemOutcome, wording: Wording) -> ItemOutcome:
-    if item.rejected is None:
-        return item
-    return item._replace(rejected=wording.before_level_2(item.rejected))
+def _follow(ctx: Context, bound: Bound) -> None:
+    """Let each domain process the notifications that other domains have queued for it."""
+    for queue, run, tables in bound.follows:
+        if queue:
+            run(ctx, tables)
+
+
+def _run_chores(ctx: Context, bound: Bound) -> None:
+    """Do this batch's part of the work that is too much for one entry. It uses at most half of the
+    batch's expiry budget, because the requests that follow may also have to end something."""
+    left = ctx.expiries_left // 2
+    for chore, tables in bound.chores:
+        if chore.pending(tables):
+            done = chore.go_on(ctx, tables, left)
+            left -= done
+            ctx.expiries_left -= done
+
+
+def _has_chores(bound: Bound) -> bool:
+    """Return whether any unfinished work is left for the next entries."""
+    for chore, tables in bound.chores:  # noqa: SIM110 - asked for every entry
+        if chore.pending(tables):
+            return True
+    return False

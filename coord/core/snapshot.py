@@ -12,16 +12,19 @@ from typing import Any, Final
 
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
-from coord.core.base.table import Budget, GivenRow, Row, SnapshotFormatError, View
+from coord.core.base.sizes import weight_of
+from coord.core.base.table import GivenRow, Row, SnapshotFormatError, View, ViewBudget
 from coord.core.domains import REGISTRY
 from coord.core.registry import Registry
-from coord.core.sharing import Sharing
 from coord.core.state import State
 
 FORMAT: Final = 1
 LEVEL_FORMAT: Final = 2  # includes the feature level, once it has been raised
 MAX_HELD_BYTES: Final = 256 * 1024 * 1024
 _META: Final = "meta"
+_LARGE_BYTES: Final = 1_024  # smaller values are not worth a lookup, except in replies
+_MAX_KNOWN: Final = 200_000  # bounds the memory of the lookup itself
+
 NamedRow = tuple[str, Row]
 GivenNamedRow = tuple[str, GivenRow]
 
@@ -36,7 +39,7 @@ class StateView:
         self.revision = state.revision
         self._meta: Row = _meta_row(state)
         self._meta_pending = True
-        budget = Budget(max_held_bytes)
+        budget = ViewBudget(max_held_bytes)
         self._views: list[View[Any, Any]] = [table.freeze(budget) for table in state.tables()]
 
     def next_rows(self, max_rows: int) -> list[NamedRow] | None:
@@ -68,7 +71,7 @@ def restore(
     state = registry.new_state(limits)
     tables = {table.name: table for table in state.tables()}
     seen_meta = False
-    sharing, reply_kinds = Sharing(), state.session_tables.reply_kinds
+    sharing, reply_kinds = _Sharing(), state.session_tables.reply_kinds
     for name, named in groupby(rows, key=itemgetter(0)):
         of_table = map(sharing.row, map(itemgetter(1), named))
         if name == _META:
@@ -106,3 +109,46 @@ def _load_meta(state: State, row: GivenRow) -> None:
             f"the cluster is at feature level {ctx.level}, but this build only supports levels up "
             f"to {HIGHEST_LEVEL}: upgrade this node"
         )
+
+
+class _Sharing:
+    """Deduplicates large equal values while a state is restored.
+
+    In a running node, equal values are often one object: a range that was read is both in the kept
+    reply and in the table. A snapshot contains each of them separately, so the restored state could
+    otherwise take many times the memory. All known values belong to the state, so this keeps
+    nothing else alive."""
+
+    __slots__ = ("_bytes", "_parts")
+
+    def __init__(self) -> None:
+        self._bytes: dict[bytes, bytes] = {}
+        self._parts: dict[type, dict[Any, Any]] = {}
+
+    def row(self, row: GivenRow) -> GivenRow:
+        """Return an equal row that shares its large values with earlier rows."""
+        if weight_of(row) < _LARGE_BYTES:
+            return row
+        shared: GivenRow = self._shared(row)
+        return shared
+
+    def part(self, part: Any) -> Any:
+        """Return an equal part of a reply of the same class that was read earlier, if there is one;
+        otherwise return `part` itself."""
+        known = self._parts.setdefault(type(part), {})
+        if len(known) >= _MAX_KNOWN:
+            known.clear()
+        return known.setdefault(part, part)
+
+    def _shared(self, value: Any) -> Any:
+        kind = type(value)
+        if kind is bytes:
+            return self._share_bytes(value) if len(value) >= _LARGE_BYTES else value
+        if kind is tuple or kind is list:
+            return [self._shared(item) for item in value]
+        return value
+
+    def _share_bytes(self, value: bytes) -> bytes:
+        if len(self._bytes) >= _MAX_KNOWN:
+            self._bytes.clear()
+        return self._bytes.setdefault(value, value)

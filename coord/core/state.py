@@ -29,7 +29,7 @@ class State:
     readers use most also have attributes of their own; a new domain needs none. Only the core
     changes the state.
 
-    `coord.core.checks` lists the invariants that hold between batches."""
+    `coord.core.invariants` lists the invariants that hold between batches."""
 
     __slots__ = (
         "ctx",

@@ -11,8 +11,7 @@ from typing import Any, Final
 from coord.core.auth.authorize import authorize, valid_grants
 from coord.core.auth.grants import Grants
 from coord.core.auth.state import auth_tables
-from coord.core.base.access import ALL_NAMES, Needs, Span, Subject, Verb
-from coord.core.base.principal import INTERNAL
+from coord.core.base.access import ALL_NAMES, INTERNAL, Needs, Span, Subject, Verb
 from coord.core.base.refusal import unauthenticated
 from coord.core.state import State
 from coord.rpc.audit import MAX_SUBJECT, EdgeAudit

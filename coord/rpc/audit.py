@@ -15,7 +15,7 @@ from google.protobuf import text_format
 from coord.core.auth.audit import text_of_principal
 from coord.core.auth.queries import guarded
 from coord.core.auth.state import DONE
-from coord.core.base.principal import ANONYMOUS
+from coord.core.base.access import ANONYMOUS
 from coord.core.state import State
 from coord.pb import auth_pb2 as pb
 from coord.rpc.call import Call

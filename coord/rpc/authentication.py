@@ -29,7 +29,7 @@ from coord.core.auth.queries import (
     user_behind,
 )
 from coord.core.auth.state import auth_tables
-from coord.core.base.principal import ANONYMOUS, INTERNAL, NODE, TOKEN, USER, Principal
+from coord.core.base.access import ANONYMOUS, INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.state import State
 from coord.ratelimit import LogLimiter, Rates
 from coord.replication.forward_keys import ForwardKeys

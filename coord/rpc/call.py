@@ -17,10 +17,9 @@ from urllib.parse import unquote
 
 from google.protobuf.message import DecodeError, Message
 
-from coord.core.base.access import Needs
+from coord.core.base.access import ANONYMOUS, Needs, Principal
 from coord.core.base.bounds import check_namespace
 from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.core.base.principal import ANONYMOUS, Principal
 from coord.rpc.status import refusal
 from coord.rpc.streams.answer_room import AnswerRoom, NoRoomError, Reader
 from coord.runtime import errors

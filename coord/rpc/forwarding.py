@@ -16,7 +16,7 @@ import grpc.aio
 
 from coord.channels import DIRECT, INSECURE, Security, aio_channel
 from coord.codec.principal import principal_text
-from coord.core.base.principal import INTERNAL, Principal
+from coord.core.base.access import INTERNAL, Principal
 from coord.replication.forward_keys import ForwardKeys
 from coord.rpc.call import (
     FORWARD_KEY_KEY,

@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from coord.codec.tasks.commands import TaskKind, match_request
+from coord.core.base.access import ANONYMOUS, Principal
 from coord.core.base.names import Name
-from coord.core.base.principal import ANONYMOUS, Principal
 from coord.core.base.request import RequestId
-from coord.core.cost import cost_us
+from coord.core.domains import cost_us
 from coord.core.state import State
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.match import MatchTasks, WaitingClaim

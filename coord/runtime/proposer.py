@@ -19,8 +19,8 @@ from typing import Any, Generic, Protocol
 
 from coord.codec.envelope import BatchCache, EnvelopeItem, LogItem, NamespacedItem, encode_envelope
 from coord.codec.principal import principal_text
+from coord.core.base.access import INTERNAL, Principal
 from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.core.base.principal import INTERNAL, Principal
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Batch, Command, Reply, Request
 from coord.core.domains import REGISTRY

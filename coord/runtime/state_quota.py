@@ -1,6 +1,6 @@
 """The quota on the size of the state, and the commands that are refused when it is reached.
 
-All nodes compute the same size (`coord.core.account`). The limit is a setting of the cluster or, if
+All nodes compute the same size (`state_size`). The limit is a setting of the cluster or, if
 it is not set, a share of this machine's memory. Only the leader compares the two, before it
 proposes a command: what is in the log is applied, whatever its size. If the nodes differ in memory,
 the operator must set the limit to what the smallest node can hold.
@@ -15,11 +15,10 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from coord.core.account import state_size
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Command
 from coord.core.cluster.state import quota_bytes
-from coord.core.domains import REGISTRY
+from coord.core.domains import REGISTRY, state_size
 from coord.core.state import State
 from coord.replication.port import Member
 

@@ -17,8 +17,8 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.affinity import point_of
 from coord.core.scheduling.commands import DrainWorker, SetWorker

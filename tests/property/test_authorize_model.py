@@ -14,9 +14,8 @@ from coord.core.auth.grants import BUILT_IN
 from coord.core.auth.records import Binding, Rule
 from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
 from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
-from coord.core.base.access import Need, Span, Thing, Verb
+from coord.core.base.access import INTERNAL, Need, Principal, Span, Thing, Verb
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.base.principal import INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel

@@ -21,10 +21,11 @@ from coord.codec.errors import (
 from coord.codec.kinds import CommandKind
 from coord.codec.kv import range_of
 from coord.codec.snapshot import decode_snapshot
+from coord.core.base.bounds import validate_request_id
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
+from coord.core.domains import validate
 from coord.core.kv.reads import validate_range
-from coord.core.validate import validate, validate_request_id
 from coord.pb import etcd_rpc_pb2
 from tests.support.codec_samples import raw
 from tests.support.effort import examples

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_delta, check_state, mark
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
 from coord.core.kv.reads import KvRange
 from coord.core.kv.transactions import KvTxn

@@ -21,13 +21,13 @@ from hypothesis.stateful import (
 
 from coord.core.auth.records import Binding
 from coord.core.auth.users import Bootstrap, PutUser
+from coord.core.base.access import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
-from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
-from coord.core.checks import check_delta, check_state, mark
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.locks.commands import (
     AcquireLock,
     CancelLockWait,

@@ -14,7 +14,7 @@ from coord.core.base.lines import Line
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_state
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs, Strategy
 from coord.core.sessions.commands import CloseSession, OpenSession

@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
+from coord.core.domains import validate
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
 from coord.core.kv.reads import KvRange, SortOrder, SortTarget
 from coord.core.kv.store import KvStore
 from coord.core.kv.transactions import KvOp, KvTxn
 from coord.core.kv.writes import KvCompact, KvDelete, KvPut
-from coord.core.validate import validate
 from tests.support.effort import examples, seeds
 from tests.support.kv_commands import apply_to
 from tests.support.kv_model import DumbKv

@@ -20,8 +20,8 @@ from coord.core.base.limits import Limits
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_delta, check_state, mark
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.machine import Machine
 from coord.core.scheduling import lanes
 from coord.core.scheduling.commands import (

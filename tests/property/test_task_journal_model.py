@@ -15,8 +15,8 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_delta, check_state, mark
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.journal.commands import JournalItem, WriteJournal, Written
 from coord.core.journal.queries import handover, journal_of
 from coord.core.journal.state import EntryState

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import signal_in
 from coord.core.machine import Machine

@@ -23,8 +23,8 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_delta, check_state, mark
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks

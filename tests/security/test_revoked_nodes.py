@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from coord.codec.principal import principal_text
-from coord.core.base.principal import INTERNAL
+from coord.core.base.access import INTERNAL
 from coord.pb import auth_pb2, cluster_pb2, stream_pb2
 from coord.replication.forward_keys import ForwardKeys
 from coord.rpc.call import FORWARD_KEY_KEY, FORWARDED_KEY, PRINCIPAL_KEY

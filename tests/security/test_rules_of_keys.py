@@ -7,8 +7,7 @@ import pytest
 
 from coord.core.auth.records import Binding, Rule
 from coord.core.auth.users import Bootstrap, PutRole, PutUser
-from coord.core.base.access import Span
-from coord.core.base.principal import INTERNAL, Principal
+from coord.core.base.access import INTERNAL, Principal, Span
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.cluster.commands import RaiseLevel

@@ -12,8 +12,7 @@ from coord.core.auth.audit import RecordAudit
 from coord.core.auth.records import AuditNote, Binding, Rule
 from coord.core.auth.tokens import CreateToken, RevokeCertificate, RevokeToken, UseJoinToken
 from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
-from coord.core.base.access import Span
-from coord.core.base.principal import Principal
+from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
 from coord.core.batch import Command
 from coord.core.cluster.commands import RaiseLevel, SetQuota

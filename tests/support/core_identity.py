@@ -15,8 +15,7 @@ from coord.core.auth.queries import list_audit, list_tokens, list_users, princip
 from coord.core.auth.records import AuditNote, Binding, Rule
 from coord.core.auth.tokens import CreateToken, RevokeCertificate, RevokeToken, UseJoinToken
 from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
-from coord.core.base.access import Span
-from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
+from coord.core.base.access import ANONYMOUS, INTERNAL, Principal, Span
 from coord.core.state import State
 from coord.core.tasks.commands.queues import SetNamespaceQuota
 from coord.core.tasks.queries import namespace_use

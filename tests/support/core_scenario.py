@@ -30,7 +30,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Event, EventKind, RequestId
 from coord.core.batch import Applied, Batch, Command, Request
-from coord.core.checks import check_delta, check_state, mark
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.journal.commands import JournalWritten, Written
 from coord.core.journal.queries import handover, journal_of
 from coord.core.journal.state import EntryState

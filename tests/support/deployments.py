@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from agentnode import Agent, Context, Retry, wait_for
-from coord.core import checks
+from coord.core import invariants
 from coord.core.digest import digest
 from coord.core.machine import Machine
 from coord.core.snapshot import StateView
@@ -18,12 +18,12 @@ from coord.testing import LocalCluster
 def check_state(cluster: LocalCluster) -> None:
     """Check the invariants of the cluster's state, and of a copy restored from its snapshot."""
     state = cluster._server.state_machine.state
-    checks.check_state(state)
+    invariants.check_state(state)
     view, rows = StateView(state), []
     while (some := view.next_rows(1_000)) is not None:
         rows += some
     restored = Machine.from_rows(rows).state
-    checks.check_state(restored)
+    invariants.check_state(restored)
     assert digest(restored) == digest(state)
 
 
@@ -31,7 +31,7 @@ def check_state(cluster: LocalCluster) -> None:
 async def checked_cluster(**options: Any) -> AsyncIterator[LocalCluster]:
     async with LocalCluster(**options) as cluster:
         yield cluster
-        check_state(cluster)
+        invariants.check_state(cluster)
 
 
 def release(version: str) -> SimpleNamespace:

@@ -12,9 +12,9 @@ from coord.core.auth.queries import list_audit
 from coord.core.auth.records import AuditNote
 from coord.core.auth.tokens import CreateToken, RevokeCertificate
 from coord.core.auth.users import Bootstrap, PutRole, PutUser
+from coord.core.base.access import INTERNAL
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
-from coord.core.base.principal import INTERNAL
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel

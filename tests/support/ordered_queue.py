@@ -12,8 +12,8 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.names import in_default
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_delta, check_state, mark
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetWorker
 from coord.core.scheduling.needs import Needs

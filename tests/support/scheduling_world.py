@@ -7,8 +7,8 @@ from typing import Any
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
 from coord.core.scheduling.commands import SetWorker

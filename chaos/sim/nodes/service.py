@@ -20,12 +20,11 @@ from coord.codec.envelope import BatchCache, EnvelopeItem
 from coord.codec.kinds import KIND_LEVEL
 from coord.codec.principal import principal_in
 from coord.codec.row import Kind
-from coord.core.base.principal import ANONYMOUS
+from coord.core.base.access import ANONYMOUS
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied
-from coord.core.cost import cost_us
 from coord.core.domain import Domain
-from coord.core.domains import DOMAINS
+from coord.core.domains import DOMAINS, cost_us
 from coord.core.kv.reads import KvRange, KvRangeReply
 from coord.core.machine import Machine
 from coord.core.state import State

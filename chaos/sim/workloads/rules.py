@@ -24,8 +24,8 @@ from coord.codec.envelope import EnvelopeItem
 from coord.codec.row import Kind
 from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
 from coord.core.auth.users import Bootstrap, DeleteUser, PutUser
+from coord.core.base.access import INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.base.principal import INTERNAL, NODE, TOKEN, USER, Principal
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Reply, Request
 from coord.core.tasks.commands.match import Matched

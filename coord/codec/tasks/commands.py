@@ -16,8 +16,8 @@ from coord.codec.tasks.journal_entries import MAX_HANDOVERS_BYTES, handover_mess
 from coord.codec.tasks.specs import parent_in, spec_in
 from coord.codec.workflows.definitions import commit_in
 from coord.codec.workflows.inputs import part_of
+from coord.core.base.access import ANONYMOUS, Principal
 from coord.core.base.limits import LIMITS
-from coord.core.base.principal import ANONYMOUS, Principal
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done, RequestId
 from coord.core.domains import shown_metadata, text_of

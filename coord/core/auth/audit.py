@@ -15,11 +15,10 @@ from coord.core.auth import legacy
 from coord.core.auth.grants import MANAGES_SECURITY
 from coord.core.auth.records import AuditNote, AuditRecord
 from coord.core.auth.state import AUDIT_TIMER, DONE, MAX_REFUSALS, AuthTables
-from coord.core.base.access import Access
+from coord.core.base.access import Access, Principal
 from coord.core.base.bounds import too_large
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
-from coord.core.base.principal import Principal
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
 from coord.core.domain import CommandSpec

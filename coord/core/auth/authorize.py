@@ -24,16 +24,21 @@ from coord.core.auth.grants import (
 from coord.core.auth.intervals import EVERYTHING
 from coord.core.auth.records import ALL_NAMESPACES, AuditNote, Token, TokenKind, User, serial_in
 from coord.core.auth.state import DONE, AuthTables, auth_tables
-from coord.core.base.access import RIGHTS_LEVEL, Access, Needs, Thing, Verb, verb_at
-from coord.core.base.principal import (
+from coord.core.base.access import (
     ANONYMOUS,
     INTERNAL,
     NODE,
     PASSWORD,
+    RIGHTS_LEVEL,
     TOKEN,
     USER,
+    Access,
+    Needs,
     Principal,
+    Thing,
+    Verb,
     by_password,
+    verb_at,
 )
 from coord.core.base.refusal import Reason, Rejected, denied, session_not_found, unauthenticated
 from coord.core.batch import Command, Reply, Request

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.core.auth import tokens, users
 from coord.core.auth.audit import RECORD_AUDIT, arm_audit, forget_old
 from coord.core.auth.errors import SENTENCES
 from coord.core.auth.invariants import check
@@ -17,17 +18,12 @@ from coord.core.auth.state import (
     tables_size,
 )
 from coord.core.auth.tokens import (
-    CREATE_TOKEN,
-    REVOKE_CERTIFICATE,
-    REVOKE_TOKEN,
-    USE_JOIN_TOKEN,
     TokenCreated,
     arm_token,
     end_token,
     forget_revocation,
     look_at_lease,
 )
-from coord.core.auth.users import BOOTSTRAP, DELETE_ROLE, DELETE_USER, PUT_ROLE, PUT_USER
 from coord.core.base.context import Context
 from coord.core.base.replies import ReplyKind
 from coord.core.domain import Domain
@@ -47,18 +43,7 @@ def _rebuild(ctx: Context, tables: AuthTables) -> None:
 AUTH: Final = Domain(
     "auth",
     tables=make_tables,
-    commands=(
-        PUT_USER,
-        DELETE_USER,
-        PUT_ROLE,
-        DELETE_ROLE,
-        BOOTSTRAP,
-        CREATE_TOKEN,
-        REVOKE_TOKEN,
-        USE_JOIN_TOKEN,
-        REVOKE_CERTIFICATE,
-        RECORD_AUDIT,
-    ),
+    commands=(*users.COMMANDS, *tokens.COMMANDS, RECORD_AUDIT),
     rebuild=_rebuild,
     check=check,
     size=tables_size,

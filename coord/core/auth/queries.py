@@ -17,8 +17,8 @@ from coord.core.auth.records import (
     serial_in,
 )
 from coord.core.auth.state import auth_tables
+from coord.core.base.access import TOKEN, Principal
 from coord.core.base.paging import page_limit
-from coord.core.base.principal import TOKEN, Principal
 from coord.core.state import State
 
 

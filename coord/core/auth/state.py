@@ -33,8 +33,8 @@ from coord.core.auth.records import (
     encode_token,
     encode_user,
 )
+from coord.core.base.access import TOKEN, Principal
 from coord.core.base.limits import Limits
-from coord.core.base.principal import TOKEN, Principal
 from coord.core.base.refusal import Rejected
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import Table

@@ -444,3 +444,6 @@ def _lease_ends_at_ms(tables: AuthTables, serial: int, fencing_token: int) -> in
     if task is None or task.lease is None or task.token != fencing_token:
         return 0
     return task.lease.expires_at_ms
+
+
+COMMANDS: Final = (CREATE_TOKEN, REVOKE_TOKEN, USE_JOIN_TOKEN, REVOKE_CERTIFICATE)

@@ -340,3 +340,6 @@ BOOTSTRAP: Final = CommandSpec(
     validate=_validate_bootstrap,
     legacy_digest=legacy.BOOTSTRAP_DIGEST,
 )
+
+
+COMMANDS: Final = (PUT_USER, DELETE_USER, PUT_ROLE, DELETE_ROLE, BOOTSTRAP)

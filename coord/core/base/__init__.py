@@ -1,0 +1,1 @@
+"""What all domains share: the context, tables, timers, limits and refusals."""

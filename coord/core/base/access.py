@@ -1,4 +1,4 @@
-"""What a request touches, as the rules for access see it.
+"""Who makes a request and what it touches, as access control sees them.
 
 Each command and each method of the API lists its needs. `coord.core.auth.authorize` compares them
 with what the caller may do."""
@@ -131,3 +131,28 @@ class Access(NamedTuple):
         if self.audited is not None:
             return self.audited(command)
         return self._manages
+
+
+class Principal(NamedTuple):
+    """The identity on whose behalf a request is made. `name` is unique within its `kind`."""
+
+    kind: str
+    name: str
+
+
+TOKEN: Final = "token"  # name: the id of the token
+USER: Final = "user"  # who has shown a certificate or a JWT
+NODE: Final = "node"  # name: the id of the node
+PASSWORD: Final = "password"  # see `by_password`
+
+ANONYMOUS: Final = Principal("anonymous", "")
+"""A caller that has not identified itself."""
+
+INTERNAL: Final = Principal("internal", "")
+"""The cluster itself, for requests that a node makes on its own behalf."""
+
+
+def by_password(user: str, password_revision: int) -> Principal:
+    """Return a user that has shown the password which was set at a revision. It counts until the
+    next one is set, so a log entry behind that change is refused."""
+    return Principal(PASSWORD, f"{password_revision}:{user}")

@@ -1,4 +1,5 @@
-"""Building blocks for bounds checks. Each returns why a field is refused, or None."""
+"""Building blocks for checking a request against the limits: the bounds of its fields, and the fair
+share of one party. A check returns why a field is refused, or None."""
 
 from __future__ import annotations
 
@@ -7,13 +8,16 @@ from typing import Any, Final
 
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
+from coord.core.base.request import RequestId
 
 _CONTROL: Final = frozenset(chr(code) for code in (*range(0x20), 0x7F))
 _UINT64_TOP: Final = 1 << 63
+_TIMES_FREE: Final = 9
 MAX_TOKEN: Final = (1 << 64) - 1
 Check = Callable[[Any, int], Rejected | None]
 """A function that returns why a command is refused at a feature level, or None. It reads nothing
-but the command."""
+but the command, and must give the same answer on every node. So it may not depend on a locale, a
+clock or the Unicode tables, which change between versions of Python."""
 
 
 def validate_name(field: str, value: str, *, empty_allowed: bool = False) -> Rejected | None:
@@ -143,3 +147,36 @@ def check_items(
         if refused is not None:
             return _at_path(refused, f"{field}[{position}]")
     return None
+
+
+def validate_request_id(request_id: RequestId | None) -> Rejected | None:
+    """Return why a request id is refused, or None. A sequence counts within a session, so it needs
+    one; `acked_below` cannot be greater than the sequence."""
+    if request_id is None or (
+        0 < request_id.session_id <= MAX_TOKEN
+        and 0 <= request_id.acked_below <= request_id.sequence <= MAX_TOKEN
+    ):  # nearly always
+        return None
+    if not 0 <= request_id.session_id <= MAX_TOKEN:
+        return out_of_range("session_id", request_id.session_id, 0, MAX_TOKEN)
+    if not 0 <= request_id.sequence <= MAX_TOKEN:
+        return out_of_range("sequence", request_id.sequence, 0, MAX_TOKEN)
+    if request_id.session_id == 0 and request_id.sequence != 0:
+        return invalid("session_id", "sequence is set, so session_id must name an open session")
+    if request_id.sequence != 0 and not 0 <= request_id.acked_below <= request_id.sequence:
+        return out_of_range("acked_below", request_id.acked_below, 0, request_id.sequence)
+    return None
+
+
+def beyond_share(own: int, total: int, limit: int) -> bool:
+    """Return whether `own` exceeds the fair share of a scarce resource. `total` is the amount in
+    use by all parties, including this one.
+
+    A party may hold up to nine times what is still free. So a single party can take nine tenths.
+    Two greedy parties end with nine nineteenths each, and a later one still finds room."""
+    return own > _TIMES_FREE * (limit - total)
+
+
+def may_be_beyond(total: int, limit: int) -> bool:
+    """Return whether any party can exceed its share. None can while a tenth is free."""
+    return total > _TIMES_FREE * (limit - total)

@@ -5,10 +5,9 @@ from __future__ import annotations
 from enum import Enum
 from typing import Protocol
 
-from coord.core.base.access import Thing, Verb
+from coord.core.base.access import Principal, Thing, Verb
 from coord.core.base.limits import Limits
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
-from coord.core.base.principal import Principal
 from coord.core.base.request import Event
 from coord.core.base.timers import Timers
 

@@ -1,9 +1,10 @@
-"""The text of refusals. It is made from the reason and its values where a refusal is shown, and is
-not stored.
+"""The text of refusals, and the phrases that messages share.
 
-Up to feature level 1, kept replies contained the text and fewer values, and digests covered both.
-At those levels the state machine converts a refusal to that earlier form. So before you reword
-a refusal that existed then, copy its text to `coord.core.base.stored_texts`."""
+The text is made from the reason and its values where a refusal is shown, and is not stored. Only
+feature levels 0 and 1 store it: read `coord.core.legacy` before you reword an old refusal.
+
+The messages of bounds checks are part of the replies that every build must reproduce from a log.
+To reword one that was released, add it to `_ENDINGS`."""
 
 from __future__ import annotations
 
@@ -11,7 +12,6 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from coord.core.base.refusal import Metadata, Reason, Rejected
-from coord.core.base.stored_texts import LEVEL_1_SENTENCES, shown_message
 
 Values = Mapping[str, str]
 Sentence = Callable[[Values], str]
@@ -23,6 +23,7 @@ level 2 keep."""
 
 _OWNERS: Final = {"queue": "the queue", "session": "the session"}
 _OF_MANY: Final = {"tasks": "tasks (finished ones included)"}
+_UNITS: Final = (("days", 86_400_000), ("h", 3_600_000), ("min", 60_000))
 
 
 def _session_not_found(values: Values) -> str:
@@ -98,7 +99,7 @@ class Wording:
         """Return the text of a refusal, with states in lower case. A command that is refused before
         it reaches a handler already has its message."""
         if rejected.message:
-            return shown_message(rejected)
+            return _shown_message(rejected)
         shown = [
             (name, text.lower() if name == "state" else text) for name, text in rejected.metadata
         ]
@@ -110,13 +111,14 @@ class Wording:
         before level 2."""
         return {**dict(self._earlier_metadata(rejected)), **dict(rejected.metadata)}
 
-    def before_level_2(self, rejected: Rejected) -> Rejected:
-        """Return the refusal in the form in which it is kept and digested up to level 1."""
+    def with_text(self, rejected: Rejected, stored: Mapping[Case, Sentence]) -> Rejected:
+        """Return the refusal in the form in which it is kept and digested up to level 1.
+        `stored` has the texts that differ from today's."""
         if rejected.message:
             return rejected
         values = dict(rejected.metadata)
         case = _case_in(self._sentences, rejected.reason, values)
-        sentence = LEVEL_1_SENTENCES.get(case) or self._sentences[case]
+        sentence = stored.get(case) or self._sentences[case]
         return Rejected(rejected.reason, sentence(values), self._earlier_metadata(rejected))
 
     def _earlier_metadata(self, rejected: Rejected) -> Metadata:
@@ -129,3 +131,96 @@ def _case_in(known: Mapping[Case, object], reason: Reason, values: Values) -> Ca
     """Return the special case of a refusal, if there is one, and otherwise only its reason."""
     special = (reason, values.get("of", ""))
     return special if special in known else reason
+
+
+# Messages of bounds checks, by how they end. A name that the caller chose is always quoted, so it
+# cannot be mistaken for one of these endings.
+_ENDINGS: Final = {
+    "end must come after first: it is the first name behind the rule": (
+        "end must sort after first: the range includes first and excludes end"
+    ),
+    "a token is for one of: a login, a task, a node": (
+        "a token must be for exactly one of a login, a task or a node"
+    ),
+    "a join token is for a node, so it has neither a user nor roles": (
+        "a join token is for a node and cannot have a user or roles"
+    ),
+    "only a step and an effect that is done have an outcome": (
+        "only a step or a completed effect can have an outcome"
+    ),
+    "is 0, which lets nothing through for ever: pause the limit": (
+        "must not be 0, which would block tasks forever: pause the limit instead"
+    ),
+    "a limit with a budget has neither slots nor a rate: use another": (
+        "a limit with a budget cannot also have slots or a rate: use a separate limit"
+    ),
+    "concurrency_key and concurrency_limit go together": (
+        "concurrency_key and concurrency_limit must be set together"
+    ),
+    "a gang may differ in payload, idempotency_key and labels only": (
+        "the tasks of a gang may differ only in payload, idempotency_key and labels"
+    ),
+    "tasks of a gang begin on any workers, so they have no affinity_key": (
+        "the tasks of a gang cannot have an affinity_key, because they may start on any worker"
+    ),
+    "tasks of a gang have the concurrency strategy QUEUE": (
+        "the tasks of a gang must use the concurrency strategy QUEUE"
+    ),
+    "tasks with one concurrency_key could never begin": (
+        "tasks with one concurrency_key could never start"
+    ),
+    "a wait needs the name of a signal, or a time": "a wait needs a signal name or a time",
+    "it tells a repeat from a new one": "it is used to deduplicate signals",
+    "the name of a node has no slash": "a node name must not contain a slash",
+    "args is the whole input already": "args already defines the whole input",
+    "only a map has an item": "item can only be used in a map",
+    "is no kind of edge": "is not a valid edge type",
+    ": a task of a workflow has none: its node says what it works on": (
+        " cannot be set on a workflow task: the node provides it"
+    ),
+    "only waits may go on without an answer": "only a wait can continue after a timeout",
+    "signals, each once": "signals are allowed, without duplicates",
+    "only approvals have a default answer": "only an approval can have a default answer",
+    "only tasks and workflows are done once for each item": (
+        "only a task or a workflow can be mapped over items"
+    ),
+    "a workflow takes one item": "a child workflow takes one item at a time",
+    "a map has neither a loop nor args: each task gets its item": (
+        "a map cannot have a loop or args, because each task receives its item"
+    ),
+    "it tells a repeat from a new signal": "it is used to deduplicate signals",
+    "commit.releases names a lock twice": "commit.releases contains a duplicate lock",
+}
+
+
+def _shown_message(rejected: Rejected) -> str:
+    """Return the message of a refusal that carries its own, in today's wording. The state machine
+    returns such a message at every level, so all builds must produce the same one."""
+    first = dict(rejected.metadata).get("acked_below")
+    if rejected.reason is Reason.SEQUENCE_FORGOTTEN and first is not None:
+        return f"the reply to this request was discarded; replies are kept from sequence {first} on"
+    before, found, allowed = rejected.message.rpartition("; allowed is ")
+    if found and allowed[-1:].isdigit():  # a range, not a name that the caller chose
+        return f"{before}; allowed values are {allowed}"
+    for ending, shown in _ENDINGS.items():
+        if rejected.message.endswith(ending):
+            return rejected.message.removesuffix(ending) + shown
+    return rejected.message
+
+
+def duration_text(ms: int) -> str:
+    """Return a duration rounded for a reader: "750 ms", "2.5 s", "50 s", "15 min", "3 days"."""
+    if ms < 1_000:
+        return f"{ms} ms"
+    if ms < 10_000:
+        whole, tenths = divmod((ms + 50) // 100, 10)
+        return f"{whole}.{tenths} s" if tenths else f"{whole} s"
+    for unit, size in _UNITS:
+        if ms >= 2 * size:
+            return f"{(ms + size // 2) // size} {unit}"
+    return f"{(ms + 500) // 1_000} s"
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a count with its noun, which must have a regular plural: "1 task", "2 tasks"."""
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"

@@ -6,7 +6,7 @@ node. `freeze` opens a view and costs no more than one object. From then on, eve
 gives the view the old version of the row (its pre-image), unless the view has already passed that
 key. The view moves a cursor in key order and ends at the key that was last at the time of the
 freeze, so two comparisons decide whether the view still needs a row. A view therefore holds only
-the rows that changed ahead of its cursor, and no mutation waits for it. A `Budget` bounds the
+the rows that changed ahead of its cursor, and no mutation waits for it. A `ViewBudget` bounds the
 memory of a view: a view that would need more is given up, and its reader gets an error.
 
 The one rule for callers: change a record in place only after `edit(key)`.
@@ -23,8 +23,8 @@ from sortedcontainers import SortedDict
 
 from coord.core.base.invariants import InvariantViolation, invariant
 from coord.core.base.sharded import ShardedDict
+from coord.core.base.sizes import weight_of
 from coord.core.base.sorted_keys import SortedKeys
-from coord.core.base.weight import weight_of
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -40,7 +40,7 @@ class ViewGivenUpError(Exception):
     """The rows that changed while a view was read took more memory than the view may use."""
 
 
-class Budget:
+class ViewBudget:
     """The memory in bytes that the views of one moment may use for rows that have changed since."""
 
     __slots__ = ("held_bytes", "max_bytes", "overdrawn")
@@ -182,10 +182,10 @@ class Table(Generic[K, V]):
         """Return the record of `key` as a row."""
         return self._encode(key, self._rows[key])
 
-    def freeze(self, budget: Budget | None = None) -> View[K, V]:
+    def freeze(self, budget: ViewBudget | None = None) -> View[K, V]:
         """Open a view of the table as it is now, in constant time. Views do not affect each
         other."""
-        view = View(self, budget or Budget())
+        view = View(self, budget or ViewBudget())
         self._views += (view,)
         return view
 
@@ -218,7 +218,7 @@ class View(Generic[K, V]):
 
     __slots__ = ("_at_start", "_budget", "_cursor", "_done", "_last", "_saved", "_table", "name")
 
-    def __init__(self, table: Table[K, V], budget: Budget) -> None:
+    def __init__(self, table: Table[K, V], budget: ViewBudget) -> None:
         self.name = table.name
         self._table = table
         self._budget = budget

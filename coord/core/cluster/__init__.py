@@ -1,0 +1,1 @@
+"""The feature level and the settings of the whole cluster."""

@@ -1,0 +1,1 @@
+"""Key-value pairs, with the semantics of etcd v3."""

@@ -14,11 +14,12 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.sentences import Values
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.domain import Chore, Domain
+from coord.core.kv import writes
 from coord.core.kv.keys import KeyValue
 from coord.core.kv.reads import KvRangeReply
 from coord.core.kv.store import KvStore
 from coord.core.kv.transactions import TXN, KvTxnReply
-from coord.core.kv.writes import COMPACT, DELETE, PUT, KvDeleteReply, KvPutReply
+from coord.core.kv.writes import KvDeleteReply, KvPutReply
 from coord.core.state import State
 
 _KEY_VALUE_BYTES: Final = 160
@@ -97,7 +98,7 @@ def _check(state: State) -> None:
 KV: Final = Domain(
     "kv",
     tables=_make_tables,
-    commands=(PUT, DELETE, TXN, COMPACT),
+    commands=(*writes.COMMANDS, TXN),
     rebuild=_rebuild,
     check=_check,
     size=_size,

@@ -238,3 +238,6 @@ COMPACT: Final = CommandSpec(
     validate=_validate_compact,
     legacy_digest=legacy.COMPACT_DIGEST,
 )
+
+
+COMMANDS: Final = (PUT, DELETE, COMPACT)

@@ -1,0 +1,1 @@
+"""Exclusive locks with leases, fair queues and fencing tokens."""

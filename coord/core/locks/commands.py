@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
     MAX_TOKEN,
+    beyond_share,
     check_duration,
     check_range,
     out_of_range,
@@ -27,7 +28,6 @@ from coord.core.base.refusal import (
 from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done
 from coord.core.base.sentences import Values
-from coord.core.base.shares import beyond_share
 from coord.core.domain import CommandSpec, Domain, Holding, Steps
 from coord.core.locks import legacy
 from coord.core.locks.invariants import check, check_step, mark

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Context
-from coord.core.base.holdings import SessionEnd
 from coord.core.base.names import Name
 from coord.core.base.refusal import (
     Reason,
@@ -30,7 +29,7 @@ from coord.core.locks.state import (
     waiters_of,
 )
 from coord.core.sessions.liveness import is_open
-from coord.core.sessions.state import known_session
+from coord.core.sessions.state import SessionEnd, known_session
 
 
 def grant(ctx: Context, tables: LockTables, name: Name, holder: str, ttl_ms: int) -> int:

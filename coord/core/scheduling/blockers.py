@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from coord.core.base.phrases import counted, duration_text
+from coord.core.base.sentences import counted, duration_text
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.scheduling.limits import limits
 from coord.core.scheduling.limits.keys import REKEYING, obstacles_of, state_of

@@ -19,7 +19,6 @@ from coord.core.base.bounds import (
     validate_name,
 )
 from coord.core.base.context import Context
-from coord.core.base.holdings import SessionEnd
 from coord.core.base.limits import LIMITS
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, session_not_found, session_required
@@ -47,7 +46,7 @@ from coord.core.scheduling.state import (
 )
 from coord.core.scheduling.versions import VERSION_LABEL, VERSIONS_LEVEL, AppVersion
 from coord.core.sessions.liveness import is_open_here
-from coord.core.sessions.state import known_session
+from coord.core.sessions.state import SessionEnd, known_session
 from coord.core.state import State
 
 

@@ -1,0 +1,1 @@
+"""The liveness of clients, and the deduplication of their requests."""

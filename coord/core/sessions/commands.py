@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import (
     MAX_TOKEN,
+    beyond_share,
     check_bytes,
     check_labels,
     check_queues,
@@ -20,13 +21,11 @@ from coord.core.base.bounds import (
     validate_name,
 )
 from coord.core.base.context import Context
-from coord.core.base.holdings import SessionEnd
 from coord.core.base.limits import LIMITS
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded, session_not_found, share_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done, labels_of
-from coord.core.base.shares import beyond_share
 from coord.core.domain import CommandSpec, Domain
 from coord.core.sessions import legacy
 from coord.core.sessions.invariants import check
@@ -35,6 +34,7 @@ from coord.core.sessions.state import (
     SESSION_TIMER,
     WORKER_KIND,
     Session,
+    SessionEnd,
     SessionTables,
     index_session,
     make_tables,

@@ -11,11 +11,11 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.holdings import SessionEnd
 from coord.core.base.request import EventKind
 from coord.core.sessions.state import (
     SESSION_TIMER,
     Session,
+    SessionEnd,
     SessionTables,
     drop_replies,
     held_by,

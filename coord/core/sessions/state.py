@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.context import Caller, Context
-from coord.core.base.holdings import SessionEnd
 from coord.core.base.limits import Limits
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.replies import ReplyKinds
@@ -120,6 +120,13 @@ def _decode_session(row: GivenRow) -> tuple[int, Session]:
     if len(row) > 14:
         session.opened_with = row[14]
     return row[0], session
+
+
+class SessionEnd(IntEnum):
+    """The reason why a session ended."""
+
+    EXPIRED = 1
+    CLOSED = 2
 
 
 LetGo = Callable[[Context, Any, Any, SessionEnd], None]

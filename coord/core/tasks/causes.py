@@ -10,7 +10,7 @@ from enum import IntEnum
 from typing import Final
 
 from coord.core.base.context import Context
-from coord.core.base.holdings import SessionEnd
+from coord.core.sessions.state import SessionEnd
 from coord.core.tasks.records import Task
 
 

@@ -15,8 +15,7 @@ from coord.codec.auth import (
     user_message,
 )
 from coord.core.auth import queries
-from coord.core.base.access import ALL_NAMES, Needs, Span, Thing
-from coord.core.base.principal import INTERNAL, TOKEN, by_password
+from coord.core.base.access import ALL_NAMES, INTERNAL, TOKEN, Needs, Span, Thing, by_password
 from coord.core.state import State
 from coord.pb import auth_pb2 as pb
 from coord.rpc.authentication import token_expiry_ms

@@ -27,8 +27,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Command, Reply
-from coord.core.cost import cost_us
-from coord.core.domains import REGISTRY
+from coord.core.domains import REGISTRY, cost_us
 from coord.core.state import State
 from coord.core.workflows.queries.lookahead import opened_by
 from coord.replication.port import Replicator

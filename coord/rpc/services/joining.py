@@ -15,7 +15,7 @@ from coord.codec.auth import AuthKind
 from coord.core.auth.errors import join_refused
 from coord.core.auth.queries import join_token
 from coord.core.auth.tokens import UseJoinToken
-from coord.core.base.principal import INTERNAL
+from coord.core.base.access import INTERNAL
 from coord.pb import auth_pb2 as pb
 from coord.replication.port import AddLearner, Member
 from coord.rpc.call import Call, Method

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from coord.codec.cluster import ClusterKind
 from coord.codec.tasks.commands import TaskKind, namespace_quota_message
-from coord.core.account import state_size
 from coord.core.base.access import Thing
+from coord.core.domains import state_size
 from coord.core.tasks.commands.queues import SetNamespaceQuota
 from coord.pb import cluster_pb2 as pb
 from coord.rpc.call import Call, Method

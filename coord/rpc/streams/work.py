@@ -26,8 +26,8 @@ from coord.codec import wire
 from coord.core.base.access import Need, Thing, Verb
 from coord.core.base.refusal import Reason, session_not_found
 from coord.core.base.request import Event, EventKind
+from coord.core.domains import validate
 from coord.core.tasks.commands.claim import ClaimTasks
-from coord.core.validate import validate
 from coord.pb import session_pb2
 from coord.pb import task_pb2 as tasks
 from coord.pb import work_pb2 as pb

@@ -7,7 +7,7 @@ import pytest
 from chaos.sim.workloads.rules import Revocations
 from coord.core.auth.tokens import CreateToken, RevokeToken, TokenCreated
 from coord.core.auth.users import Bootstrap, PutUser
-from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
+from coord.core.base.access import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import session_not_found, unauthenticated
 from coord.core.base.request import Done, RequestId
 from coord.core.batch import Command, Reply, Request

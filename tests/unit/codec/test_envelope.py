@@ -18,7 +18,7 @@ from coord.codec.envelope import (
 )
 from coord.codec.errors import DecodeError, UnknownCommandError
 from coord.codec.kinds import CommandKind
-from coord.core.base.principal import Principal
+from coord.core.base.access import Principal
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
 from tests.support.codec_samples import SAMPLES, raw

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from coord.codec.envelope import EnvelopeItem, encode_envelope, to_batch
 from coord.codec.principal import principal_in, principal_text
-from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
+from coord.core.base.access import ANONYMOUS, INTERNAL, Principal
 from coord.core.batch import Request
 from coord.core.sessions.commands import OpenSession
 

@@ -31,9 +31,17 @@ from coord.core.auth.queries import (
 from coord.core.auth.records import Binding, Rule, serial_in
 from coord.core.auth.tokens import CreateToken, RevokeToken
 from coord.core.auth.users import Bootstrap, PutRole, PutUser
-from coord.core.base.access import ALL_NAMES, Span, Thing, Verb, beginning_with
+from coord.core.base.access import (
+    ALL_NAMES,
+    ANONYMOUS,
+    INTERNAL,
+    Principal,
+    Span,
+    Thing,
+    Verb,
+    beginning_with,
+)
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.base.principal import ANONYMOUS, INTERNAL, Principal
 from coord.core.base.refusal import Reason, Rejected, denied
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request

@@ -12,7 +12,7 @@ from coord.core.base.names import in_default
 from coord.core.base.refusal import Reason
 from coord.core.base.request import Done, Event, EventKind, RequestId
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_delta, check_state, mark
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.locks.commands import AcquireLock, RefreshLock
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened
 from coord.core.sessions.queries import list_sessions

@@ -10,8 +10,8 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Reason
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Demands, Needs

@@ -11,8 +11,8 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import in_default
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_delta, check_state, mark
 from coord.core.domain import Domain
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.locks.commands import LOCKS, AcquireLock
 from coord.core.locks.state import LOCK, LOCK_TIMER, LOCK_WAIT, WAIT_TIMER
 from coord.core.machine import Machine

@@ -12,7 +12,7 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Reason
 from coord.core.base.request import Done, RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_delta, check_state, mark
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.kv.reads import KvRange
 from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvCompact, KvPut

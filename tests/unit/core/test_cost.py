@@ -16,7 +16,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.cost import cost_us
+from coord.core.domains import cost_us
 from coord.core.kv.reads import KvRange
 from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvDelete, KvPut

@@ -17,13 +17,13 @@ from coord.core.auth.state import (
 )
 from coord.core.auth.tokens import CreateToken, RevokeCertificate
 from coord.core.auth.users import Bootstrap, PutRole, PutUser
+from coord.core.base.access import INTERNAL, Principal
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.base.principal import INTERNAL, Principal
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.state import State

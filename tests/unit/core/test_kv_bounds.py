@@ -23,7 +23,8 @@ from coord.core.kv.reads import KvRange, KvRangeReply, SortOrder, SortTarget
 from coord.core.kv.store import KvStore
 from coord.core.kv.transactions import KvOp, KvTxn, check_rows
 from coord.core.kv.writes import KvDelete, KvPut
-from coord.core.machine import Machine, before_level_2
+from coord.core.legacy import before_level_2
+from coord.core.machine import Machine
 from tests.support.kv_commands import apply_to
 
 KEYS = 40

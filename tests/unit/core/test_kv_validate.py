@@ -8,11 +8,11 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.core.batch import Command
+from coord.core.domains import validate
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
 from coord.core.kv.reads import KvRange, validate_range
 from coord.core.kv.transactions import KvNothing, KvOp, KvTxn
 from coord.core.kv.writes import KvCompact, KvDelete, KvPut
-from coord.core.validate import validate
 
 NO_KEY = "etcdserver: key is not provided"
 TOO_MANY = "etcdserver: too many operations in txn request"

@@ -18,6 +18,7 @@ from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel, SetQuota
+from coord.core.domains import validate
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState, entry_size
 from coord.core.kv.reads import KvRange, KvRangeReply
@@ -33,7 +34,6 @@ from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.queries import TaskPage, list_tasks
-from coord.core.validate import validate
 from coord.core.waits.commands import SignalTask, WaitTask
 from tests.support.identity_limits import IDENTITY_STATES
 from tests.support.sized_requests import CLAIM, LOCK, REFUSALS, SMALL, SPEC, Ask, txn

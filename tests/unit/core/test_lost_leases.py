@@ -8,8 +8,8 @@ import pytest
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Reply, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.sessions.commands import CloseSession, KeepAlive, OpenSession, SessionOpened
 from coord.core.tasks.attempts.retrying import DEFAULT_MAX_LOST_LEASES, return_delay_ms

@@ -8,7 +8,7 @@ import pytest
 
 from coord.core.base.names import in_default
 from coord.core.base.refusal import Reason
-from coord.core.checks import check_state
+from coord.core.invariants import check_state
 from coord.core.scheduling.policies import OrderPolicy, place_of_speed
 from coord.core.scheduling.tenants import FairnessCharge
 from coord.core.tasks.commands.claim import ClaimTasks

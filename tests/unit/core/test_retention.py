@@ -11,8 +11,8 @@ from coord.core.base.limits import Limits
 from coord.core.base.names import in_default
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks

@@ -13,8 +13,8 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Reply, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Demands, Needs

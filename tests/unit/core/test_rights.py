@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from coord.core.auth.users import Bootstrap
-from coord.core.base.principal import INTERNAL, Principal
+from coord.core.base.access import INTERNAL, Principal
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request

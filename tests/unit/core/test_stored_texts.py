@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from coord.core.base.bounds import invalid, out_of_range
-from coord.core.base.phrases import duration_text
 from coord.core.base.refusal import Reason, Rejected, refuse, share_exceeded, stale_token
+from coord.core.base.sentences import duration_text
 from coord.core.domains import REGISTRY, text_of
+from coord.core.legacy import before_level_2
 from coord.core.tasks.errors import being_redriven, queue_not_found, task_not_found
 
 
@@ -67,7 +68,9 @@ STORED = [
 def test_level_1_keeps_the_released_text_of_a_reworded_refusal(
     rejected: Rejected, stored: str
 ) -> None:
-    assert REGISTRY.wording.before_level_2(rejected).message == stored
+    kept = before_level_2(rejected, REGISTRY.wording)
+    assert isinstance(kept, Rejected)
+    assert kept.message == stored
     assert text_of(rejected).lower() != stored.lower()
 
 

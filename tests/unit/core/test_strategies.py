@@ -9,9 +9,9 @@ import pytest
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.cost import cost_us
+from coord.core.domains import cost_us
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs, Strategy
 from coord.core.tasks.commands.submit import SubmitTasks

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from coord.core.base.invariants import InvariantViolation
-from coord.core.base.table import Budget, Row, Table, ViewGivenUpError
+from coord.core.base.table import Row, Table, ViewBudget, ViewGivenUpError
 
 
 @dataclass(slots=True)
@@ -148,7 +148,7 @@ def test_a_slice_is_bounded_by_bytes_too(size: int, most: int) -> None:
 
 def test_what_a_view_holds_of_changed_rows_is_bounded() -> None:
     table, other = text_table(100, 1_000), text_table(1, 1)
-    budget = Budget(50_000)
+    budget = ViewBudget(50_000)
     view, second = table.freeze(budget), other.freeze(budget)
     steady = table.freeze()
     assert view.next_rows(10) == [(key, b"x" * 1_000) for key in range(10)]
@@ -166,7 +166,7 @@ def test_what_a_view_holds_of_changed_rows_is_bounded() -> None:
 
 def test_what_was_walked_over_counts_no_more() -> None:
     table = text_table(100, 1_000)
-    budget = Budget(20_000)
+    budget = ViewBudget(20_000)
     view = table.freeze(budget)
     seen = []
     for key in range(100):

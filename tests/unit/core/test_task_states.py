@@ -6,7 +6,7 @@ import pytest
 
 from coord.core.base.invariants import InvariantViolation
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_delta, mark
+from coord.core.invariants import check_delta, mark
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import (

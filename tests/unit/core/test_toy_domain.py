@@ -11,16 +11,15 @@ from coord.codec.envelope import BatchCache, EnvelopeItem, encode_envelope, to_b
 from coord.codec.errors import DecodeError, UnknownCommandError
 from coord.codec.lookup import StateLookup
 from coord.codec.replies import ReplyEncoder
-from coord.core.account import state_size
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import Event, RequestId
 from coord.core.base.table import Row, SnapshotFormatError
 from coord.core.batch import Batch, Reply, Request
-from coord.core.checks import check_delta, check_state, mark
 from coord.core.cluster.commands import RaiseLevel
-from coord.core.cost import cost_us
+from coord.core.domains import cost_us, state_size
+from coord.core.invariants import check_delta, check_state, mark
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession, SessionOpened
 from coord.runtime.cluster_clock import ClusterClock

@@ -12,9 +12,9 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks

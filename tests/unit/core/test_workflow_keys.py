@@ -11,9 +11,9 @@ from coord.codec.workflows.definitions import canonical, definition_in
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Batch, Request
-from coord.core.checks import check_state
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
+from coord.core.invariants import check_state
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs, Strategy
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from coord.core.auth.state import auth_tables
-from coord.core.base.principal import ANONYMOUS, USER, Principal
+from coord.core.base.access import ANONYMOUS, USER, Principal
 from coord.core.machine import Machine
 from coord.pb import auth_pb2 as pb
 from coord.rpc import audit

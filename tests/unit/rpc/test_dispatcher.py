@@ -9,8 +9,8 @@ import grpc
 import pytest
 
 from coord.codec.envelope import decode_envelope
+from coord.core.base.access import ANONYMOUS, INTERNAL
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.base.principal import ANONYMOUS, INTERNAL
 from coord.pb import cluster_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.replication.port import Member

@@ -10,7 +10,7 @@ import pytest
 
 from coord.codec.envelope import BatchCache, decode_envelope
 from coord.codec.kinds import CommandKind
-from coord.core.base.principal import Principal
+from coord.core.base.access import Principal
 from coord.core.base.request import RequestId
 from coord.core.batch import Applied, Command, Reply
 from coord.core.kv.reads import KvRange

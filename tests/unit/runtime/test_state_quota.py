@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 from coord.codec.kinds import CommandKind
-from coord.core.account import state_size
 from coord.core.base.refusal import Reason
 from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel, SetQuota
+from coord.core.domains import state_size
 from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine

@@ -7,13 +7,13 @@ from typing import NamedTuple
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Caller, Context
-from coord.core.base.holdings import SessionEnd
 from coord.core.base.refusal import Rejected, stale_token
 from coord.core.base.request import EventKind
 from coord.core.scheduling.affinity import opened
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import Needs
 from coord.core.sessions.liveness import is_open
+from coord.core.sessions.state import SessionEnd
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import (
     end_failed_attempt,

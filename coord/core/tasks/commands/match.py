@@ -10,13 +10,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, NamedTuple, cast
 
-from coord.core.base.access import Access, Need, Thing, Verb
+from coord.core.base.access import ANONYMOUS, Access, Need, Principal, Thing, Verb
 from coord.core.base.bounds import too_large, validate_name
 from coord.core.base.context import Context
 from coord.core.base.digests import digest_of
 from coord.core.base.limits import LIMITS
 from coord.core.base.names import Name
-from coord.core.base.principal import ANONYMOUS, Principal
 from coord.core.base.refusal import Rejected, denied, session_not_found, unauthenticated
 from coord.core.base.request import RequestId
 from coord.core.domain import CommandSpec

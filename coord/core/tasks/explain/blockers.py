@@ -12,7 +12,7 @@ from typing import Final
 from coord.core.auth.grants import Grants
 from coord.core.base.access import Thing, Verb
 from coord.core.base.names import Name, end_of
-from coord.core.base.phrases import counted
+from coord.core.base.sentences import counted
 from coord.core.scheduling.admission import limits_room, worker_room
 from coord.core.scheduling.blockers import (
     BEHIND,

@@ -6,8 +6,8 @@ from typing import Final, NamedTuple
 
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.core.base.phrases import counted, duration_text
 from coord.core.base.refusal import Rejected
+from coord.core.base.sentences import counted, duration_text
 from coord.core.children.queries import Relatives, held_by_ancestors, relatives_of
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
 from coord.core.scheduling.versions import version_in

@@ -6,8 +6,8 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.core.base.phrases import counted
 from coord.core.base.refusal import Rejected
+from coord.core.base.sentences import counted
 from coord.core.scheduling.admission import room_for, worker_room
 from coord.core.scheduling.blockers import (
     AFFINITY,

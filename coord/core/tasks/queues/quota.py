@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from coord.core.base.bounds import beyond_share, may_be_beyond
 from coord.core.base.context import Context
 from coord.core.base.digests import DERIVED_LEVEL, is_legacy
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.refusal import Rejected, limit_exceeded, share_exceeded
-from coord.core.base.shares import beyond_share, may_be_beyond
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.feasibility import Feasibility, refuse_gang
 from coord.core.scheduling.lanes import ClassKey

@@ -23,7 +23,7 @@ from coord.core.workflows.state.tables import (
 )
 
 SERVICE: Final = "coord.v1.Workflows"
-# Costs in microseconds: see `coord.core.cost`.
+# Costs in microseconds: see `coord.core.domains`.
 NODE_US: Final = 12
 STEP_US: Final = 35
 USUAL_STEPS: Final = 4

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple
 
 from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
-from coord.core.base.phrases import counted
 from coord.core.base.refusal import Rejected
+from coord.core.base.sentences import counted
 from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
 from coord.core.scheduling.queries import moment
 from coord.core.state import State
