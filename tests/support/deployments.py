@@ -31,7 +31,7 @@ def check_state(cluster: LocalCluster) -> None:
 async def checked_cluster(**options: Any) -> AsyncIterator[LocalCluster]:
     async with LocalCluster(**options) as cluster:
         yield cluster
-        invariants.check_state(cluster)
+        check_state(cluster)
 
 
 def release(version: str) -> SimpleNamespace:
