@@ -155,33 +155,6 @@ class Domain:
     steps: Steps | None = None
 
 
-def domain_of_tables(name: str, **given: Any) -> Domain:
-    """Return a domain whose commands are still spread over tables."""
-    names = "handlers session_handlers access bounds digests settle costs grows trims"
-    old = {one: given.pop(one, {}) for one in names.split()}
-    last = given.pop("refused_last", ())
-
-    def with_session(function: Any) -> Any:
-        return function and (lambda ctx, tables, one: function(ctx, tables, one, ctx.session_id))
-
-    specs = [
-        CommandSpec(
-            one,
-            old["handlers"].get(one) or with_session(old["session_handlers"][one]),
-            old["access"][one],
-            old["bounds"][one],
-            with_session(old["settle"].get(one)),
-            old["costs"].get(one),
-            old["grows"].get(one),
-            one in last,
-            old["digests"][one],
-            old["trims"].get(one, ()),
-        )
-        for one in (*old["handlers"], *old["session_handlers"])
-    ]
-    return Domain(name, commands=tuple(specs), **given)
-
-
 def always(command: Any) -> bool:
     """Return True: every command of this kind grows the state. A `Grows`."""
     return True
