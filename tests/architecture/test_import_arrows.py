@@ -213,7 +213,7 @@ CORE_MAY_IMPORT = {
     "hashlib",
     "heapq",
     "itertools",
-    "json",  # to write facts, and to find where values end (`json_slices`)
+    "json",  # to write facts, and to find where values end (`json_text`)
     "operator",
     "sortedcontainers",
     "struct",

@@ -30,24 +30,16 @@ from coord.core.workflows.evaluation.engine import (
 from coord.core.workflows.evaluation.hooks import Hooks
 from coord.core.workflows.invariants import check, check_step, mark
 from coord.core.workflows.lifecycle.restore import rebuild
-from coord.core.workflows.operations.approvals import DECIDE
-from coord.core.workflows.operations.common import NodeChanged
-from coord.core.workflows.operations.control import (
-    CONTROL,
-    CONTROL_NODE,
-    SIGNAL,
-    WorkflowChanged,
-    WorkflowSignalled,
+from coord.core.workflows.operations import (
+    approvals,
+    common,
+    control,
+    definitions,
+    fork,
+    redrive,
+    start,
+    upgrade,
 )
-from coord.core.workflows.operations.definitions import (
-    DELETE_DEFINITION,
-    PUT_DEFINITION,
-    DefinitionPut,
-)
-from coord.core.workflows.operations.fork import FORK
-from coord.core.workflows.operations.redrive import REDRIVE, WorkflowRedriven
-from coord.core.workflows.operations.start import START, WorkflowStarted
-from coord.core.workflows.operations.upgrade import UPGRADE, WorkflowUpgraded
 from coord.core.workflows.state.records import NODE_TIMER, WORKFLOW_TIMER, Job
 from coord.core.workflows.state.tables import FlowTables
 
@@ -71,29 +63,26 @@ WORKFLOWS: Final = Domain(
     "workflows",
     tables=_make_tables,
     commands=(
-        PUT_DEFINITION,
-        DELETE_DEFINITION,
-        START,
-        SIGNAL,
-        DECIDE,
-        CONTROL,
-        CONTROL_NODE,
-        UPGRADE,
-        REDRIVE,
-        FORK,
+        *definitions.COMMANDS,
+        *start.COMMANDS,
+        *control.COMMANDS,
+        *approvals.COMMANDS,
+        *upgrade.COMMANDS,
+        *redrive.COMMANDS,
+        *fork.COMMANDS,
     ),
     rebuild=rebuild,
     check=check,
     size=_size,
     sentences=SENTENCES,
     replies={
-        60: ReplyKind(DefinitionPut),
-        61: ReplyKind(WorkflowStarted),
-        62: ReplyKind(WorkflowSignalled),
-        63: ReplyKind(WorkflowChanged),
-        64: ReplyKind(NodeChanged),
-        65: ReplyKind(WorkflowUpgraded),
-        170: ReplyKind(WorkflowRedriven),
+        60: ReplyKind(definitions.DefinitionPut),
+        61: ReplyKind(start.WorkflowStarted),
+        62: ReplyKind(control.WorkflowSignalled),
+        63: ReplyKind(control.WorkflowChanged),
+        64: ReplyKind(common.NodeChanged),
+        65: ReplyKind(upgrade.WorkflowUpgraded),
+        170: ReplyKind(redrive.WorkflowRedriven),
     },
     due={WORKFLOW_TIMER: workflow_due, NODE_TIMER: node_due},
     chore=Chore(4, has_left, run_stored_jobs),

@@ -167,9 +167,9 @@ def note_doubts(
     ctx: Context, tables: FlowTables, workflow: Workflow, place: int, condition: Condition
 ) -> None:
     """Add the doubts about a condition that is being decided to the history."""
-    for doubt in (
-        _doubts_in(tables, workflow, place, condition) if ctx.level >= _DOUBTS_LEVEL else ()
-    ):
+    if ctx.level < _DOUBTS_LEVEL:
+        return
+    for doubt in _doubts_in(tables, workflow, place, condition):
         kind = EventKind.FACT_MISSING if doubt.found is None else EventKind.FACT_MISTYPED
         note(ctx, tables, workflow, kind, place, detail=doubt.fact)
 

@@ -425,3 +425,6 @@ def _work_of(node: Node) -> tuple[str, str] | None:
     if isinstance(node.does, TaskSpec):
         return node.does.queue, node.does.type
     return ("", node.does.digest) if isinstance(node.does, Child) else None
+
+
+COMMANDS: Final = (DECIDE,)

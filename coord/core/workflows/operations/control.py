@@ -370,3 +370,5 @@ CONTROL_NODE: Final = CommandSpec(
     legacy_digest=legacy.control_node_digest,
     trims=legacy.CONTROL_NODE_TRIMS,
 )
+
+COMMANDS: Final = (SIGNAL, CONTROL, CONTROL_NODE)

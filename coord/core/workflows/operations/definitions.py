@@ -176,3 +176,5 @@ DELETE_DEFINITION: Final = CommandSpec(
     validate=_validate_delete,
     legacy_digest=legacy.DEFINITION_DIGEST,
 )
+
+COMMANDS: Final = (PUT_DEFINITION, DELETE_DEFINITION)

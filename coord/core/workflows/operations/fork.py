@@ -497,3 +497,6 @@ def _take_over_key(ctx: Context, tables: FlowTables, source: Workflow, fork: Wor
         tables.lines.add(name, fork.serial, waits=False)
         begin_turn(ctx, tables, fork)
     release_key(ctx, tables, tables.workflows.edit(source.serial))
+
+
+COMMANDS: Final = (FORK,)

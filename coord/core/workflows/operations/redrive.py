@@ -334,3 +334,6 @@ def declared_name(tables: FlowTables, workflow: Workflow, place: int) -> str:
     while graph.parents[place] != NO_NODE:
         place = graph.parents[place]
     return graph.nodes[place].name
+
+
+COMMANDS: Final = (REDRIVE,)

@@ -211,3 +211,5 @@ START: Final = CommandSpec(
     legacy_digest=legacy.start_digest,
     trims=legacy.START_TRIMS,
 )
+
+COMMANDS: Final = (START,)

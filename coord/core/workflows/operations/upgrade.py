@@ -253,3 +253,5 @@ UPGRADE: Final = CommandSpec(
     legacy_digest=legacy.UPGRADE_DIGEST,
     trims=legacy.UPGRADE_TRIMS,
 )
+
+COMMANDS: Final = (UPGRADE,)

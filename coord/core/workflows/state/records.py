@@ -248,9 +248,7 @@ class Workflow:
     forked_from: str = ""  # the id of its source
     forked_at: str = ""  # the name of the node
     inputs: tuple[tuple[str, bytes], ...] = ()  # that forks have given to nodes, by their names
-    requesters: tuple[
-        str, ...
-    ] = ()  # see `coord.core.workflows.operations.approvals.requesters_of`
+    requesters: tuple[str, ...] = ()  # of a fork: who counts as its starter in approvals
     # ---- derived
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes
