@@ -26,15 +26,15 @@ from agentnode.sdk.options import rates_of, spec_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client.durations import option_value
 from coord.client.tasks.convert import spec_message
+from coord.task_options.table import OPTIONS
 from coord.workflow.builder import HasOptions, Mappable, NodeBuilder
 from coord.workflow.describing import task_data
 from coord.workflow.expressions import Condition, Fact, Input, Items, Placeholder, path_of
 
 R = TypeVar("R")
 
-# Of tasks outside of workflows only.
 _RULES: Final = ("window", "tolerate", "batch", "finish_all")
-_NOT_OF_NODES: Final = ("idempotency_key", "retention_ms", "not_before_unix_ms")
+_NOT_OF_NODES: Final = frozenset(one.name for one in OPTIONS if not one.in_workflows)
 _IGNORED: Final = {
     "idempotency_key": "every run creates its own task, so start the workflow with an id instead",
     "not_before_unix_ms": "put a delay() before the node",

@@ -18,6 +18,7 @@ from agentnode.sdk.keys import ArgumentKey, Key, checked_key, key_of, value_of
 from coord.client import ConcurrencyStrategy, OnExhausted, Rate, TaskOptions, TaskSpec
 from coord.client.durations import option_value
 from coord.client.tasks.needs import strategy_of
+from coord.task_options.table import OPTIONS
 from coord.workflow.expressions import Placeholder
 
 _NOT_HERE: Final = {
@@ -32,11 +33,7 @@ HEDGE: Final = "hedge_after_ms"
 _NO_FIELDS: Final = frozenset({"rate", HEDGE})  # of `TaskSpec`
 _KEYS: Final = frozenset({"concurrency_key", "fairness_key", "affinity_key"})
 _FROM_DATA: Final = (ArgumentKey, Placeholder)
-# What a task without the key cannot have.
-_WITH_KEY: Final = {
-    "concurrency_key": ("concurrency_limit", "concurrency_strategy"),
-    "affinity_key": ("affinity_wait_ms",),
-}
+_KEY_OF: Final = {one.name: one.only_with for one in OPTIONS if one.only_with}
 
 _T = TypeVar("_T")
 
@@ -121,9 +118,7 @@ def spec_of(options: Mapping[str, Any], payload: bytes, arguments: Mapping[str, 
     if labels := options.get("labels"):
         values = {name: (one, key_of(one, arguments)) for name, one in labels.items()}
         found["labels"] = {name: text for name, (one, text) in values.items() if text or one == ""}
-    for name, dependent in _WITH_KEY.items():
-        if not found.get(name, "-"):
-            found |= dict.fromkeys(dependent, 0)
+    found |= {name: 0 for name, key in _KEY_OF.items() if not found.get(key, "-")}
     if "rate" in options:
         found["limits"] = {**(options.get("limits") or {}), _rate_limit(options): 1}
     fields = {name: one for name, one in {**options, **found}.items() if name not in _NO_FIELDS}

@@ -72,6 +72,7 @@ from coord.client.scheduling_types import (
     WorkerExplanation,
     WorkerInfo,
 )
+from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.work import Work
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
 from coord.client.transport.errors import (
@@ -128,8 +129,6 @@ from coord.client.types import (
     Task,
     TaskExplanation,
     TaskHandle,
-    TaskOptions,
-    TaskSpec,
     TaskState,
     TxnResult,
 )

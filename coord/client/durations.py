@@ -5,10 +5,14 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Any, Final, TypeAlias, overload
 
+from coord.task_options.table import OPTIONS
+
 Duration: TypeAlias = int | timedelta
 Share: TypeAlias = int | float
 
-_ON_EXHAUSTED: Final = ("dead", "pause", "ask")  # by their numbers
+_WORDS: Final = {one.name: one.words for one in OPTIONS if one.words and not one.annotation}
+_SHARES: Final = frozenset(one.name for one in OPTIONS if one.type == "share")
+_DURATIONS: Final = frozenset(one.name for one in OPTIONS if one.type == "duration")
 _PERMILLE: Final = 1_000
 _MILLISECOND: Final = timedelta(milliseconds=1)
 
@@ -37,12 +41,14 @@ def to_permille(share: Share) -> int:
 
 
 def option_value(name: str, value: Any) -> Any:
-    """Return the value of a task option, in milliseconds or thousandths if its name says so.
-    `on_exhausted` may be a word, as in workflow files."""
-    if name == "on_exhausted" and isinstance(value, str):
-        if value not in _ON_EXHAUSTED:
-            raise TypeError(f"on_exhausted must be 'dead', 'pause' or 'ask', not {value!r}")
-        return _ON_EXHAUSTED.index(value)
-    if name == "retry_jitter_permille":
+    """Return the value of a task option as the message holds it: a duration in milliseconds, a
+    share in thousandths, and the word of a choice as its number."""
+    if name in _WORDS and isinstance(value, str):
+        words = _WORDS[name]
+        if value not in words:
+            allowed = f"{', '.join(map(repr, words[:-1]))} or {words[-1]!r}"
+            raise TypeError(f"{name} must be {allowed}, not {value!r}")
+        return words.index(value)
+    if name in _SHARES:
         return to_permille(value)
-    return to_ms(value) if name.endswith("_ms") and not name.endswith("_unix_ms") else value
+    return to_ms(value) if name in _DURATIONS else value

@@ -8,16 +8,16 @@ as long to construct.
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import MISSING, Field, dataclass, field, fields
+from collections.abc import Callable, Mapping
+from dataclasses import MISSING, Field, dataclass, fields
 from enum import IntEnum
 from types import MappingProxyType
-from typing import Any, Literal, NamedTuple, TypedDict, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
-from coord.client.durations import Duration, Share
 from coord.client.family_types import NO_RELATIVES, Relatives
 from coord.client.journal_types import Handover
 from coord.client.scheduling_types import Blocker
+from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.transport.errors import CoordError
 from coord.pb.workflow_pb2 import WorkflowPart
 
@@ -102,92 +102,6 @@ class ErrorClass(IntEnum):
     """A dependency failed. The task is retried, and circuit breakers count the failure."""
     OVERLOAD = 3
     """A dependency is overloaded. Like TRANSIENT, but does not use up an attempt."""
-
-
-@dataclass(frozen=True, slots=True)
-class TaskSpec:
-    """A task to submit. In a numeric field, 0 selects the cluster's default. All fields except
-    `queue` and `payload` are also available as keyword options; see `TaskOptions`."""
-
-    queue: str
-    payload: bytes = b""
-    priority: int = 0  # higher values run first
-    idempotency_key: str = ""  # submitting the same key again returns the first task
-    type: str = ""  # selects the handler
-    delay_ms: int = 0
-    not_before_unix_ms: int = 0
-    max_attempts: int = 0
-    backoff_initial_ms: int = 0
-    backoff_max_ms: int = 0
-    backoff_multiplier_permille: int = 0  # 2000 doubles the delay after each attempt
-    attempt_timeout_ms: int = 0
-    progress_timeout_ms: int = 0
-    total_timeout_ms: int = 0
-    retention_ms: int = 0
-    labels: Mapping[str, str] = field(default_factory=dict)
-    max_lost_leases: int = 0  # lost leases allowed before the task is dead
-    schedule_to_start_timeout_ms: int = 0  # from ready to claimed
-    retry_jitter_permille: int = 0  # the most that jitter adds to a retry delay
-    on_exhausted: int = 0  # an OnExhausted
-    requires: Sequence[str] = ()  # conditions on worker labels: "gpu=a100", "zone!=eu"
-    resources: Mapping[str, int] = field(default_factory=dict)  # needed on the worker: {"gpu": 1}
-    limits: Mapping[str, int] = field(default_factory=dict)  # cost by limit name
-    concurrency_key: str = ""  # tasks in a queue with the same key share a concurrency limit
-    concurrency_limit: int = 0  # tasks per key that may run concurrently; 0 means 1
-    fairness_key: str = ""  # the tenant that the task counts against
-    deadline_ms: int = 0  # target completion time, for queues with DEADLINE order
-    weight: int = 0  # queues with COST order run the lowest weight + size / speed first
-    size: int = 0  # see weight
-    concurrency_strategy: int | str = 0  # a ConcurrencyStrategy, or its name: "ordered"
-    affinity_key: str = ""  # tasks with the same key prefer the same worker
-    affinity_wait_ms: int = 0  # how long to wait for that worker; 0 means 3000
-    payload_form: int = field(default=0, compare=False)  # a PayloadForm
-
-    @classmethod
-    def of(cls, queue: str, payload: bytes, options: TaskOptions) -> TaskSpec:
-        """Create a task spec from keyword options. None selects an option's default."""
-        given: dict[str, Any] = {**options}
-        if None in given.values():
-            given = {name: value for name, value in given.items() if value is not None}
-        return cls(queue, payload, **given)
-
-
-class TaskOptions(TypedDict, total=False):
-    """The keyword options accepted wherever tasks are submitted, as in `submit("q", **options)`.
-    They match the fields of `TaskSpec`. Durations also accept a `timedelta`, and
-    `retry_jitter_permille` accepts a fraction below 1."""
-
-    priority: int
-    idempotency_key: str
-    type: str
-    delay_ms: Duration
-    not_before_unix_ms: int
-    max_attempts: int
-    backoff_initial_ms: Duration
-    backoff_max_ms: Duration
-    backoff_multiplier_permille: int
-    attempt_timeout_ms: Duration
-    progress_timeout_ms: Duration
-    total_timeout_ms: Duration
-    retention_ms: Duration
-    labels: Mapping[str, str] | None
-    max_lost_leases: int
-    schedule_to_start_timeout_ms: Duration
-    retry_jitter_permille: Share
-    on_exhausted: int | Literal["dead", "pause", "ask"]
-    requires: Sequence[str]
-    resources: Mapping[str, int] | None
-    limits: Mapping[str, int] | None
-    concurrency_key: str
-    concurrency_limit: int
-    fairness_key: str
-    deadline_ms: Duration
-    weight: int
-    size: int
-    concurrency_strategy: int | str
-    affinity_key: str
-    affinity_wait_ms: Duration
-    payload_form: int
 
 
 def takes_task_options(function: F) -> F:

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from coord.pb import scheduling_pb2, task_spec_pb2
 from coord.pb import workflow_pb2 as pb
+from coord.task_options.table import OPTIONS
 from coord.workflow.canonical import arranged
 from coord.workflow.checks import graph_problems
 from coord.workflow.computed import drop_stand_ins, read_keys, take_computed
@@ -38,11 +39,8 @@ from coord.workflow.validating import filled
 
 _NEEDS: Final = frozenset(one.name for one in scheduling_pb2.Needs.DESCRIPTOR.fields)
 _WHOLE_INPUT: Final = "*"
-_OF_KEYS: Final = {
-    "concurrency_limit": "concurrency_key",
-    "concurrency_strategy": "concurrency_key",
-    "affinity_wait_ms": "affinity_key",
-}
+_OF_KEYS: Final = {one.name: one.only_with for one in OPTIONS if one.only_with}
+_WORDS: Final = {one.name: one.words for one in OPTIONS if one.words}
 
 
 def compiled(data: Any, depth: int = 0) -> pb.WorkflowDefinition:
@@ -266,8 +264,9 @@ class _Reader:
 
     def _keys(self, task: TaskForm, path: Path) -> None:
         """Find options that mean nothing without a key."""
+        given = task.model_dump(exclude_defaults=True)
         for field, key in _OF_KEYS.items():
-            if getattr(task, field) not in {0, "queue"} and not getattr(task, key):
+            if field in given and key not in given:
                 text = f"{field} requires {key}"
                 self.problems.append(Problem(text, (*path, field)))
 
@@ -342,19 +341,13 @@ _NODE_FIELDS: Final = {**GraphForm.model_fields, **dict.fromkeys(_KINDS)}
 def task_of(form: TaskForm) -> task_spec_pb2.TaskSpec:
     """Convert a task's options to its message."""
     given = form.model_dump(exclude_defaults=True)
-    given["queue"] = form.queue
     requires = given.pop("requires", [])
-    if "on_exhausted" in given:
-        given["on_exhausted"] = number_of(task_spec_pb2.OnExhausted, form.on_exhausted)
-    if "payload_form" in given:
-        given["payload_form"] = number_of(task_spec_pb2.PayloadForm, form.payload_form)
-    if "concurrency_strategy" in given:
-        kinds = scheduling_pb2.ConcurrencyStrategy
-        given["concurrency_strategy"] = number_of(kinds, form.concurrency_strategy)
+    for name in _WORDS.keys() & given.keys():
+        given[name] = _WORDS[name].index(given[name])
     needs = {name: given.pop(name) for name in _NEEDS & given.keys()}
     found = task_spec_pb2.TaskSpec(**given)
     if needs or requires:
-        if form.concurrency_key:
+        if "concurrency_key" in needs:
             needs.setdefault("concurrency_limit", 1)
         found.needs.MergeFrom(scheduling_pb2.Needs(**needs))
         found.needs.requirements.extend([requirement_of(text) for text in requires])

@@ -6,9 +6,10 @@ import base64
 import json
 from typing import Any, Final
 
+from google.protobuf.internal.enum_type_wrapper import EnumTypeWrapper
 from google.protobuf.message import Message
 
-from coord.pb import scheduling_pb2, task_spec_pb2
+from coord.pb import task_spec_pb2
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.computed import keys_data, put_computed
 from coord.workflow.conditions import condition_data
@@ -16,13 +17,6 @@ from coord.workflow.enums import name_of
 from coord.workflow.lists import lists_data
 from coord.workflow.requirements import text_of
 
-_ENUMS: Final = {
-    "on": pb.EdgeKind,
-    "on_timeout": pb.OnTimeout,
-    "on_exhausted": task_spec_pb2.OnExhausted,
-    "payload_form": task_spec_pb2.PayloadForm,
-    "concurrency_strategy": scheduling_pb2.ConcurrencyStrategy,
-}
 _JSON: Final = frozenset({"input_schema", "answer_schema"})
 _HANDLERS: Final = ("on_failure", "on_exit")
 
@@ -130,8 +124,8 @@ def _fields(message: Message, without: tuple[str, ...] = ()) -> dict[str, Any]:
             continue
         if field.name in _JSON:
             found[field.name] = json.loads(value)
-        elif field.name in _ENUMS:
-            found[field.name] = name_of(_ENUMS[field.name], value)
+        elif field.enum_type is not None:
+            found[field.name] = name_of(EnumTypeWrapper(field.enum_type), value)
         elif isinstance(value, Message):
             found[field.name] = _fields(value)
         elif field.message_type is not None:  # a map

@@ -6,21 +6,24 @@ from hashlib import sha256
 from typing import Final
 
 from coord.pb import workflow_pb2 as pb
+from coord.task_options.table import OPTIONS
 
 DIGEST_LENGTH: Final = 64
+_ADVISORY: Final = tuple(one.name for one in OPTIONS if one.advisory)
 
 
 def canonical_bytes(definition: pb.WorkflowDefinition) -> bytes:
     """Return the canonical encoding used to store and hash a definition: fields sorted by number,
-    maps sorted by key, and no unknown fields. Payload forms are omitted, so the digest is the same
-    at every feature level."""
+    maps sorted by key, and no unknown fields. Advisory task options, such as the payload form, are
+    omitted, so the digest is the same at every feature level."""
     known = pb.WorkflowDefinition()
     known.CopyFrom(definition)
     known.DiscardUnknownFields()
     for node in known.nodes:
         for work in (node.task, node.compensate):
-            if work.task.payload_form:
-                work.task.ClearField("payload_form")
+            for name in _ADVISORY:
+                if getattr(work.task, name):
+                    work.task.ClearField(name)
     return known.SerializeToString(deterministic=True)
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sized
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict
+from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, create_model
 from pydantic_core import PydanticCustomError
 
+from coord.task_options.option import Option
+from coord.task_options.table import OPTIONS
 from coord.workflow.problems import shown
 from coord.workflow.requirements import requirement_of
 
@@ -141,7 +143,6 @@ Wait = Annotated[int, AfterValidator(_within(1, MAX_DURATION_MS))]
 Permille = Annotated[int, AfterValidator(_within(0, 1_000))]
 Hint = Annotated[int, AfterValidator(_within(0, _MAX_COUNT))]
 Amount = Annotated[int, AfterValidator(_within(1, _MAX_AMOUNT))]
-Attempts = Annotated[int, AfterValidator(_within(0, 1_000))]
 Items = Annotated[int, AfterValidator(_within(1, MAX_ITEMS))]
 
 
@@ -151,11 +152,6 @@ Roles = Annotated[
 Signals = Annotated[
     list[Name], AfterValidator(_at_most(16)), AfterValidator(_once), BeforeValidator(_listed)
 ]
-Conditions = Annotated[
-    list[Annotated[str, AfterValidator(_condition)]], AfterValidator(_at_most(16))
-]
-Labels = Annotated[dict[Name, Text], AfterValidator(_at_most(32))]
-Resources = Annotated[dict[Name, Amount], AfterValidator(_at_most(32))]
 Limits = Annotated[dict[Name, Amount], AfterValidator(_at_most(8))]
 Strategy = Literal[
     "queue", "cancel_newest", "cancel_oldest", "replace", "ordered", "ordered_blocking"
@@ -168,40 +164,31 @@ class Form(BaseModel):
     model_config = ConfigDict(extra="forbid", strict=True, frozen=True)
 
 
-class TaskForm(Form):
-    """The fields of `coord.client.TaskSpec` that a node of a workflow can have."""
+def _task_field(option: Option) -> tuple[Any, Any]:
+    """Return the type and the default of a task option."""
+    if option.type == "text":
+        return Text, ""
+    if option.type == "choice":
+        return Literal[option.words], option.words[0]
+    at_most = AfterValidator(_at_most(option.max))
+    if option.type == "conditions":
+        return Annotated[list[Annotated[str, AfterValidator(_condition)]], at_most], []
+    if option.type == "labels":
+        return Annotated[dict[Name, Text], at_most], {}
+    if option.type == "amounts":
+        return Annotated[dict[Name, Amount], at_most], {}
+    also = "0 (the default) or " if option.min > 0 else ""
+    return Annotated[int, AfterValidator(_within(option.min, option.max, also))], 0
 
-    queue: Name
-    type: Text = ""
-    priority: Annotated[int, AfterValidator(_within(-(1 << 31), (1 << 31) - 1))] = 0
-    delay_ms: Duration = 0
-    max_attempts: Attempts = 0
-    backoff_initial_ms: Duration = 0
-    backoff_max_ms: Duration = 0
-    backoff_multiplier_permille: Annotated[
-        int, AfterValidator(_within(1_000, 100_000, also="0 (the default) or "))
-    ] = 0
-    attempt_timeout_ms: Duration = 0
-    progress_timeout_ms: Duration = 0
-    total_timeout_ms: Duration = 0
-    labels: Labels = {}
-    max_lost_leases: Attempts = 0
-    schedule_to_start_timeout_ms: Duration = 0
-    retry_jitter_permille: Permille = 0
-    on_exhausted: Literal["dead", "pause", "ask"] = "dead"
-    deadline_ms: Duration = 0
-    weight: Hint = 0
-    size: Hint = 0
-    requires: Conditions = []
-    resources: Resources = {}
-    limits: Limits = {}
-    concurrency_key: Text = ""
-    concurrency_limit: Hint = 0
-    concurrency_strategy: Strategy = "queue"
-    fairness_key: Text = ""
-    affinity_key: Text = ""
-    affinity_wait_ms: Duration = 0
-    payload_form: Literal["unspecified", "single", "named", "none"] = "unspecified"
+
+_TASK_FIELDS: Final[dict[str, Any]] = {
+    "queue": (Name, ...),
+    **{one.name: _task_field(one) for one in OPTIONS if one.in_workflows},
+}
+if TYPE_CHECKING:  # type checkers cannot use a class that is created at run time
+    TaskForm = Form
+else:
+    TaskForm = create_model("TaskForm", __base__=Form, **_TASK_FIELDS)
 
 
 class ApproveForm(Form):

@@ -8,17 +8,15 @@ to date.
 from __future__ import annotations
 
 import argparse
-import subprocess
 import sys
 from collections.abc import Mapping
-from pathlib import Path
 from types import ModuleType
 
 from coord.client.client import Client
+from scripts.lib.formatting import ROOT, formatted
 from scripts.lib.sync_client.source import ByHand, CannotGenerateError, Source, by_hand
 from scripts.lib.sync_client.writer import MARK, ModuleWriter
 
-ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / "coord" / "client" / "sync"
 PACKAGE = "coord.client.sync"
 
@@ -53,26 +51,8 @@ def generate(client: type, parts: Mapping[str, type]) -> dict[str, str]:
         name = f"{_stem(kind)}.py"
         if name in made:
             raise CannotGenerateError(f"two modules of the client are called {name}")
-        made[name] = formatted(name, writer.text())
+        made[name] = formatted(TARGET / name, writer.text())
     return made
-
-
-def formatted(name: str, text: str) -> str:
-    """Return the text of a module with its imports sorted and its lines broken."""
-    where = ["--stdin-filename", str(TARGET / name), "-"]
-    for step in (["check", "--select", "I,F401", "--fix", "--quiet"], ["format", "--quiet"]):
-        done = subprocess.run(
-            [sys.executable, "-m", "ruff", *step, *where],
-            input=text,
-            capture_output=True,
-            text=True,
-            cwd=ROOT,
-            check=False,
-        )
-        if done.returncode != 0:
-            raise CannotGenerateError(f"{name}: ruff says: {done.stderr or done.stdout}")
-        text = done.stdout
-    return text
 
 
 def committed() -> dict[str, str]:

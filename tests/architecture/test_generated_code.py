@@ -16,7 +16,8 @@ HAS_COMPILER = pytest.mark.skipif(not HAS_WHEEL, reason="the proto compiler need
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "generator", [pytest.param("gen_proto", marks=HAS_COMPILER), "gen_sync_client"]
+    "generator",
+    [pytest.param("gen_proto", marks=HAS_COMPILER), "gen_task_options", "gen_sync_client"],
 )
 def test_what_is_generated_is_up_to_date(generator: str) -> None:
     verdict = subprocess.run(

@@ -16,8 +16,9 @@ import typer
 from coord.cli import main as cli_main
 from coord.cli import remote
 from coord.client.cluster_types import MemberStatus, NodeDigest
+from coord.client.task_spec import TaskSpec
 from coord.client.transport.errors import UnavailableError
-from coord.client.types import Task, TaskSpec, TaskState
+from coord.client.types import Task, TaskState
 
 ENVIRONMENT = ("COORD_ENDPOINTS", "NO_COLOR", "FORCE_COLOR", "COLUMNS")
 

@@ -13,11 +13,11 @@ import typer
 
 from coord.cli.amounts import AMOUNT, conditions
 from coord.cli.exits import CommandError
-from coord.cli.tasks.options import OPTIONS, WORDS
+from coord.cli.tasks.options import CHOICES, FLAGS
 from coord.client import TaskOptions, TaskSpec
 
 _PAYLOADS: Final = ("payload", "payload_base64")
-_NAMES: Final = ("queue", *_PAYLOADS, *OPTIONS)
+_NAMES: Final = ("queue", *_PAYLOADS, *FLAGS)
 _OBJECTS: Final = {"labels", "resources", "limits"}
 
 
@@ -99,10 +99,10 @@ def _option(name: str, value: object) -> object:
         return _conditions(value)
     if name in _OBJECTS:
         return _amounts(name, value)
-    annotation = OPTIONS[name]
+    annotation = FLAGS[name]
     if annotation.__origin__ is str:
         return _text(name, value)
-    if name in WORDS:
+    if name in CHOICES:
         value = _text(name, value)
     elif type(value) is not int:
         raise BadLineError(f"{name} must be an integer, not {value!r}")

@@ -13,6 +13,7 @@ from coord.client.family_types import Parent
 from coord.client.journal_types import JournalEntry
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.sync.loop import BlockingLoop
+from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks import tasks as _async
 from coord.client.transport.stale import Stale
 from coord.client.types import (
@@ -24,8 +25,6 @@ from coord.client.types import (
     Task,
     TaskExplanation,
     TaskHandle,
-    TaskOptions,
-    TaskSpec,
     TaskState,
     takes_task_options,
 )

@@ -13,18 +13,10 @@ from coord.client.durations import option_value
 from coord.client.family_types import NO_RELATIVES, Child, Parent, Relatives
 from coord.client.journal_types import Handover, JournalEntry, JournalState, split_key
 from coord.client.scheduling_types import Blocker
+from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.needs import NEEDS, has_needs, needs_from, needs_message
 from coord.client.transport.errors import CoordError, TaskFailedError, from_reason
-from coord.client.types import (
-    EndingTask,
-    Gang,
-    ItemResult,
-    LostTask,
-    Task,
-    TaskOptions,
-    TaskSpec,
-    TaskState,
-)
+from coord.client.types import EndingTask, Gang, ItemResult, LostTask, Task, TaskState
 from coord.pb import common_pb2, journal_pb2, scheduling_pb2, work_pb2
 from coord.pb import task_pb2 as pb
 
@@ -37,11 +29,13 @@ Msg = TypeVar("Msg", bound=Message)
 # The options of a task, grouped by the way they travel.
 _OWN = [one for one in fields(TaskSpec) if one.name not in NEEDS]
 _PLAIN = tuple(one.name for one in _OWN if one.name != "labels")
-_NUMBERS = tuple(one.name for one in _OWN if one.type == "int")
 _TEXTS = frozenset(one.name for one in _OWN if one.type == "str")
-_DEFAULTS = (0,) * len(_NUMBERS)
+_RARE = tuple(
+    name for name in _PLAIN if name not in {"queue", "payload", "type", "idempotency_key"}
+)
 _plain_of = attrgetter(*_PLAIN)
-_numbers_of = attrgetter(*_NUMBERS)
+_rare_of = attrgetter(*_RARE)
+_DEFAULTS = _rare_of(TaskSpec(""))
 
 # A look-up here takes a quarter of the time that the enumeration takes.
 _STATES: dict[int, TaskState] = {int(state): state for state in TaskState}
@@ -89,11 +83,11 @@ def spec_message(spec: TaskSpec) -> pb.TaskSpec:
         idempotency_key=spec.idempotency_key,
     )
     # Most tasks leave the rest at the defaults, and every field that is passed on takes time.
-    numbers = _numbers_of(spec)
-    if numbers != _DEFAULTS:
-        for name, number in zip(_NUMBERS, numbers, strict=True):
-            if number:
-                _set_number(message, name, number)
+    values = _rare_of(spec)
+    if values != _DEFAULTS:
+        for name, value in zip(_RARE, values, strict=True):
+            if value:
+                _set_option(message, name, value)
     if spec.labels:
         message.labels.update(spec.labels)
     if has_needs(spec):
@@ -101,13 +95,13 @@ def spec_message(spec: TaskSpec) -> pb.TaskSpec:
     return message
 
 
-def _set_number(message: pb.TaskSpec, name: str, number: object) -> None:
-    if not isinstance(number, int):
-        number = option_value(name, number)
+def _set_option(message: pb.TaskSpec, name: str, value: object) -> None:
+    if not isinstance(value, int):
+        value = option_value(name, value)
     try:
-        setattr(message, name, number)
+        setattr(message, name, value)
     except (TypeError, ValueError) as error:
-        raise type(error)(f"{name} cannot be {number!r}") from None
+        raise type(error)(f"{name} cannot be {value!r}") from None
 
 
 def spec_from(message: pb.TaskSpec) -> TaskSpec:

@@ -4,24 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from operator import attrgetter
-from typing import Any, Final, cast
+from typing import Any, Final
 
-from coord.client.durations import to_ms
-from coord.client.types import ConcurrencyStrategy, TaskSpec
+from coord.client.durations import option_value
+from coord.client.task_spec import TaskSpec
+from coord.client.types import ConcurrencyStrategy
 from coord.pb import scheduling_pb2 as pb
+from coord.task_options.table import OPTIONS
 from coord.workflow.requirements import requirement_of, text_of
 
-NEEDS: Final = (
-    "requires",
-    "resources",
-    "limits",
-    "concurrency_key",
-    "concurrency_limit",
-    "fairness_key",
-    "concurrency_strategy",
-    "affinity_key",
-    "affinity_wait_ms",
-)
+NEEDS: Final = tuple(one.name for one in OPTIONS if one.in_needs)
 _needs_of: Final = attrgetter(*NEEDS)
 
 
@@ -46,29 +38,23 @@ def needs_message(spec: TaskSpec) -> pb.Needs:
     """Return the message. Raises ValueError for a condition that cannot be read."""
     if isinstance(spec.requires, str):
         raise TypeError("requires must be a list of conditions, not a single string")
-    return pb.Needs(
-        requirements=[requirement_of(text) for text in spec.requires],
-        resources=spec.resources,
-        limits=spec.limits,
-        concurrency_key=spec.concurrency_key,
-        concurrency_limit=spec.concurrency_limit or (1 if spec.concurrency_key else 0),
-        fairness_key=spec.fairness_key,
-        concurrency_strategy=cast("pb.ConcurrencyStrategy", strategy_of(spec.concurrency_strategy)),
-        affinity_key=spec.affinity_key,
-        affinity_wait_ms=to_ms(spec.affinity_wait_ms),
-    )
+    given = {
+        name: option_value(name, value)
+        for name, value in zip(NEEDS, _needs_of(spec), strict=True)
+        if value and name != "requires"
+    }
+    requirements = [requirement_of(text) for text in spec.requires]
+    if spec.concurrency_key:
+        given.setdefault("concurrency_limit", 1)
+    given["concurrency_strategy"] = strategy_of(spec.concurrency_strategy)
+    return pb.Needs(requirements=requirements, **given)
 
 
 def needs_from(message: pb.Needs) -> Mapping[str, Any]:
     """Return the options in a message, by their names."""
     return {
+        **{name: getattr(message, name) for name in NEEDS if name != "requires"},
         "requires": tuple(text_of(one) for one in message.requirements),
         "resources": dict(message.resources),
         "limits": dict(message.limits),
-        "concurrency_key": message.concurrency_key,
-        "concurrency_limit": message.concurrency_limit,
-        "fairness_key": message.fairness_key,
-        "concurrency_strategy": int(message.concurrency_strategy),
-        "affinity_key": message.affinity_key,
-        "affinity_wait_ms": message.affinity_wait_ms,
     }

@@ -13,6 +13,7 @@ from weakref import WeakSet, WeakValueDictionary
 from coord.client.context import ClientContext
 from coord.client.family_types import Parent
 from coord.client.output_types import OutputChunk, OutputEvent
+from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
 from coord.client.tasks.convert import (
@@ -42,8 +43,6 @@ from coord.client.types import (
     SubmittedTask,
     Task,
     TaskExplanation,
-    TaskOptions,
-    TaskSpec,
     TaskState,
     takes_task_options,
 )

@@ -20,7 +20,8 @@ from bench.sustained.submitter import Plan, Submitter, make_result, read_result
 from bench.sustained.verdict import broken_promises
 from bench.sustained.worker import Worker
 from coord.client import DefiniteError, IndefiniteError, NotFoundError
-from coord.client.types import ClaimedTask, QueueInfo, SubmittedTask, Task, TaskSpec, TaskState
+from coord.client.task_spec import TaskSpec
+from coord.client.types import ClaimedTask, QueueInfo, SubmittedTask, Task, TaskState
 
 QUEUE = "q"
 VICTIM = 7  # the number of the task to which something happens

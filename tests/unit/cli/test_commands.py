@@ -9,6 +9,7 @@ import pytest
 
 from coord.client import Compare, Delete, Get, JournalEntry, JournalState, Put, Stale
 from coord.client.cluster_types import ClusterStatus, LeaderTransfer
+from coord.client.task_spec import TaskSpec
 from coord.client.transport import errors
 from coord.client.types import (
     DeleteResult,
@@ -21,7 +22,6 @@ from coord.client.types import (
     SessionInfo,
     SubmittedTask,
     TaskExplanation,
-    TaskSpec,
     TaskState,
     TxnResult,
 )

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from coord.cli.tasks.options import OPTIONS
+from coord.cli.tasks.options import FLAGS
 from coord.client import SubmittedTask, TaskOptions, TaskSpec
 from coord.client.sync.tasks import Tasks as BlockingTasks
 from coord.client.tasks.convert import spec_from, spec_message
@@ -76,7 +76,7 @@ IN_THE_MESSAGE = _OTHERS | _NEEDS
 def test_every_field_of_the_message_is_an_option_everywhere() -> None:
     assert set(TaskOptions.__annotations__) == IN_THE_MESSAGE
     assert {one.name for one in fields(TaskSpec)} - {"queue", "payload"} == IN_THE_MESSAGE
-    assert set(OPTIONS) == IN_THE_MESSAGE
+    assert set(FLAGS) == IN_THE_MESSAGE
     assert set(ALL) == IN_THE_MESSAGE
 
 

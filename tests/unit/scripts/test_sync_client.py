@@ -12,6 +12,7 @@ import pytest
 from coord.client.client import Client
 from coord.client.sync.loop import BlockingLoop
 from scripts.lib import gen_sync_client
+from scripts.lib.formatting import formatted
 from scripts.lib.sync_client.prose import blocking, docstring
 from scripts.lib.sync_client.source import ByHand, CannotGenerateError, Source
 from scripts.lib.sync_client.writer import MARK, ModuleWriter
@@ -20,7 +21,7 @@ from tests.support.toy_client import NeverBlocking, Toys
 
 def written(kind: type) -> str:
     text = ModuleWriter(Source(sys.modules[kind.__module__]), kind, ByHand(), {}).text()
-    return gen_sync_client.formatted("toys.py", text)
+    return formatted(gen_sync_client.TARGET / "toys.py", text)
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from coord.client.types import TaskOptions
+from coord.client.task_spec import TaskOptions
 from coord.codec.workflows.definitions import definition_in
 from coord.core.base.limits import LIMITS
 from coord.core.workflows.definitions.validation import check_definition
