@@ -111,18 +111,22 @@ class TaskSpec:
     payload: bytes
     {fields}
 
-class TaskOptions(NamedTuple):
+class StoredOptions(NamedTuple):
     """The options that a task stores, with defaults filled in. Equal ones share one object."""
 
     {stored_fields}
 
 def sets_stored_options(spec: TaskSpec) -> bool:
-    """Return whether a spec sets any field of `TaskOptions`. Most do not."""
+    """Return whether a spec sets any field of `StoredOptions`. Most do not."""
     return bool({any_stored})
 
-def stored_options(spec: TaskSpec) -> TaskOptions:
+def stored_options(spec: TaskSpec) -> StoredOptions:
     """Return the options of a spec, with the declared defaults for those that are not set."""
-    return TaskOptions({stored_values})
+    return StoredOptions({stored_values})
+
+def copy_options(options: StoredOptions, spec: TaskSpec) -> None:
+    """Set the fields of a spec to the options that a task has stored."""
+    {copies}
 
 def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912
     """Return the refusal of the first invalid field, or None."""
@@ -151,7 +155,8 @@ def _field(name: str, *, in_needs: bool) -> Any:
 
 def _option(name: str, keys: dict[str, Any]) -> Option:
     """Return a declared option with its implicit keys filled in."""
-    option = Option(name, **{k: tuple(v) if isinstance(v, list) else v for k, v in keys.items()})
+    keys = {key: tuple(value) if isinstance(value, list) else value for key, value in keys.items()}
+    option = Option(name, **keys)
     high = keys.get("max", DEFAULT_MAX.get(option.type, 0))
     option = option._replace(max=getattr(LIMITS, high) if isinstance(high, str) else high)
     if option.type not in CORE_TYPES or (option.type == "integer" and not option.max):
@@ -212,6 +217,7 @@ def _core(options: list[Option], order: dict[str, list[str]]) -> str:
             f"spec.{one.name} or {one.default}" if one.default else f"spec.{one.name}"
             for one in stored
         ),
+        copies=_body(f"spec.{one.name} = options.{one.name}" for one in stored),
         checks=_body(_check(one) for one in checked),
         clearers="\n".join(clearers),
         trims="".join(trims),

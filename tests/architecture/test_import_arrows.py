@@ -13,7 +13,9 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
-# Longest prefix wins. A room may import itself, coord.pb, textfiles, escapes, and what is listed.
+# Any room may import these.
+SHARED = ("coord.escapes", "coord.pb", "coord.task_options", "coord.textfiles")
+# Longest prefix wins. A room may import itself, the shared ones, and what is listed.
 ROOMS: dict[str, tuple[str, ...]] = {
     "coord": (),
     # The hash chain of the audit log, for nodes and clients.
@@ -21,6 +23,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.core": ("coord.audit_chain",),
     "coord.pb": (),
     "coord.ratelimit": (),
+    "coord.task_options": (),
     "coord.textfiles": (),
     "coord.escapes": (),
     # Certificates, tokens and passwords.
@@ -307,7 +310,7 @@ def room_of(name: str) -> str | None:
 
 def forbidden(room: str, imported: str) -> bool:
     target = room_of(imported)
-    if target is None or target in {room, "coord.pb", "coord.textfiles", "coord.escapes"}:
+    if target is None or target in {room, *SHARED}:
         return False
     if imported == "coord.moved":  # the import paths of earlier releases
         return False

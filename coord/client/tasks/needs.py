@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from operator import attrgetter
 from typing import Any, Final
 
-from coord.client.durations import option_value
+from coord.client.durations import to_ms
 from coord.client.task_spec import TaskSpec
 from coord.client.types import ConcurrencyStrategy
 from coord.pb import scheduling_pb2 as pb
@@ -14,6 +14,7 @@ from coord.task_options.table import OPTIONS
 from coord.workflow.requirements import requirement_of, text_of
 
 NEEDS: Final = tuple(one.name for one in OPTIONS if one.in_needs)
+_DURATIONS: Final = tuple(one.name for one in OPTIONS if one.in_needs and one.type == "duration")
 _needs_of: Final = attrgetter(*NEEDS)
 
 
@@ -38,15 +39,12 @@ def needs_message(spec: TaskSpec) -> pb.Needs:
     """Return the message. Raises ValueError for a condition that cannot be read."""
     if isinstance(spec.requires, str):
         raise TypeError("requires must be a list of conditions, not a single string")
-    given = {
-        name: option_value(name, value)
-        for name, value in zip(NEEDS, _needs_of(spec), strict=True)
-        if value and name != "requires"
-    }
-    requirements = [requirement_of(text) for text in spec.requires]
-    if spec.concurrency_key:
-        given.setdefault("concurrency_limit", 1)
+    given = dict(zip(NEEDS, _needs_of(spec), strict=True))
+    requirements = [requirement_of(text) for text in given.pop("requires")]
+    given["concurrency_limit"] = spec.concurrency_limit or (1 if spec.concurrency_key else 0)
     given["concurrency_strategy"] = strategy_of(spec.concurrency_strategy)
+    for name in _DURATIONS:
+        given[name] = to_ms(given[name])
     return pb.Needs(requirements=requirements, **given)
 
 

@@ -23,8 +23,8 @@ from coord.core.tasks.family import Link, Parent
 from coord.core.tasks.queues.quota import drop_surplus, enter_namespace
 from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import join_line
-from coord.core.tasks.records import FlowPlace, Hints, Task, TaskOptions, serial_of
-from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.records import FlowPlace, Hints, Task, serial_of
+from coord.core.tasks.spec import StoredOptions, TaskSpec, sets_stored_options, stored_options
 from coord.core.tasks.states import CANCELLED, READY
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import cancel, enter_finished, wait_or_ready
@@ -34,21 +34,8 @@ _CANCEL_NEWEST: Final = int(Strategy.CANCEL_NEWEST)
 _CANCEL_OLDEST: Final = int(Strategy.CANCEL_OLDEST)
 _REPLACE: Final = int(Strategy.REPLACE)
 
-DEFAULT_OPTIONS: Final = TaskOptions(
-    max_attempts=3,
-    backoff_initial_ms=1_000,
-    backoff_max_ms=60_000,
-    backoff_multiplier_permille=2_000,
-    attempt_timeout_ms=0,
-    progress_timeout_ms=0,
-    total_timeout_ms=0,
-    retention_ms=3_600_000,
-    delay_ms=0,
-    not_before_wall_ms=0,
-)
-
-# From level 1 on: no retention of its own, so what `coord.core.tasks.retention` says.
-_DEFAULTS: Final = DEFAULT_OPTIONS._replace(retention_ms=0)
+_DEFAULTS: Final = StoredOptions()
+_LEVEL_0_DEFAULTS: Final = StoredOptions(retention_ms=3_600_000)  # later, see `retention`
 
 
 def queue_for_edit(tables: TaskTables, name: Name) -> Queue:
@@ -120,44 +107,18 @@ def create_task(
     return serial
 
 
-def _options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> TaskOptions:
-    default = _DEFAULTS if ctx.level else DEFAULT_OPTIONS
-    if not (
-        spec.max_attempts
-        or spec.retention_ms
-        or spec.delay_ms
-        or spec.not_before_unix_ms
-        or spec.total_timeout_ms
-        or spec.attempt_timeout_ms
-        or spec.progress_timeout_ms
-        or spec.backoff_initial_ms
-        or spec.backoff_max_ms
-        or spec.backoff_multiplier_permille
-        or spec.max_lost_leases
-        or spec.schedule_to_start_timeout_ms
-        or spec.retry_jitter_permille
-        or spec.on_exhausted
-        or spec.payload_form
-    ):
-        return default
-    initial_ms = spec.backoff_initial_ms or default.backoff_initial_ms
-    options = TaskOptions(
-        spec.max_attempts or default.max_attempts,
-        initial_ms,
-        spec.backoff_max_ms or max(default.backoff_max_ms, initial_ms),
-        spec.backoff_multiplier_permille or default.backoff_multiplier_permille,
-        spec.attempt_timeout_ms,
-        spec.progress_timeout_ms,
-        spec.total_timeout_ms,
-        spec.retention_ms or default.retention_ms,
-        spec.delay_ms,
-        spec.not_before_unix_ms,
-        min(spec.max_lost_leases, ctx.limits.max_attempts) if ctx.level >= 1 else 0,
-        spec.schedule_to_start_timeout_ms,
-        spec.retry_jitter_permille,
-        spec.on_exhausted,
-        spec.payload_form,
-    )
+def _options_of(ctx: Context, tables: TaskTables, spec: TaskSpec) -> StoredOptions:
+    """Return the options that a task stores, adjusted where one depends on something else."""
+    if not sets_stored_options(spec):
+        return _DEFAULTS if ctx.level else _LEVEL_0_DEFAULTS
+    options = stored_options(spec)
+    if not spec.backoff_max_ms and options.backoff_initial_ms > options.backoff_max_ms:
+        options = options._replace(backoff_max_ms=options.backoff_initial_ms)
+    if spec.max_lost_leases > ctx.limits.max_attempts:
+        options = options._replace(max_lost_leases=ctx.limits.max_attempts)
+    if not ctx.level:
+        retention_ms = spec.retention_ms or _LEVEL_0_DEFAULTS.retention_ms
+        options = options._replace(retention_ms=retention_ms, max_lost_leases=0)
     return tables.share(options)
 
 

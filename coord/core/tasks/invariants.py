@@ -97,7 +97,7 @@ def _has_owner(task: Task) -> bool:
 
 
 def _check_scheduled(state: State, task: Task) -> None:
-    calendar = task.options.not_before_wall_ms
+    calendar = task.options.not_before_unix_ms
     if task.ready_at_ms:
         armed = state.ctx.timers.deadline_of(TASK_TIMER, task.serial)
         in_time = armed is not None and armed <= task.ready_at_ms

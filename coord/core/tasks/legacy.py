@@ -5,8 +5,9 @@ removes it before anything looks at the command."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 from struct import Struct
 from typing import Any, Final
 from zlib import crc32
@@ -19,13 +20,12 @@ from coord.core.scheduling.needs import ORDERED
 from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.flows import Commit, CommittedItem
-from coord.core.tasks.spec import OnExhausted, TaskSpec
+from coord.core.tasks.spec import OPTION_LEVELS, OnExhausted, TaskSpec
 from coord.core.workflows.state.rows import node_row
 
 SCHEDULING_LEVEL: Final = 3
 PLACEMENT_LEVEL: Final = 4
 WORKFLOW_LEVEL: Final = 6
-PAYLOAD_FORM_LEVEL: Final = 8
 KEYS_LEVEL: Final = 8  # ordered keys, computed options, and keys of workflows
 PARKING_LEVEL: Final = 8
 LISTS_LEVEL: Final = 8  # maps over several lists or over JSON, and facts that are floats
@@ -207,15 +207,24 @@ def set_queue_digest(crc: int, m: Any) -> int:
 
 # ---- Trims
 
+ClearOptions = Callable[[TaskSpec], None]
 
-def _without_scheduling(command: Any) -> None:
-    command.refuse_infeasible = False
+
+def option_trims(take_out: Callable[[ClearOptions, Any], None]) -> list[Trim]:
+    """Return the trims for all declared task options. `take_out` applies a function that clears
+    some options to every task in a command."""
+    return [
+        Trim(level, partial(take_out, clear), advisory) for level, clear, advisory in OPTION_LEVELS
+    ]
+
+
+def _without_options(clear: ClearOptions, command: Any) -> None:
     for spec in command.tasks:
-        spec.needs = None
-        spec.schedule_to_start_timeout_ms = 0
-        spec.retry_jitter_permille = 0
-        spec.on_exhausted = 0
-        spec.deadline_ms = spec.weight = spec.size = 0
+        clear(spec)
+
+
+def _without_refusing(command: Any) -> None:
+    command.refuse_infeasible = False
 
 
 def _without_gangs_and_affinity(command: Any) -> None:
@@ -246,19 +255,14 @@ def _without_version(command: Any) -> None:
     command.version = ""
 
 
-def _without_forms(command: Any) -> None:
-    for spec in command.tasks:
-        spec.payload_form = 0
-
-
 SUBMIT_TRIMS: Final = (
-    Trim(SCHEDULING_LEVEL, _without_scheduling),
+    *option_trims(_without_options),
+    Trim(SCHEDULING_LEVEL, _without_refusing),
     Trim(PLACEMENT_LEVEL, _without_gangs_and_affinity),
     Trim(WORKFLOW_LEVEL, _without_asking),
     Trim(CHILDREN_LEVEL, _without_parent),
     Trim(KEYS_LEVEL, _without_order),
     Trim(VERSIONS_LEVEL, _without_version),
-    Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
 )
 
 
@@ -278,10 +282,11 @@ def _without_keys_of_added_nodes(command: Any) -> None:
             item.commit = replace(item.commit, children=nodes_without_keys(item.commit.children))
 
 
-def _without_forms_of_added_nodes(command: Any) -> None:
+def _without_options_of_added_nodes(clear: ClearOptions, command: Any) -> None:
     for item in command.items:
-        if item.commit is not None:
-            drop_payload_forms(item.commit.children)
+        if item.commit is not None and item.commit.children:
+            children = nodes_without_options(clear, item.commit.children)
+            item.commit = replace(item.commit, children=children)
 
 
 def _commits_without_lists_and_floats(command: Any) -> None:
@@ -297,7 +302,7 @@ COMPLETE_TRIMS: Final = (
     Trim(SCHEDULING_LEVEL, _without_charges),
     Trim(WORKFLOW_LEVEL, _without_commits),
     Trim(KEYS_LEVEL, _without_keys_of_added_nodes),
-    Trim(PAYLOAD_FORM_LEVEL, _without_forms_of_added_nodes, optional=True),
+    *option_trims(_without_options_of_added_nodes),
     Trim(LISTS_LEVEL, _commits_without_lists_and_floats),
 )
 
@@ -335,12 +340,24 @@ SET_QUEUE_TRIMS: Final = (
 )
 
 
-def drop_payload_forms(nodes: Iterable[Any]) -> None:
-    """Clear the payload form in the tasks of these workflow nodes."""
-    for node in nodes:
-        for spec in (node.does, node.compensate):
-            if isinstance(spec, TaskSpec):
-                spec.payload_form = 0
+def cleared(clear: ClearOptions, work: Any) -> Any:
+    """Return the work of a node without some task options. It is a copy, so that the registry can
+    see whether the trim has changed the command."""
+    if isinstance(work, TaskSpec):
+        copy = replace(work)
+        clear(copy)
+        return copy
+    return work
+
+
+def nodes_without_options(clear: ClearOptions, nodes: Iterable[Any]) -> tuple[Any, ...]:
+    """Return these workflow nodes without some task options."""
+    return tuple(
+        [
+            one._replace(does=cleared(clear, one.does), compensate=cleared(clear, one.compensate))
+            for one in nodes
+        ]
+    )
 
 
 def _unordered(work: Any) -> Any:

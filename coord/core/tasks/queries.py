@@ -24,7 +24,7 @@ from coord.core.tasks.queues.quota import Taken, full_by, kept_tasks, taken_by
 from coord.core.tasks.queues.records import NamespaceQuota, Queue
 from coord.core.tasks.records import NO_HINTS, Task, serial_of, serial_of_rank, task_id_of
 from coord.core.tasks.retention import kept_ms
-from coord.core.tasks.spec import TaskSpec
+from coord.core.tasks.spec import TaskSpec, copy_options
 from coord.core.tasks.states import TaskState
 from coord.core.tasks.transitions import oldest_ready_since_ms, sorted_index
 
@@ -139,34 +139,19 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
 
 def spec_of(task: Task) -> TaskSpec:
     """Return what a task was submitted with, with the defaults filled in."""
-    options, hints = task.options, task.hints or NO_HINTS
-    return TaskSpec(
+    spec = TaskSpec(
         queue=task.queue[1],
         payload=task.payload,
         priority=task.priority,
         idempotency_key=task.idempotency_key,
         type=task.type,
-        delay_ms=options.delay_ms,
-        not_before_unix_ms=options.not_before_wall_ms,
-        max_attempts=options.max_attempts,
-        backoff_initial_ms=options.backoff_initial_ms,
-        backoff_max_ms=options.backoff_max_ms,
-        backoff_multiplier_permille=options.backoff_multiplier_permille,
-        attempt_timeout_ms=options.attempt_timeout_ms,
-        progress_timeout_ms=options.progress_timeout_ms,
-        total_timeout_ms=options.total_timeout_ms,
-        retention_ms=options.retention_ms or kept_ms(task),
         labels=dict(task.labels),
-        max_lost_leases=options.max_lost_leases,
-        schedule_to_start_timeout_ms=options.schedule_to_start_timeout_ms,
-        retry_jitter_permille=options.retry_jitter_permille,
-        on_exhausted=options.on_exhausted,
-        deadline_ms=hints.deadline_ms,
-        weight=hints.weight,
-        size=hints.size,
-        payload_form=options.payload_form,
         needs=task.needs,
     )
+    spec.deadline_ms, spec.weight, spec.size = task.hints or NO_HINTS
+    copy_options(task.options, spec)
+    spec.retention_ms = spec.retention_ms or kept_ms(task)
+    return spec
 
 
 def _ready_in_ms(state: State, task: Task, now_ms: int) -> int:
@@ -174,7 +159,7 @@ def _ready_in_ms(state: State, task: Task, now_ms: int) -> int:
         return max(0, task.ready_at_ms - now_ms)
     if task.state is not TaskState.SCHEDULED:
         return 0
-    calendar_ms = task.options.not_before_wall_ms - state.wall_ms - (now_ms - state.now_ms)
+    calendar_ms = task.options.not_before_unix_ms - state.wall_ms - (now_ms - state.now_ms)
     return max(0, task.ready_at_ms - now_ms, calendar_ms)
 
 

@@ -14,6 +14,7 @@ from coord.core.scheduling.lanes import MAJOR_SHIFT
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
 from coord.core.tasks.attempts.spending import Spending, spending_in, spending_row
+from coord.core.tasks.spec import StoredOptions
 from coord.core.tasks.states import FINISHED, TaskState
 
 TASK_TIMER: Final = 4  # ident: serial
@@ -21,8 +22,9 @@ RETENTION_TIMER: Final = 5  # ident: (queue name, retention_ms); among `TaskTabl
 TASK: Final = 3  # the kind of key that a session holds; key: serial
 
 _SERIAL_MASK: Final = (1 << 64) - 1
-_LEVEL_1_OPTIONS: Final = 11  # how many fields of `TaskOptions` there are up to level 2
+_LEVEL_1_OPTIONS: Final = 11  # how many fields of `StoredOptions` there are up to level 2
 _LEVEL_3_OPTIONS: Final = 14  # and up to level 7
+_DEFAULT_OPTIONS: Final[Row] = tuple(StoredOptions())
 
 
 def task_id_of(serial: int) -> str:
@@ -51,28 +53,6 @@ def rank_key(serial: int, priority: int) -> int:
 def serial_of_rank(key: int) -> int:
     """The serial in a `rank_key`."""
     return key & _SERIAL_MASK
-
-
-class TaskOptions(NamedTuple):
-    """The numbers of a TaskSpec with defaults filled in. Equal ones are one shared object."""
-
-    max_attempts: int
-    backoff_initial_ms: int
-    backoff_max_ms: int
-    backoff_multiplier_permille: int
-    attempt_timeout_ms: int
-    progress_timeout_ms: int
-    total_timeout_ms: int
-    retention_ms: int
-    delay_ms: int
-    not_before_wall_ms: int
-    max_lost_leases: int = 0  # 0: the default
-    # ---- from level 3 on
-    schedule_to_start_timeout_ms: int = 0  # 0: none
-    retry_jitter_permille: int = 0  # 0: the default
-    on_exhausted: int = 0  # an `OnExhausted`
-    # ---- from level 8 on
-    payload_form: int = 0  # a `PayloadForm`
 
 
 class Hints(NamedTuple):
@@ -160,7 +140,7 @@ class Task:
     type: str
     idempotency_key: str
     labels: Labels
-    options: TaskOptions
+    options: StoredOptions
     submitted_ms: int
     submitted_wall_ms: int
     state: TaskState
@@ -238,13 +218,16 @@ def encode_task(_: int, t: Task) -> Row:
     return row if t.given_back is None else (*row, t.given_back)
 
 
-def _options_row(options: TaskOptions) -> Row:
-    """The row of options. Those that came with a feature level stand in it only where they are
-    set."""
-    row = tuple(options)
-    if any(row[_LEVEL_1_OPTIONS:]):
-        return row if any(row[_LEVEL_3_OPTIONS:]) else row[:_LEVEL_3_OPTIONS]
-    return row[: _LEVEL_1_OPTIONS if options.max_lost_leases else _LEVEL_1_OPTIONS - 1]
+def _options_row(options: StoredOptions) -> Row:
+    """Return the row of a task's options. Those of later feature levels are included only if they
+    differ from their defaults, so a new option does not change existing rows."""
+    row: Row = tuple(options)
+    if row[_LEVEL_1_OPTIONS:] == _DEFAULT_OPTIONS[_LEVEL_1_OPTIONS:]:
+        return row[: _LEVEL_1_OPTIONS if options.max_lost_leases else _LEVEL_1_OPTIONS - 1]
+    end = len(row)
+    while end > _LEVEL_3_OPTIONS and row[end - 1] == _DEFAULT_OPTIONS[end - 1]:
+        end -= 1
+    return row[:end]
 
 
 def _lease_row(lease: Lease) -> Row:
@@ -348,5 +331,5 @@ def decode_task(row: GivenRow) -> tuple[int, Task]:
 
 
 @lru_cache(4_096)
-def _shared_options(values: tuple[int, ...]) -> TaskOptions:
-    return TaskOptions(*values)
+def _shared_options(values: tuple[Any, ...]) -> StoredOptions:
+    return StoredOptions(*values)

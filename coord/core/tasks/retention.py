@@ -77,7 +77,7 @@ def keep_for_flow(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
         queue.kept_by_flows += 1
     resize(tables, queue, task, task_size(task, compact=is_completed))
     ctx.timers.disarm(TASK_TIMER, task.serial)
-    if task.options.not_before_wall_ms:
+    if task.options.not_before_unix_ms:
         ctx.wall_timers.disarm(TASK_TIMER, task.serial)
 
 
@@ -95,7 +95,7 @@ def _compact(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None
         task.payload, task.last_attempt = b"", None
     resize(tables, queue, task, task_size(task, compact=True))
     ctx.timers.disarm(TASK_TIMER, task.serial)
-    if task.options.not_before_wall_ms:
+    if task.options.not_before_unix_ms:
         ctx.wall_timers.disarm(TASK_TIMER, task.serial)
 
 

@@ -61,7 +61,7 @@ class TaskSpec:
     payload_form: int = field(default=0, compare=False, hash=False)
 
 
-class TaskOptions(NamedTuple):
+class StoredOptions(NamedTuple):
     """The options that a task stores, with defaults filled in. Equal ones share one object."""
 
     max_attempts: int = 3
@@ -82,7 +82,7 @@ class TaskOptions(NamedTuple):
 
 
 def sets_stored_options(spec: TaskSpec) -> bool:
-    """Return whether a spec sets any field of `TaskOptions`. Most do not."""
+    """Return whether a spec sets any field of `StoredOptions`. Most do not."""
     return bool(
         spec.max_attempts
         or spec.backoff_initial_ms
@@ -102,9 +102,9 @@ def sets_stored_options(spec: TaskSpec) -> bool:
     )
 
 
-def stored_options(spec: TaskSpec) -> TaskOptions:
+def stored_options(spec: TaskSpec) -> StoredOptions:
     """Return the options of a spec, with the declared defaults for those that are not set."""
-    return TaskOptions(
+    return StoredOptions(
         spec.max_attempts or 3,
         spec.backoff_initial_ms or 1000,
         spec.backoff_max_ms or 60000,
@@ -121,6 +121,25 @@ def stored_options(spec: TaskSpec) -> TaskOptions:
         spec.on_exhausted,
         spec.payload_form,
     )
+
+
+def copy_options(options: StoredOptions, spec: TaskSpec) -> None:
+    """Set the fields of a spec to the options that a task has stored."""
+    spec.max_attempts = options.max_attempts
+    spec.backoff_initial_ms = options.backoff_initial_ms
+    spec.backoff_max_ms = options.backoff_max_ms
+    spec.backoff_multiplier_permille = options.backoff_multiplier_permille
+    spec.attempt_timeout_ms = options.attempt_timeout_ms
+    spec.progress_timeout_ms = options.progress_timeout_ms
+    spec.total_timeout_ms = options.total_timeout_ms
+    spec.retention_ms = options.retention_ms
+    spec.delay_ms = options.delay_ms
+    spec.not_before_unix_ms = options.not_before_unix_ms
+    spec.max_lost_leases = options.max_lost_leases
+    spec.schedule_to_start_timeout_ms = options.schedule_to_start_timeout_ms
+    spec.retry_jitter_permille = options.retry_jitter_permille
+    spec.on_exhausted = options.on_exhausted
+    spec.payload_form = options.payload_form
 
 
 def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912

@@ -72,7 +72,7 @@ def wait_or_ready(
     task.mod_revision = ctx.next_revision()
     if ready_at_ms > ctx.now_ms:
         task.state = SCHEDULED
-    elif task.options.not_before_wall_ms > ctx.wall_ms:
+    elif task.options.not_before_unix_ms > ctx.wall_ms:
         task.state = SCHEDULED
         task.ready_at_ms = 0
     else:
@@ -406,7 +406,7 @@ def arm(ctx: Context, task: Task) -> None:
         ctx.timers.arm(TASK_TIMER, task.serial, deadline)
     else:
         ctx.timers.disarm(TASK_TIMER, task.serial)
-    not_before = task.options.not_before_wall_ms
+    not_before = task.options.not_before_unix_ms
     if not_before:
         if task.state is SCHEDULED and not task.ready_at_ms:
             ctx.wall_timers.arm(TASK_TIMER, task.serial, not_before)

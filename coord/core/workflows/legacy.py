@@ -13,10 +13,12 @@ from coord.core.tasks.family import CHILDREN_LEVEL
 from coord.core.tasks.legacy import (
     KEYS_LEVEL,
     LISTS_LEVEL,
-    PAYLOAD_FORM_LEVEL,
-    drop_payload_forms,
+    ClearOptions,
+    cleared,
     mix_items,
     nodes_without_keys,
+    nodes_without_options,
+    option_trims,
     without_floats,
     without_lists_and_floats,
 )
@@ -61,8 +63,13 @@ def _without_items(command: Any) -> None:
     command.items = ()
 
 
-def _without_forms(command: Any) -> None:
-    drop_payload_forms(command.definition.nodes)
+def _without_options(clear: ClearOptions, command: Any) -> None:
+    nodes, cleanup = command.definition.nodes, command.definition.cleanup
+    cleanup = cleanup._replace(
+        on_failure=cleared(clear, cleanup.on_failure), on_exit=cleared(clear, cleanup.on_exit)
+    )
+    nodes = nodes_without_options(clear, nodes)
+    command.definition = command.definition._replace(nodes=nodes, cleanup=cleanup)
 
 
 def _without_cleanup(command: Any) -> None:
@@ -99,7 +106,7 @@ def _without_version(command: Any) -> None:
 
 
 PUT_TRIMS: Final = (
-    Trim(PAYLOAD_FORM_LEVEL, _without_forms, optional=True),
+    *option_trims(_without_options),
     Trim(LISTS_LEVEL, _without_lists_and_floats),
     Trim(CLEANUP_LEVEL, _with_earlier_digest, optional=True),
     Trim(CLEANUP_LEVEL, _without_cleanup),

@@ -154,7 +154,7 @@ def _open_to_all(ctx: Context, tables: TaskTables, task: Task, needs: Needs) -> 
 def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
     """A scheduled task becomes ready once both its cluster time and its calendar time are here."""
     task = tables.tasks.edit(task.serial)
-    if task.options.not_before_wall_ms > ctx.wall_ms:
+    if task.options.not_before_unix_ms > ctx.wall_ms:
         task.ready_at_ms = 0
         arm(ctx, task)
         return

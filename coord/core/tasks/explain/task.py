@@ -289,7 +289,7 @@ def _version_without_workers(state: State, task: Task) -> list[tuple[str, str]]:
 
 
 def _scheduled(state: State, task: Task, info: TaskInfo) -> tuple[str, str]:
-    if task.options.not_before_wall_ms > state.wall_ms:
+    if task.options.not_before_unix_ms > state.wall_ms:
         return "NOT_BEFORE", f"it is scheduled to start in {duration_text(info.ready_in_ms)}"
     if error := error_text(task):
         tried = (

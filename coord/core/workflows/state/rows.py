@@ -53,7 +53,7 @@ from coord.core.workflows.state.records import (
 
 _TASK, _APPROVAL, _WAIT, _CHILD = range(4)
 _SPEC_FIELDS: Final = tuple([one.name for one in fields(TaskSpec) if one.init])
-_LEVEL_6_FIELDS: Final = _SPEC_FIELDS.index("size") + 1  # later ones are stored only if one is set
+_LEVEL_6_FIELDS: Final = _SPEC_FIELDS.index("size") + 1  # later ones are stored only if set
 _LEVEL_6_MAP_FIELDS: Final = 4
 
 
@@ -67,7 +67,9 @@ def _spec_row(spec: TaskSpec) -> Row:
         elif name == "needs" and value is not None:
             value = encode_needs(value)
         row.append(value)
-    return tuple(row if any(row[_LEVEL_6_FIELDS:]) else row[:_LEVEL_6_FIELDS])
+    while len(row) > _LEVEL_6_FIELDS and not row[-1]:
+        row.pop()
+    return tuple(row)
 
 
 def _spec_in_row(row: GivenRow) -> TaskSpec:
