@@ -161,7 +161,11 @@ def _option(name: str, keys: dict[str, Any]) -> Option:
     option = option._replace(max=getattr(LIMITS, high) if isinstance(high, str) else high)
     if option.type not in CORE_TYPES or (option.type == "integer" and not option.max):
         sys.exit(f"{name} must have one of the types {', '.join(CORE_TYPES)}; integers need a max")
-    enum = _field(name, in_needs=option.in_needs).enum_type
+    field = _field(name, in_needs=option.in_needs)
+    # Below level 8, the digest of a workflow definition leaves out fields from number 100 on.
+    if not (option.in_needs or option.advisory) and (option.level >= 8) != (field.number >= 100):
+        sys.exit(f"{name}: a new option needs a level from 8 on and a field number from 100 on")
+    enum = field.enum_type
     if enum is None:
         return option
     if [one.number for one in enum.values] != [*range(len(enum.values))]:
