@@ -31,7 +31,7 @@ _SIGNAL: Final = int(JobKind.SIGNAL)
 _CANCEL: Final = int(JobKind.CANCEL)
 
 
-def has_jobs(tables: ChildTables) -> bool:
+def _has_jobs(tables: ChildTables) -> bool:
     """Return whether anything is left to do."""
     return len(tables.family.jobs) > 0
 
@@ -150,6 +150,6 @@ CHILDREN: Final = Domain(
     rebuild=_rebuild,
     check=check,
     size=tables_size,
-    chore=Chore(5, has_jobs, go_on),
+    chore=Chore(5, _has_jobs, go_on),
     follow=Follow(_jobs, follow),
 )

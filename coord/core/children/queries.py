@@ -1,5 +1,5 @@
-"""What readers are told about the parent and the children of a task. Only those that the caller may
-read are named, and the work is bounded however many children there are."""
+"""Queries about the parent and the children of a task. Only those that the caller may read are
+named, and the work is bounded however many children there are."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from coord.core.tasks.transitions import keeps_key
 from coord.core.workflows.state.records import TERMINAL
 
 HELD_BY_PARENT: Final = "HELD_BY_PARENT"
-MAX_SHOWN: Final = 20
+_MAX_SHOWN: Final = 20
 _MAX_SEEN: Final = 1_000
 _MAX_ANCESTORS: Final = 16
 
@@ -58,7 +58,7 @@ def relatives_of(state: State, serial: int, caller: Grants | None = None) -> Rel
     seen = [one for child in newest if (one := _child(tables, child, caller)) is not None]
     seen.reverse()
     seen.sort(key=lambda one: one.finished)
-    return Relatives(parent_id, len(serials), tuple(seen[:MAX_SHOWN]))
+    return Relatives(parent_id, len(serials), tuple(seen[:_MAX_SHOWN]))
 
 
 def _child(tables: ChildTables, serial: int, caller: Grants | None) -> ChildInfo | None:

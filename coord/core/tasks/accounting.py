@@ -17,23 +17,23 @@ from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 
 TASK_BYTES: Final = 900
-COMPLETED_TASK_BYTES: Final = 550
-TOMBSTONE_BYTES: Final = 400
-QUEUE_BYTES: Final = 3_800
-RETRIES_BYTES: Final = 500
+_COMPLETED_TASK_BYTES: Final = 550
+_TOMBSTONE_BYTES: Final = 400
+_QUEUE_BYTES: Final = 3_800
+_RETRIES_BYTES: Final = 500
 _NAMED_BYTES: Final = 100  # an idempotency key and its place in the index
 
 
 def tables_size(tables: TaskTables) -> int:
-    """Return all that tasks take."""
-    queues = len(tables.queues) * QUEUE_BYTES + len(tables.retries) * RETRIES_BYTES
+    """Return the bytes of all tasks and queues."""
+    queues = len(tables.queues) * _QUEUE_BYTES + len(tables.retries) * _RETRIES_BYTES
     return tables.tasks_size + queues
 
 
 def task_size(task: Task, *, compact: bool) -> int:
-    """A task; `compact` if it is completed and kept as such (`coord.core.tasks.retention`)."""
+    """Return the bytes of a task. For `compact`, see `is_compact`."""
     size = (
-        (COMPLETED_TASK_BYTES if compact else TASK_BYTES)
+        (_COMPLETED_TASK_BYTES if compact else TASK_BYTES)
         + len(task.payload)
         + len(task.result)
         + len(task.checkpoint)
@@ -50,7 +50,7 @@ def task_size(task: Task, *, compact: bool) -> int:
 
 
 def spec_size(spec: TaskSpec) -> int:
-    """A task that is about to be submitted."""
+    """Return the bytes of a task that is about to be submitted."""
     size = TASK_BYTES + len(spec.payload)
     if spec.idempotency_key:
         size += _NAMED_BYTES + len(spec.idempotency_key)
@@ -60,8 +60,8 @@ def spec_size(spec: TaskSpec) -> int:
 
 
 def tombstone_size(stone: Tombstone) -> int:
-    """Return the size of what is left of a task."""
-    return TOMBSTONE_BYTES + len(stone.idempotency_key)
+    """Return the bytes of a tombstone."""
+    return _TOMBSTONE_BYTES + len(stone.idempotency_key)
 
 
 def is_compact(tables: TaskTables, task: Task) -> bool:
@@ -76,7 +76,7 @@ def is_compact(tables: TaskTables, task: Task) -> bool:
 
 
 def add_size(tables: TaskTables, queue: Queue, size: int) -> None:
-    """Of a task or a tombstone that came or, negative, went."""
+    """Add the bytes of a task or tombstone to the totals. A negative size subtracts."""
     queue.size += size
     tables.tasks_size += size
     if queue.use is not None:
@@ -84,7 +84,7 @@ def add_size(tables: TaskTables, queue: Queue, size: int) -> None:
 
 
 def take_off(tables: TaskTables, queue: Queue, task: Task) -> None:
-    """A task is forgotten."""
+    """Subtract a purged task from the totals."""
     queue.size -= task.size
     tables.tasks_size -= task.size
     if queue.use is not None:
@@ -92,14 +92,14 @@ def take_off(tables: TaskTables, queue: Queue, task: Task) -> None:
 
 
 def leave_journal(tables: TaskTables, task: Task) -> None:
-    """A task is forgotten, and the entries of its journal go a part at a time."""
+    """Record the journal of a purged task, whose entries are removed a few at a time."""
     if task.journal_size:
         tables.left_journals.add(task.serial)
         tables.left_journals_size += task.journal_size
 
 
 def resize(tables: TaskTables, queue: Queue, task: Task, size: int) -> None:
-    """A task takes so many bytes now."""
+    """Set the size of a task, and update the totals."""
     grown = size - task.size
     if grown:
         task.size = size
@@ -110,13 +110,13 @@ def resize(tables: TaskTables, queue: Queue, task: Task, size: int) -> None:
 
 
 def grow_journal(tables: TaskTables, task: Task, grown: int) -> None:
-    """The journal of a task takes so many more bytes."""
+    """Add bytes to the journal of a task."""
     task.journal_size += grown
     grow_task(tables, task, grown)
 
 
 def grow_task(tables: TaskTables, task: Task, grown: int) -> None:
-    """A task in any state takes so many more bytes."""
+    """Add bytes to a task in any state."""
     queue = tables.queues[task.queue]
     resize(tables, queue, task, task.size + grown)
     if task.finished and task.flow is None and not task.kept and is_compact(tables, task):

@@ -15,7 +15,7 @@ from coord.core.tasks.records import Task
 
 
 class Cause(IntEnum):
-    """The numbers are stored: they are never used anew."""
+    """The numbers are stored, and are never reused."""
 
     SESSION_EXPIRED = 1
     SESSION_CLOSED = 2
@@ -66,8 +66,8 @@ def cause_of(end: SessionEnd) -> Cause:
 
 
 def note_cause(ctx: Context, task: Task, cause: Cause, value: int = 0) -> None:
-    """The task has failed, or ended, for this; `task` comes from `edit`. `value`: the number that
-    the cause names."""
+    """Record why a task failed or ended. `task` comes from `edit`. `value` is the number in the
+    cause's message."""
     if ctx.level < 2:
         task.last_error = _STORED[cause].format(value)
         return
@@ -76,7 +76,8 @@ def note_cause(ctx: Context, task: Task, cause: Cause, value: int = 0) -> None:
 
 
 def note_error(task: Task, error: str) -> None:
-    """Keep the words of its worker, or of whoever cancelled it. `task` comes from `edit`."""
+    """Record the error that a worker reported, or the reason for a cancel. `task` comes from
+    `edit`."""
     task.last_error = error
     task.cause = None
 
@@ -99,7 +100,7 @@ def is_total_timeout(task: Task) -> bool:
 
 
 def is_start_timeout(task: Task) -> bool:
-    """Return whether it is dead because nobody took it in time."""
+    """Return whether a task is dead because no worker claimed it in time."""
     return task.cause is not None and task.cause[0] == Cause.NOT_STARTED
 
 

@@ -39,7 +39,7 @@ _LEVEL_0_DEFAULTS: Final = StoredOptions(retention_ms=3_600_000)  # later, see `
 
 
 def queue_for_edit(tables: TaskTables, name: Name) -> Queue:
-    """The queue of that name; makes it if there is none."""
+    """Return a queue for editing, and create it if necessary."""
     queue = tables.queues.get(name)
     if queue is not None:
         return tables.queues.edit(name)
@@ -60,8 +60,8 @@ def create_task(
     flow: FlowPlace | None = None,
     link: Link | None = None,
 ) -> int:
-    """Create a task with the next revision as its serial, which is returned. `replaced`: so many
-    waiting tasks at most make way for it, if that is the strategy of its concurrency key."""
+    """Create a task and return its serial, which is the next revision. With the strategy `REPLACE`,
+    it cancels at most `replaced` waiting tasks."""
     options = _options_of(ctx, tables, spec)
     now_ms = ctx.now_ms
     serial = ctx.revision + 1  # which the task is about to take
@@ -136,8 +136,8 @@ def _enter_by_strategy(
     ready_at_ms: int,
     replaced: int,
 ) -> None:
-    """Put a new task in its queue and cancel what makes way for it, or cancel the new one.
-    `replaced`: so many waiting tasks at most, the oldest first."""
+    """Add a new task to its queue and cancel the tasks that it supersedes, or cancel the new task.
+    It replaces at most `replaced` waiting tasks, oldest first."""
     strategy, keyed, key = needs.concurrency_strategy, queue.keyed, needs.concurrency_key
     is_in_use = keyed.count(key) >= needs.concurrency_limit
     if strategy == _CANCEL_NEWEST and is_in_use:

@@ -20,7 +20,7 @@ from coord.core.tasks.retention import forget_due, retention_timers
 from coord.core.tasks.tables import make_tables
 
 
-# One reply is kept for every request, so the frequent ones are not walked through.
+# A reply is kept for every request, so the frequent ones are measured without a traversal.
 def _tasks_size(reply: submit.Submitted | claim.Claimed) -> int:
     return ITEM_BYTES * len(reply.tasks)
 
@@ -30,13 +30,13 @@ def _items_size(reply: reports.ItemOutcomes) -> int:
 
 
 def _has_tasks(reply: claim.Claimed) -> bool:
-    """An empty claim changed nothing, and its caller waits on and proposes it again under the same
-    sequence."""
+    """An empty claim changed nothing. Its caller keeps waiting, and proposes it again under the
+    same sequence."""
     return len(reply.tasks) > 0
 
 
 def _is_taken(reply: limits.LimitTaken) -> bool:
-    """As an empty claim: its caller waits on, and proposes it again."""
+    """As with an empty claim, the caller keeps waiting and proposes the command again."""
     return reply.taken
 
 

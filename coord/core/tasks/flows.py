@@ -49,7 +49,7 @@ class Commit:
 
 
 class Halt(IntEnum):
-    """What keeps the tasks of a workflow from being handed out."""
+    """What keeps the tasks of a workflow from being claimed."""
 
     NONE = 0
     PAUSED = 1
@@ -76,7 +76,7 @@ class Flows(Protocol):
     """The workflows whose ready tasks nobody gets. If it is empty, no task is halted."""
 
     def halt_of(self, task: Task) -> Halt:
-        """Return what halts a task: its workflow, or one above it. Tasks that compensate go on."""
+        """Return what halts a task: its workflow, or one above it. Compensating tasks continue."""
         ...
 
     def set_aside(self, task: Task) -> None:
@@ -133,5 +133,5 @@ class Flows(Protocol):
         ...
 
     def input_size(self, level: int, task: Task) -> int:
-        """Return the bytes that a task is handed out with, beside its own payload."""
+        """Return the bytes that a task is claimed with, in addition to its own payload."""
         ...

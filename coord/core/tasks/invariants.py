@@ -26,7 +26,7 @@ from coord.core.tasks.transitions import keeps_key
 
 
 def check(state: State) -> None:
-    """Invariants; raises InvariantViolation."""
+    """Check the invariants. Raises InvariantViolation."""
     for task in state.tasks.values():
         _check_task(state, task)
         _check_lease(state, task)
@@ -361,7 +361,7 @@ class Marks(NamedTuple):
 
 
 def mark(state: State) -> Marks:
-    """The marks of a state; costs a walk over it."""
+    """Return the marks of a state. This visits every task."""
     return Marks(
         {t.serial: (t.state, t.mod_revision, t.token, t.result) for t in state.tasks.values()},
         {t.serial: t.queue for t in state.tasks.values()},
@@ -371,7 +371,7 @@ def mark(state: State) -> Marks:
 
 
 def check_step(before: Marks, after: Marks) -> None:
-    """Raise InvariantViolation for a step that cannot be."""
+    """Raise InvariantViolation for an impossible step."""
     for serial, (was, mod, token, result) in before.tasks.items():
         if serial not in after.tasks:
             continue

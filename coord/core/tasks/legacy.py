@@ -48,7 +48,7 @@ NAMESPACE_QUOTA_DIGEST: Final = plain_digest("namespace", "tasks", "bytes")
 
 
 def spec_digest(spec: TaskSpec, legacy: bool = False) -> int:
-    """Return the digest of one submitted task; with `legacy`, by the rule of the older levels."""
+    """Return the digest of one submitted task; with `legacy`, by the rule of levels 1 to 7."""
     return digest_of(spec, _spec if legacy else None)
 
 

@@ -60,7 +60,7 @@ class TaskInfo(NamedTuple):
 
 
 class TaskPage(NamedTuple):
-    """`more`: there are tasks behind the last one."""
+    """One page of tasks. With `more`, further tasks follow."""
 
     tasks: tuple[TaskInfo, ...]
     more: bool
@@ -93,8 +93,8 @@ def check_held(
     namespace: str = DEFAULT_NAMESPACE,
     caller: Caller | None = None,
 ) -> Rejected | None:
-    """Return the refusal for whoever says that it holds a task under this token; None if it does.
-    Without a `caller`, the token is enough."""
+    """Return why a task is not held under this token, or None if it is. Without a `caller`, the
+    token is enough."""
     task = state.tasks.get(serial_of(task_id))
     if task is None or task.queue[0] != namespace:
         return task_not_found(task_id)
@@ -105,7 +105,7 @@ def check_held(
 
 
 def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
-    """A task as it is shown."""
+    """Return a task as readers see it."""
     now_ms = max(now_ms, state.now_ms)
     lease, spec, is_dropped = task.lease, spec_of(task), is_compact(state.task_tables, task)
     if is_dropped:  # only a fork may still use it
@@ -172,7 +172,8 @@ def list_tasks(
     now_ms: int = 0,
     namespace: str = DEFAULT_NAMESPACE,
 ) -> TaskPage | Rejected:
-    """Tasks in order of submission; an empty filter takes all. `limit` 0: 100."""
+    """Return tasks in submission order. An empty filter matches all, and a `limit` of 0 means
+    100."""
     after = task_page_start(state, queue, after_task_id, namespace)
     if isinstance(after, Rejected):
         return after
@@ -189,8 +190,8 @@ def list_tasks(
 def task_page_start(
     state: State, queue: str, after_task_id: str, namespace: str = DEFAULT_NAMESPACE
 ) -> int | Rejected:
-    """The serial behind which a page of tasks begins; refused if it is none, or the queue is not
-    known."""
+    """Return the serial after which a page starts, or the refusal of a malformed id or an unknown
+    queue."""
     after = serial_of(after_task_id)
     if after_task_id and not after:
         return Rejected(
@@ -211,8 +212,8 @@ def task_step(
     after: int,
     namespace: str = DEFAULT_NAMESPACE,
 ) -> Step:
-    """Serials of up to `count` tasks behind `after`, in order of submission; an empty filter takes
-    all."""
+    """Return the serials of up to `count` tasks after `after`, in submission order. An empty filter
+    matches all."""
     queue = (namespace, queue_name)
     if not queue_name and not states and _queues_in(state, namespace) == len(state.queues):
         serials = state.tasks.keys_between(after, inclusive=(False, False))
@@ -285,7 +286,7 @@ def _from_indexes(
 
 
 def _serials_in(queue: Queue, of: TaskState, after: int) -> Iterable[int]:
-    """Serials behind `after`, ascending."""
+    """Return the serials above `after`, in ascending order."""
     if of is TaskState.CLAIMED:
         return sorted(serial for serial in queue.claimed if serial > after)
     if of is TaskState.READY:
@@ -338,7 +339,7 @@ class QueueInfo(NamedTuple):
 
 
 def claimable(state: State, queues: Sequence[str], namespace: str = DEFAULT_NAMESPACE) -> bool:
-    """Return whether a claim on these queues would hand out something now."""
+    """Return whether a claim on these queues would get a task now."""
     for name in queues:
         queue = state.queues.get((namespace, name))
         if queue is not None and queue.ready and not (queue.paused or queue.deleting):
@@ -358,7 +359,7 @@ def list_queues(
 
 
 def queue_step(state: State, count: int, after: str, namespace: str = DEFAULT_NAMESPACE) -> Step:
-    """Names of up to `count` queues behind `after`."""
+    """Return the names of up to `count` queues after `after`."""
     low = (namespace, after)
     keys = state.queues.keys_between(low, end_of(namespace), inclusive=(not after, False))
     found = tuple(name for _, name in islice(keys, count + 1))
@@ -366,7 +367,7 @@ def queue_step(state: State, count: int, after: str, namespace: str = DEFAULT_NA
 
 
 def queue_info(state: State, queue: Queue, now_ms: int) -> QueueInfo:
-    """A queue and its figures."""
+    """Return a queue and its figures."""
     oldest_ms = oldest_ready_since_ms(state.task_tables, queue)
     retries = state.task_tables.retries.get(queue.name)
     return QueueInfo(
@@ -426,7 +427,7 @@ class QueueStats(NamedTuple):
 def queue_stats(
     state: State, name: str, now_ms: int = 0, namespace: str = DEFAULT_NAMESPACE
 ) -> QueueStats | Rejected:
-    """The figures of one queue, or QUEUE_NOT_FOUND."""
+    """Return the scaling figures of one queue, or QUEUE_NOT_FOUND."""
     queue = state.queues.get((namespace, name))
     if queue is None:
         return queue_not_found(name)
@@ -456,6 +457,6 @@ def queue_stats(
 
 
 def namespace_use(state: State, namespace: str) -> tuple[Taken, NamespaceQuota]:
-    """Return what the tasks of a namespace take, and its quota."""
+    """Return the usage and the quota of a namespace."""
     tables = state.task_tables
     return taken_by(tables, namespace), tables.namespace_quotas.get(namespace) or (0, 0)

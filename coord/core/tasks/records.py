@@ -28,12 +28,12 @@ _DEFAULT_OPTIONS: Final[Row] = tuple(StoredOptions())
 
 
 def task_id_of(serial: int) -> str:
-    """The public name of the task made by revision `serial`."""
+    """Return the public id of the task that revision `serial` created."""
     return f"t{serial}"
 
 
 def serial_of(task_id: str) -> int:
-    """The number in a task id; 0, which is no task's, if it is not a task id."""
+    """Return the number in a task id, or 0 if the id is malformed. No task has the serial 0."""
     digits = task_id[1:]
     if task_id[:1] != "t" or not digits.isascii() or not digits.isdigit():
         return 0
@@ -51,13 +51,13 @@ def rank_key(serial: int, priority: int) -> int:
 
 
 def serial_of_rank(key: int) -> int:
-    """The serial in a `rank_key`."""
+    """Return the serial in a `rank_key`."""
     return key & _SERIAL_MASK
 
 
 class Hints(NamedTuple):
-    """What a task says of itself for the order of its queue. `deadline_ms`: so long after its
-    submit it should be done; nothing ends it then. `weight`, `size`: see the policy `cost`."""
+    """A task's hints for the order of its queue. It should be done `deadline_ms` after its
+    submission, but nothing ends it then. For `weight` and `size`, see the policy `cost`."""
 
     deadline_ms: int
     weight: int
@@ -68,16 +68,16 @@ NO_HINTS: Final = Hints(0, 0, 0)
 
 
 class LimitUse(NamedTuple):
-    """What a running task has taken of a named limit by itself. `since`: the revision at which it
-    did, by which a breaker knows it."""
+    """What a running task has taken of a named limit. `since` is the revision at which it did, by
+    which a breaker recognizes it."""
 
     cost: int
     since: int
 
 
 class LastAttempt(NamedTuple):
-    """Who had a task before its present holder, and how that ended. The error of the task says why,
-    unless `returned` does: the reason with which it was given back."""
+    """The previous holder of a task, and how its attempt ended. The task's error says why, unless
+    the holder released it: then `returned` is the reason."""
 
     worker: str
     attempt: int  # 0: it was before feature level 4, and nothing is known
@@ -86,9 +86,9 @@ class LastAttempt(NamedTuple):
 
 
 class Wait(NamedTuple):
-    """What a task waits for, or has waited for: a signal with one of these names, until
-    `ends_at_ms` (0: without end). `key`: the name of the wait in the journal. `keeps`: nobody else
-    gets its concurrency key meanwhile."""
+    """What a task waits or has waited for: a signal with one of these names, until `ends_at_ms` (0:
+    indefinitely). `key` names the wait in the journal. With `keeps`, no other task gets its
+    concurrency key meanwhile."""
 
     key: str
     names: tuple[str, ...]
@@ -114,7 +114,7 @@ UseKey = tuple[str, int]  # the name of the limit, and the number that the holde
 
 @dataclass(slots=True)
 class Lease:
-    """A claimed task in somebody's hands. Deadlines that are 0 do not exist."""
+    """A worker's hold on a claimed task. A deadline of 0 means none."""
 
     session_id: int
     worker: str
@@ -175,7 +175,7 @@ class Task:
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     journal_size: int = 0  # a part of `size`
-    size: int = 0  # as it stands in the account of its queue: coord.core.tasks.accounting
+    size: int = 0  # as counted for its queue: see `coord.core.tasks.accounting`
 
     @property
     def task_id(self) -> str:
@@ -183,7 +183,7 @@ class Task:
 
     @property
     def finished(self) -> bool:
-        """Nothing more happens to it by itself, but being forgotten."""
+        """Whether nothing more happens to the task by itself, except that it is purged."""
         return self.state in FINISHED
 
 
@@ -231,7 +231,7 @@ def _options_row(options: StoredOptions) -> Row:
 
 
 def _lease_row(lease: Lease) -> Row:
-    """The row of a lease. What came with feature level 3 stands in it only where it is set."""
+    """Encode a lease. Fields that came after level 0 are in the row only if they are set."""
     row = (
         lease.session_id,
         lease.worker,

@@ -1,18 +1,17 @@
 """How long completed tasks are kept, and their idempotency keys.
 
-A completed task is kept compactly (from level 1 on): its payload and its checkpoint go, since
-nobody needs them any more, its result stays. Such tasks stand in one line for each queue and
-retention, the oldest end first, so that only the first of a line needs a timer. What a task leaves
-behind when it is forgotten is a tombstone: its idempotency key is known for as long as was
-promised, although its result is not, because the default keeps results for a shorter time than
-keys, or because the policy of its queue dropped it early.
+From level 1 on, a completed task is kept compactly: it loses its payload and its checkpoint, and
+keeps its result. Such tasks form one line for each queue and retention period, oldest first, so
+only the first of a line needs a timer. A purged task may leave a tombstone, which keeps its
+idempotency key for as long as was promised. That happens because the default keeps keys longer than
+results, or because the policy of the queue purged the task early.
 
     kept after the end            result                  idempotency key
     retention_ms was given        as long as that         as long as that
     completed, by default         RESULT_MS               KEY_MS
     dead or cancelled, by default KEY_MS                  KEY_MS
 
-The dead and the cancelled keep their payloads, since they can be put back, and a timer each.
+Dead and cancelled tasks keep their payloads, because they can be retried, and have a timer each.
 Children are kept for their parents first (`coord.core.tasks.family`)."""
 
 from __future__ import annotations
@@ -58,7 +57,7 @@ def stone_ends_ms(stone: Tombstone) -> int:
 
 
 def keep_completed(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """Puts a task that has just completed at the end of its line."""
+    """Append a task that has just completed to its line."""
     _compact(ctx, tables, queue, task)
     queue.completed_size += task.size
     line = line_of(queue, task.options.retention_ms)
@@ -68,7 +67,7 @@ def keep_completed(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -
 
 
 def keep_for_flow(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """Keep a task that has just ended for as long as its workflow, which forgets it."""
+    """Keep a task that has just ended until its workflow purges it."""
     is_completed = task.state is COMPLETED
     if is_completed:
         task.payload = b""
@@ -100,7 +99,7 @@ def _compact(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None
 
 
 def line_of(queue: Queue, retention_ms: int) -> Retained:
-    """The line of a retention; makes it if there is none."""
+    """Return the line for a retention period, and create it if necessary."""
     line = queue.retained.get(retention_ms)
     if line is None:
         line = queue.retained[retention_ms] = Retained()
@@ -108,7 +107,7 @@ def line_of(queue: Queue, retention_ms: int) -> Retained:
 
 
 def arm_line(ctx: Context, tables: TaskTables, queue: Queue, retention_ms: int) -> None:
-    """Sets the timer of a line to what comes first in it; an empty line goes."""
+    """Set the timer of a line for its first entry, or remove the line if it is empty."""
     line = queue.retained[retention_ms]
     ends = []
     if line.rows:
@@ -124,13 +123,13 @@ def arm_line(ctx: Context, tables: TaskTables, queue: Queue, retention_ms: int) 
 
 
 def retention_timers(tables: TaskTables) -> Timers:
-    """The timers of all lines."""
+    """Return the timers of all lines."""
     return tables.retention_timers
 
 
 def forget_due(ctx: Context, tables: TaskTables) -> None:
-    """Forgets what has been kept for as long as was promised, so much in one batch. It has a
-    budget of its own: what a tenant left behind must not hold up the leases of another."""
+    """Purge what has outlived its retention period, up to a limit for each batch. This has a budget
+    of its own, so that one tenant's finished tasks do not delay another's leases."""
     left = ctx.limits.max_expiries_per_batch
     timers = tables.retention_timers
     while left and (due := timers.pop_due(ctx.now_ms)) is not None:
@@ -164,8 +163,8 @@ def _forget_due_of(
 def forget_first(
     tables: TaskTables, queue: Queue, line: Retained, *, leave_stone: bool, early: bool
 ) -> None:
-    """Forgets the completed task that comes first in its line; a tombstone is left for its key, if
-    it has one and that is wanted. Takes no revision: nobody can wait for it. The caller arms the
+    """Purge the first completed task of a line. With `leave_stone`, its idempotency key gets a
+    tombstone. This takes no revision, because no client can wait for it. The caller arms the
     line."""
     serial = line.rows.popleft()
     task = tables.tasks.remove(serial)
@@ -203,7 +202,7 @@ def _leave_stone(tables: TaskTables, queue: Queue, line: Retained, task: Task, e
 
 
 def drop_first_stone(tables: TaskTables, queue: Queue, line: Retained) -> None:
-    """Forgets the tombstone that comes first in its line. The caller arms the line."""
+    """Purge the first tombstone of a line. The caller arms the line."""
     stone = tables.tombstones.remove(line.stones.popleft())
     queue.stones -= 1
     add_size(tables, queue, -tombstone_size(stone))
@@ -211,8 +210,8 @@ def drop_first_stone(tables: TaskTables, queue: Queue, line: Retained) -> None:
 
 
 def drop_early(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
-    """Forgets the completed task that ended first, before its time; False if there is none. A key
-    that it has stays known."""
+    """Purge the oldest completed task early, but keep its idempotency key. Return False if there is
+    none."""
     oldest, oldest_end = -1, 0
     for retention_ms, line in queue.retained.items():
         if line.rows:

@@ -46,7 +46,7 @@ _MAX_SHARED: Final = 4_096
 
 
 class TaskTables:
-    """Queues, their tasks, and what is left of these."""
+    """Queues, their tasks, and the tombstones of purged tasks."""
 
     __slots__ = (
         "_shared",
@@ -118,7 +118,7 @@ class TaskTables:
         self.flows: Flows
 
     def tables(self) -> list[Table[Any, Any]]:
-        """Those with rows."""
+        """Return the tables with rows."""
         return [
             self.queues,
             self.tasks,
@@ -130,7 +130,7 @@ class TaskTables:
         ]
 
     def task_here(self, ctx: Context, task_id: str) -> Task | None:
-        """The task of that id, if it is in the namespace of the request."""
+        """Return the task with this id, if it is in the namespace of the request."""
         task = self.tasks.get(serial_of(task_id))
         return None if task is None or task.queue[0] != ctx.namespace else task
 

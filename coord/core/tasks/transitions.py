@@ -1,9 +1,8 @@
-"""The transitions of a task (`coord.core.tasks.states`): steps that cannot fail, taken after
-everything was checked.
+"""The transitions of a task (`coord.core.tasks.states`). They cannot fail, and run after all
+checks.
 
-Every transition takes the next revision, moves the task between the indexes of its queue, and sets
-its one timer anew. `task` and `queue` come from `edit`.
-"""
+Every transition takes the next revision, moves the task between the indexes of its queue, and
+resets its one timer. `task` and `queue` come from `edit`."""
 
 from __future__ import annotations
 
@@ -87,14 +86,14 @@ def wait_or_ready(
 
 
 def announce_ready(ctx: Context, queue: Queue) -> None:
-    """Tells those who wait for tasks, once per queue and batch: it says "look again", not how
-    many there are."""
+    """Notify the claims that wait, once per queue and batch. The event means "look again", and does
+    not say how many tasks there are."""
     if not queue.paused and not queue.deleting:
         ctx.announce(_TASK_READY, queue.name)
 
 
 def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lease) -> int:
-    """READY to CLAIMED; gives the fencing token."""
+    """READY to CLAIMED. Return the fencing token."""
     gates = gates_for(tables.scheduling, task)
     if queue.plain:
         rank = rank_key(task.serial, task.priority)
@@ -133,7 +132,7 @@ def finish(ctx: Context, tables: TaskTables, queue: Queue, task: Task, end: Task
 
 
 def cancel(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """To CANCELLED, from any unfinished state. A holder is told that its lease is over."""
+    """To CANCELLED, from any unfinished state. A holder is notified that its lease has ended."""
     held_with = task.token if task.state is CLAIMED else 0
     finish(ctx, tables, queue, task, CANCELLED)
     if held_with:
@@ -192,8 +191,8 @@ def _tell_family(family: Family, task: Task) -> None:
 
 
 def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
-    """Drops a finished task that is not kept compactly. Takes no revision: nobody can wait for
-    it."""
+    """Purge a finished task that is not in a retention line. This takes no revision, because no
+    client can wait for it."""
     task = tables.tasks.remove(serial)
     invariant(task.finished, "forgotten task is finished", task)
     queue = tables.queues.edit(task.queue)
@@ -262,7 +261,7 @@ def requeue(ctx: Context, tables: TaskTables, queue: Queue, task: Task, delay_ms
 
 
 def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """Out of the index of its present state; a claimed task also out of its holder's hands."""
+    """Remove a task from the index of its present state, and end its lease if it has one."""
     now_in = task.state
     if now_in is CLAIMED:
         _leave_holder(ctx, tables, queue, task)
@@ -309,8 +308,8 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
 
 
 def _note_last_attempt(ctx: Context, task: Task, lease: Lease) -> None:
-    """Keep what the next holder is told of this one. A holder that gives a task back without a
-    reason has not begun with it."""
+    """Record what the next holder learns about this one. A holder that releases a task without a
+    reason has not started it."""
     if lease.result is not Result.RETURNED:
         task.last_attempt = LastAttempt(lease.worker, task.attempt, ctx.wall_ms, None)
     elif task.given_back is not None:
@@ -319,7 +318,7 @@ def _note_last_attempt(ctx: Context, task: Task, lease: Lease) -> None:
 
 
 def _look_behind_gang(ctx: Context, queue: Queue, kind: str, needs: Needs) -> None:
-    """Once no task of a gang waits any more, it holds nobody back."""
+    """Wake the claims that a gang held back, once none of its tasks is waiting."""
     demands = needs.demands
     if demands is not None and demands.gang and (kind, demands) not in queue.ready.gangs:
         announce_ready(ctx, queue)
@@ -338,7 +337,7 @@ def _give_back(
 def _end_uses(
     ctx: Context, tables: TaskTables, task: Task, lease: Lease, uses: dict[UseKey, LimitUse]
 ) -> None:
-    """Give back the limits that a task took by itself and still has; nobody says how that went."""
+    """Release the limits that a task has taken and still holds, without a reported result."""
     paid = None if task.spending is None else dict.fromkeys(task.spending.names, 0)
     ending = Ending(Result.LOST if lease.result is Result.LOST else Result.NONE, paid)
     for (name, _), use in sorted(uses.items()):
@@ -348,7 +347,7 @@ def _end_uses(
 
 
 def enter(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """Into the index of its present state."""
+    """Add a task to the index of its present state."""
     now_in = task.state
     if now_in is READY:
         needs = task.needs
@@ -383,22 +382,22 @@ def enter_keyed(queue: Queue, task: Task, needs: Needs) -> None:
 
 
 def keeps_key(task: Task) -> bool:
-    """Return whether a task has its concurrency key, although nobody holds it."""
+    """Return whether a task keeps its concurrency key although no worker holds the task."""
     return task.state is SUSPENDED and task.wait is not None and task.wait.keeps and not task.parked
 
 
 def oldest_ready_since_ms(tables: TaskTables, queue: Queue) -> int | None:
-    """Return when the ready task that waits longest became ready; None if none is."""
+    """Return when the longest-waiting ready task became ready, or None if there is none."""
     _drop_outdated(tables, queue, len(queue.old_arrivals) + len(queue.arrivals))
     arrivals = queue.old_arrivals or queue.arrivals
     return arrivals[0] if arrivals else None
 
 
 def arm(ctx: Context, task: Task) -> None:
-    """Sets the timer of the task to the first thing that happens to it by itself.
+    """Set the timer of a task to the first thing that will happen to it by itself.
 
-    Depends on the task alone, not on the time, so that a restored node has the same timers, also
-    those that are overdue."""
+    This depends on the task alone and not on the time, so a restored node has the same timers,
+    including overdue ones."""
     deadline, until_ms = _deadline_of(task), pinned_until_ms(task)
     if until_ms:
         deadline = min(deadline, until_ms) if deadline else until_ms
@@ -415,7 +414,7 @@ def arm(ctx: Context, task: Task) -> None:
 
 
 def _deadline_of(task: Task) -> int:
-    """0: none."""
+    """Return the first deadline of a task, or 0."""
     lease, deadline = task.lease, task.dies_at_ms
     if lease is not None:
         if deadline or lease.attempt_ends_at_ms or lease.progress_due_at_ms:
@@ -432,7 +431,8 @@ def _deadline_of(task: Task) -> int:
 
 
 def pinned_until_ms(task: Task) -> int:
-    """Return when any worker may take a ready task that waits for its own; 0: it does not."""
+    """Return when any worker may claim a ready task that waits for its affinity key's owner, or 0
+    if it does not wait."""
     needs = task.needs
     if needs is None or needs.demands is None or not needs.demands.pin or task.state is not READY:
         return 0
@@ -450,6 +450,7 @@ def _first_end(lease: Lease, dies_at_ms: int) -> int:
 
 
 def sorted_index(queue: Queue, of: TaskState) -> SortedKeys[int]:
+    """Return the serials of a queue's tasks in a state other than READY and CLAIMED."""
     if of is SCHEDULED:
         return queue.scheduled
     if of is SUSPENDED:
@@ -464,7 +465,7 @@ def sorted_index(queue: Queue, of: TaskState) -> SortedKeys[int]:
 
 
 def _drop_outdated(tables: TaskTables, queue: Queue, at_most: int) -> None:
-    """Takes arrivals of tasks that are not ready any more from the front."""
+    """Remove the leading arrivals whose tasks are no longer ready."""
     while at_most:
         arrivals = queue.old_arrivals or queue.arrivals
         if not arrivals or _is_current(tables, arrivals[0], arrivals[1]):
@@ -480,8 +481,8 @@ def _is_current(tables: TaskTables, since_ms: int, serial: int) -> bool:
 
 
 def _trim_arrivals(tables: TaskTables, queue: Queue) -> None:
-    """Drops what left the queue from behind a task that is never handed out. A few at a time, since
-    there may be millions: what is still current moves to the older ones, until all have."""
+    """Remove outdated arrivals behind a task that is never claimed. There may be millions, so this
+    moves a few at a time: those that are still current go to `old_arrivals`, until all have."""
     arrivals = queue.arrivals
     for _ in range(_TRIMMED_AT_ONCE):
         if not arrivals:

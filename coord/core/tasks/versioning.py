@@ -27,8 +27,8 @@ from coord.core.tasks.states import READY
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import announce_ready
 
-MAX_CODES: Final = 8
-FALLBACK_DELAY_MS: Final = 30_000
+_MAX_CODES: Final = 8
+_FALLBACK_DELAY_MS: Final = 30_000
 
 
 def version_of_parent(tables: TaskTables, parent: Parent | None) -> str:
@@ -60,7 +60,8 @@ def late_version(tables: TaskTables, task: Task) -> str:
 
 
 def pin_late(ctx: Context, tables: TaskTables, task: Task, version: str) -> bool:
-    """Pin a task that a claim has come upon. Return False if this entry has done enough."""
+    """Pin a task that a claim has reached. Return False if this entry has used up its expiry
+    budget."""
     if not ctx.expiries_left:
         return False
     ctx.expiries_left -= 1
@@ -125,8 +126,8 @@ def reject_payload(ctx: Context, tables: TaskTables, task: Task, lease: Lease, c
     kinds = tables.queues[task.queue].keyed.kinds
     is_known = (task.type, pinned_to(0, demands)) in kinds
     has_room = is_known or len(kinds) < ctx.limits.max_classes_per_queue // 2
-    if len(codes) > MAX_CODES or not has_room:
-        return FALLBACK_DELAY_MS
+    if len(codes) > _MAX_CODES or not has_room:
+        return _FALLBACK_DELAY_MS
     _replace_needs(ctx, tables, task, with_demands(task.needs, demands))
     return 0
 

@@ -85,7 +85,7 @@ def _make_tables(limits: Limits, parts: Mapping[str, Any]) -> WaitTables:
 
 
 def _size(tables: WaitTables) -> int:
-    """Return 0: signals are on the account of their tasks."""
+    """Return 0, because signals count towards their tasks."""
     return 0
 
 
@@ -100,9 +100,9 @@ def _settle(ctx: Context, tables: WaitTables, command: WaitTask | SignalTask) ->
 
 @dataclass(slots=True)
 class WaitTask:
-    """Wait in the middle of an attempt, for a signal with one of these names or, without any, for
-    the time alone. `key`: the name of this wait in the journal. `timeout_ms`: None is without end,
-    0 only looks. `keeps_key`: nobody else gets the concurrency key of the task meanwhile.
+    """Wait in the middle of an attempt for a signal with one of these names or, without names, only
+    for the timeout. `key` names the wait in the journal. A `timeout_ms` of None waits indefinitely,
+    and 0 only polls. With `keeps_key`, no other task gets this task's concurrency key meanwhile.
 
     With `journal_length`, the number of entries that the caller has seen, the task only sleeps
     until the next signal of any name or the timeout. Such a wait has no key and records nothing."""
@@ -117,8 +117,8 @@ class WaitTask:
 
 
 class Waited(NamedTuple):
-    """`number`: the entry of the journal that says how the wait has ended. 0: it goes on, and the
-    task is suspended."""
+    """`number` is the journal entry that says how the wait ended. With 0, the wait continues and
+    the task is suspended."""
 
     number: int
 
@@ -188,13 +188,13 @@ def _suspend(
 
 
 def _has_timed_out(ctx: Context, task: Task, key: str) -> bool:
-    """Return whether the task was handed out again because its time was over."""
+    """Return whether the task was claimed again because this wait timed out."""
     wait = task.wait
     return wait is not None and wait.key == key and 0 < wait.ends_at_ms <= ctx.now_ms
 
 
 def _first(journal: Journal, names: tuple[str, ...]) -> int | None:
-    """Return the number of the oldest signal with one of these names that nobody has taken."""
+    """Return the number of the oldest unread signal with one of these names."""
     unread = {} if journal.signals is None else journal.signals.unread
     return min([unread[name][0] for name in names if name in unread], default=None)
 
@@ -214,7 +214,7 @@ def _take(tables: JournalTables, task: Task, journal: Journal, number: int) -> b
 
 
 def _entry_by(ctx: Context, task: Task, lease: Lease, key: str, outcome: bytes | None) -> Entry:
-    """Return the entry for the end of a wait: with a signal, or because its time was over."""
+    """Return the entry for the end of a wait: with a signal, or by its timeout."""
     state = _TIMED_OUT if outcome is None else _WAITED
     return Entry(key, state, outcome or b"", task.token, task.attempt, lease.worker, ctx.wall_ms)
 
@@ -248,7 +248,7 @@ class SignalTask:
 
 
 class Signalled(NamedTuple):
-    """`known`: the signal had come before. `woken`: the task has waited for it."""
+    """With `known`, the signal had arrived before. With `woken`, the task was waiting for it."""
 
     known: bool
     woken: bool

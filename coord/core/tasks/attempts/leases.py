@@ -41,7 +41,8 @@ from coord.core.tasks.transitions import (
 
 
 class ItemOutcome(NamedTuple):
-    """`rejected` None = done. `state` is the task's afterwards (0 = unknown task)."""
+    """The outcome for one task: applied, unless it is `rejected`. `state` is the task's state
+    afterwards, or 0 for an unknown task."""
 
     state: int
     revision: int
@@ -51,7 +52,8 @@ class ItemOutcome(NamedTuple):
 def held_under(
     ctx: Context, tables: TaskTables, task_id: str, token: int
 ) -> tuple[Task, Lease] | ItemOutcome:
-    """The task for edit and its lease, if the token is the current one; else the refusal."""
+    """Return the task, for editing, and its lease if the token is current. Otherwise return the
+    refusal."""
     serial = serial_of(task_id)
     task = tables.tasks.get(serial)
     if task is None or task.queue[0] != ctx.namespace:
@@ -67,9 +69,8 @@ def held_under(
 
 
 def check_holder(caller: Caller, tables: TaskTables, task: Task, token: int) -> Rejected | None:
-    """Return the refusal of whoever is not the holder of a lease, and may not manage its queue. It
-    says nothing about the lease; and if the caller may not even work on the queue, nothing about
-    the task."""
+    """Return the refusal for a caller that neither holds a lease nor manages its queue. It reveals
+    nothing about the lease, and nothing about the task unless the caller may work on the queue."""
     if not caller.may(Verb.WORK, Thing.QUEUE, task.queue):
         return task_not_found(task.task_id)
     if task.lease is None:
@@ -85,7 +86,7 @@ def check_holder(caller: Caller, tables: TaskTables, task: Task, token: int) -> 
 
 
 def not_held(task: Task, token: int) -> Rejected:
-    """Return the refusal for whoever shows a token under which the task is not held."""
+    """Return the refusal for a token under which the task is not held."""
     if task.finished:
         return task_finished(task)
     if task.lease is not None:
@@ -96,13 +97,13 @@ def not_held(task: Task, token: int) -> Rejected:
 
 
 def note_progress(ctx: Context, task: Task, lease: Lease) -> None:
-    """The handler gets on, so its progress time-out starts again. The caller arms the task."""
+    """Restart the progress timeout of a lease. The caller arms the task."""
     if lease.progress_due_at_ms:
         lease.progress_due_at_ms = ctx.now_ms + task.options.progress_timeout_ms
 
 
 def expire_task(ctx: Context, tables: TaskTables, serial: int) -> None:
-    """The timer of a task has run out."""
+    """Handle the timer of a task."""
     _task_due(ctx, tables, tables.tasks[serial])
 
 
@@ -119,7 +120,7 @@ def settle_task(ctx: Context, tables: TaskTables, serial: int) -> None:
 
 
 def _task_due(ctx: Context, tables: TaskTables, task: Task) -> None:
-    """The strictest first: what kills the task before what ends one attempt."""
+    """Check what ends the task before what ends only one attempt."""
     now_ms, serial, options, lease = ctx.now_ms, task.serial, task.options, task.lease
     if task.finished:
         forget(ctx, tables, serial)
@@ -152,7 +153,7 @@ def _open_to_all(ctx: Context, tables: TaskTables, task: Task, needs: Needs) -> 
 
 
 def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
-    """A scheduled task becomes ready once both its cluster time and its calendar time are here."""
+    """Make a scheduled task ready once both its cluster time and its calendar time have come."""
     task = tables.tasks.edit(task.serial)
     if task.options.not_before_unix_ms > ctx.wall_ms:
         task.ready_at_ms = 0
@@ -164,16 +165,15 @@ def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
 
 
 def lose_held(ctx: Context, tables: TaskTables, serial: int, end: SessionEnd) -> None:
-    """The session of the holder has ended."""
+    """Handle the end of the holder's session."""
     _lose_lease(ctx, tables, serial, cause_of(end))
 
 
 def _lose_lease(
     ctx: Context, tables: TaskTables, serial: int, cause: Cause, value_ms: int = 0
 ) -> None:
-    """The holder is gone: back to the queue, or dead if it has taken too many with it.
-
-    At level 0 a lost lease counts as an attempt, and the task is back at once."""
+    """Return a task to its queue because its holder is gone, or end it if it has lost too many
+    leases. At level 0, a lost lease counts as an attempt and the task returns immediately."""
     task = tables.tasks.edit(serial)
     queue = tables.queues.edit(task.queue)
     token = task.token
@@ -197,7 +197,7 @@ def _lose_lease(
 def _time_out_attempt(
     ctx: Context, tables: TaskTables, serial: int, cause: Cause, value_ms: int
 ) -> None:
-    """The holder took too long: a failed attempt, retried after the backoff."""
+    """Fail an attempt that took too long. The task is retried after its backoff."""
     task = tables.tasks.edit(serial)
     token = task.token
     if task.lease is not None:
@@ -208,7 +208,7 @@ def _time_out_attempt(
 
 
 def time_out_waiting(ctx: Context, tables: TaskTables, task: Task) -> None:
-    """Something has ended a ready task that nobody took in time: dead."""
+    """End a ready task that no worker claimed in time."""
     if 0 < task.dies_at_ms <= ctx.now_ms:
         _time_out_task(ctx, tables, task.serial)
         return
@@ -218,7 +218,7 @@ def time_out_waiting(ctx: Context, tables: TaskTables, task: Task) -> None:
 
 
 def _time_out_task(ctx: Context, tables: TaskTables, serial: int) -> None:
-    """The total time-out is over: dead, whatever it was doing."""
+    """End a task, in any state, whose total timeout has expired."""
     task = tables.tasks.edit(serial)
     held_with = task.token if task.lease is not None else 0
     note_cause(ctx, task, Cause.TOTAL_TIMEOUT, task.options.total_timeout_ms)

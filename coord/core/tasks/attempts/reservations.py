@@ -29,20 +29,20 @@ TOKENS: Final = "tokens"  # the name under which workers report what a tenant is
 
 
 def gates_for(tables: SchedulingTables, task: Task) -> tuple[Gate, ...]:
-    """The gates at which a ready task waits."""
+    """Return the gates at which a ready task waits."""
     if not tables.keyed or task.needs is None or task.needs.demands is None:
         return NO_GATES
     return gates_of(tables, task.queue[0], task.needs.demands, task.labels, task.serial)
 
 
 def key_for(tables: SchedulingTables, limit: Name, task: Task) -> KeyName | None:
-    """The key of a limit that a task has, or None if it has the limit itself."""
+    """Return a task's key of a limit, or None if it uses the limit itself."""
     return key_of(tables, limit, task.labels, task.serial)
 
 
 def reserved_limits(task: Task) -> tuple[tuple[str, int], ...]:
-    """The limits that a task was submitted with, and its costs less what its present lease has
-    charged against them."""
+    """Return the limits that a task was submitted with, and their costs minus what its present
+    lease has charged against them."""
     if task.needs is None or task.needs.demands is None:
         return ()
     costs = task.needs.demands.limits
@@ -53,8 +53,8 @@ def reserved_limits(task: Task) -> tuple[tuple[str, int], ...]:
 
 
 def held_limits(task: Task) -> list[tuple[Name, int]]:
-    """What a running task has of limits: of those that it was submitted with, and of those that it
-    has taken by itself."""
+    """Return the limits that a running task holds: those that it was submitted with, and those that
+    it has taken since."""
     namespace, lease = task.queue[0], task.lease
     held = [((namespace, name), cost) for name, cost in reserved_limits(task)]
     if lease is not None and lease.uses:

@@ -1,10 +1,10 @@
-"""The time between two attempts, and what happens when there are no more.
+"""The time between two attempts, and what happens when no attempt is left.
 
-A failed attempt is repeated after its backoff, or when its worker says. From level 3 on, two things
-keep retries from hurting what has just failed. *Jitter*: each wait is longer by a part that differs
-from task to task, and is the same on every node. *Budget*: a queue may bound its retries a minute.
-What is beyond waits for its turn before its backoff begins, so no retry is lost, and an outage is
-followed by a steady stream instead of a storm."""
+A failed attempt is retried after its backoff, or after the delay that its worker asks for. From
+level 3 on, two mechanisms keep retries from overloading what has just failed. *Jitter* lengthens
+each wait by an amount that differs between tasks and is the same on every node. A *retry budget*
+limits a queue's retries per minute: a retry beyond it waits for its turn before its backoff starts.
+So no retry is lost, and an outage is followed by a steady stream instead of a storm."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from coord.core.tasks.states import DEAD
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import finish, requeue
 
-DEFAULT_JITTER_PERMILLE: Final = 200
+_DEFAULT_JITTER_PERMILLE: Final = 200
 MAX_OVERLOADS: Final = 100
 """Attempts of a task that do not count because what they called was overloaded."""
 
@@ -54,24 +54,24 @@ def end_failed_attempt(
 
 
 def attempts_allowed(level: int, task: Task) -> int:
-    """Return how many attempts there may be, as far as is known. From level 1 on, those that end
-    with a lost lease come on top, since they have a bound of their own. From level 3 on, the same
-    holds for those that met an overload."""
+    """Return how many attempts a task may have, as far as is known. From level 1 on, attempts that
+    lost their lease are added, because they have a limit of their own. From level 3 on, so are
+    those that met an overload."""
     most = task.options.max_attempts
     return most + task.lost_leases + task.overloads if level >= 1 else most
 
 
 def lost_leases_allowed(task: Task) -> int:
-    """With how many lost leases a task is dead, from level 1 on."""
+    """Return the number of lost leases at which a task is dead, from level 1 on."""
     options = task.options
     return options.max_lost_leases or max(DEFAULT_MAX_LOST_LEASES, options.max_attempts)
 
 
 def return_delay_ms(serial: int, lost_leases: int) -> int:
-    """Return after what time a task comes back whose worker was lost.
+    """Return the delay before a task returns whose worker was lost.
 
     It lies in a window that doubles with each loss, so that the tasks of one dead worker neither
-    come back at the same moment nor meet again."""
+    return at the same moment nor meet again."""
     window_ms = min(_RETURN_WINDOW_MS << min(lost_leases - 1, 16), _MAX_RETURN_WINDOW_MS)
     return crc32(f"{serial}:{lost_leases}".encode()) % window_ms
 
@@ -81,7 +81,7 @@ def _retry(
 ) -> None:
     """Put a task whose attempt has failed back in its queue. `queue` and `task` come from
     `edit`."""
-    delay_ms = backoff_ms(task) if retry_after_ms is None else retry_after_ms
+    delay_ms = _backoff_ms(task) if retry_after_ms is None else retry_after_ms
     if ctx.level >= 3:
         delay_ms += _jitter_ms(task, delay_ms)
         if len(tables.retries):
@@ -97,8 +97,8 @@ def try_again(ctx: Context, tables: TaskTables, queue: Queue, task: Task, delay_
     requeue(ctx, tables, queue, task, delay_ms)
 
 
-def backoff_ms(task: Task) -> int:
-    """Wait after attempt n: initial * multiplier^(n-1), at most max."""
+def _backoff_ms(task: Task) -> int:
+    """Return the wait after attempt n: initial * multiplier^(n-1), up to the maximum."""
     options = task.options
     delay_ms = options.backoff_initial_ms
     for _ in range(task.attempt - 1):
@@ -110,8 +110,8 @@ def backoff_ms(task: Task) -> int:
 
 
 def _jitter_ms(task: Task, delay_ms: int) -> int:
-    """Only ever longer: nobody comes back before the time that was asked for."""
-    permille = task.options.retry_jitter_permille or DEFAULT_JITTER_PERMILLE
+    """Jitter only lengthens a wait, so no task returns earlier than was asked."""
+    permille = task.options.retry_jitter_permille or _DEFAULT_JITTER_PERMILLE
     most_ms = delay_ms * permille // 1_000
     return crc32(f"{task.serial}:{task.attempt}".encode()) % (most_ms + 1) if most_ms else 0
 
@@ -145,14 +145,14 @@ def give_up(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
 
 
 def _retries_for_edit(tables: TaskTables, name: Name) -> QueueRetries:
-    """The record of a queue about its retries; makes it if there is none."""
+    """Return a queue's retry record for editing, and create it if necessary."""
     if name not in tables.retries:
         tables.retries.insert(name, QueueRetries(name))
     return tables.retries.edit(name)
 
 
 def set_retries_per_minute(ctx: Context, tables: TaskTables, name: Name, count: int) -> None:
-    """Bound the retries of a queue; 0: any number. Holds for attempts that fail from now on."""
+    """Limit the retries of a queue, for attempts that fail from now on. 0 means no limit."""
     one = _retries_for_edit(tables, name)
     if count:
         burst = max(1, count // _BURST_PART)
@@ -163,7 +163,7 @@ def set_retries_per_minute(ctx: Context, tables: TaskTables, name: Name, count: 
 
 
 def note_resumed(tables: TaskTables, name: Name) -> None:
-    """No task keeps the queue paused any more."""
+    """Record that no task keeps the queue paused."""
     if name in tables.retries:
         one = tables.retries.edit(name)
         one.paused_by = 0
@@ -171,7 +171,7 @@ def note_resumed(tables: TaskTables, name: Name) -> None:
 
 
 def forget_retries(tables: TaskTables, name: Name) -> None:
-    """The queue is deleted."""
+    """Remove the retry record of a deleted queue."""
     if name in tables.retries:
         tables.retries.remove(name)
 

@@ -22,8 +22,8 @@ from coord.core.tasks.transitions import arm, cancel, enter, leave, wait_or_read
 
 
 def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wait) -> None:
-    """CLAIMED to SUSPENDED. `task` comes from `edit`. Its worker is told that the lease is over, in
-    case the answer to its request is lost."""
+    """CLAIMED to SUSPENDED. `task` comes from `edit`. Its worker is notified that the lease has
+    ended, in case the reply to its request is lost."""
     queue, token = tables.queues.edit(task.queue), task.token
     task.given_back = None
     lease.result = Result.RETURNED  # it costs nothing yet; whoever ends the attempt settles it
@@ -43,20 +43,20 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
 def resume(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """SUSPENDED back to its queue, where it has its old place. Both come from `edit`."""
     leave(ctx, tables, queue, task)
-    task.attempt -= 1  # whoever takes it goes on with this one
+    task.attempt -= 1  # the next holder continues this attempt
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms)
 
 
 def is_halted(tables: TaskTables, task: Task) -> bool:
-    """Return whether nobody gets a ready task."""
+    """Return whether a ready task is withheld from all workers."""
     if task.flow is None or not tables.flows.halted:
         return False
     return bool(tables.flows.halt_of(task) != Halt.NONE)
 
 
 def halt_at_claim(ctx: Context, tables: TaskTables, task: Task) -> bool:
-    """Take a halted task that a claim has come upon out of its queue. Return False if this entry
-    has done enough."""
+    """Remove a halted task that a claim has reached from its queue. Return False if this entry has
+    used up its expiry budget."""
     if not ctx.expiries_left:
         return False
     ctx.expiries_left -= 1
@@ -65,8 +65,8 @@ def halt_at_claim(ctx: Context, tables: TaskTables, task: Task) -> bool:
 
 
 def halt(ctx: Context, tables: TaskTables, task: Task) -> None:
-    """Take a task whose workflow is halted out of its queue: cancel it if the workflow does not go
-    on; if it is ready, park it otherwise."""
+    """Remove a task of a halted workflow from its queue. Cancel it if the workflow is stopped; park
+    it if the workflow is paused and the task is ready."""
     queue = tables.queues.edit(task.queue)
     how = tables.flows.halt_of(task)
     if how == Halt.STOPPED:
@@ -95,7 +95,7 @@ def _park(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
 
 
 def unpark(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    """SUSPENDED back to READY, because its workflow goes on."""
+    """SUSPENDED back to READY, because its workflow continues."""
     leave(ctx, tables, queue, task)
     task.parked = False
     wait_or_ready(ctx, tables, queue, task, ctx.now_ms)

@@ -46,8 +46,8 @@ class ClaimTasks:
 
 
 class Claimed(NamedTuple):
-    """One (task_id, fencing_token, attempt, lease_ttl_ms) per task handed out. The rest of what a
-    worker needs is read from the task while its fencing token is still this one."""
+    """One (task_id, fencing_token, attempt, lease_ttl_ms) for each claimed task. The rest of what a
+    worker needs is read from the task while this fencing token is current."""
 
     tasks: tuple[tuple[str, int, int, int], ...]
 
@@ -83,8 +83,8 @@ def _claim_cost(state: State, namespace: str, command: ClaimTasks) -> int:
 
 
 def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | Claimed:
-    """Hand out ready tasks: queues in the order named, and within one in its order. From level 1
-    on, no more than fit into one answer, but always one."""
+    """Assign ready tasks: queue by queue as named, and each queue in its own order. From level 1
+    on, assign no more than fit into one reply, but at least one."""
     session_id = ctx.session_id
     if not session_id:
         return session_required("claiming")
@@ -110,7 +110,7 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
                     break
                 continue
             if is_halted(tables, task) or (has_versions and late_version(tables, task)):
-                if not divert(ctx, tables, task):
+                if not _divert(ctx, tables, task):
                     break
                 continue
             room -= claim_size(ctx.level, tables, task)
@@ -122,7 +122,7 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
     return Claimed(tuple(claimed))
 
 
-def divert(ctx: Context, tables: TaskTables, task: Task) -> bool:
+def _divert(ctx: Context, tables: TaskTables, task: Task) -> bool:
     """Have a ready task follow its workflow, which is halted or has been pinned to a version.
     Return False if this entry has done enough."""
     if is_halted(tables, task):
@@ -131,8 +131,8 @@ def divert(ctx: Context, tables: TaskTables, task: Task) -> bool:
 
 
 def end_overdue(ctx: Context, tables: TaskTables, task: Task) -> bool:
-    """Time out a ready task, because what is overdue is never handed out. Return False if this
-    entry has ended enough: the next one goes on."""
+    """Time out a ready task, because an overdue task is never assigned. Return False if this entry
+    has used up its expiry budget."""
     if not ctx.expiries_left:
         return False
     ctx.expiries_left -= 1
@@ -141,7 +141,7 @@ def end_overdue(ctx: Context, tables: TaskTables, task: Task) -> bool:
 
 
 def claim_size(level: int, tables: TaskTables, task: Task) -> int:
-    """Return the bytes that a task takes in the answer to a claim, nearly."""
+    """Return the approximate bytes that a task takes in the reply to a claim."""
     size = len(task.payload) + len(task.checkpoint)
     if task.flow is not None:
         size += tables.flows.input_size(level, task)
@@ -157,7 +157,7 @@ def hand_out(
     worker: str,
     command: ClaimTasks,
 ) -> HandedOut:
-    """Hand out a ready task. `worker`: the name of the worker, shared by its tasks."""
+    """Assign a ready task. `worker` is the worker's name, as one object that its tasks share."""
     task, ttl_ms = tables.tasks.edit(task.serial), command.lease_ttl_ms
     now_ms, options = ctx.now_ms, task.options
     attempt_ms, progress_ms = options.attempt_timeout_ms, options.progress_timeout_ms

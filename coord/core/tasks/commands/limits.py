@@ -63,8 +63,8 @@ _OF_ONE_WORKFLOW: Final = "workflow:"  # the start of the labels that key the bu
 
 @dataclass(slots=True)
 class TakeLimit:
-    """Take a named limit for a part of a running task. `use`: a number by which its holder tells
-    its uses of one limit apart; a repeated request takes nothing more."""
+    """Take a named limit for a part of a running task. `use` is a number with which the holder
+    distinguishes its uses of one limit, so a repeated request takes nothing more."""
 
     task_id: str
     fencing_token: int
@@ -74,7 +74,7 @@ class TakeLimit:
 
 
 class LimitTaken(NamedTuple):
-    """Not `taken`: the limit has no room now, and nothing was changed."""
+    """If not `taken`, the limit has no room now, and nothing has changed."""
 
     taken: bool
     revision: int
@@ -141,8 +141,8 @@ TAKE_LIMIT: Final = CommandSpec(
 
 
 def awaited(state: State, command: TakeLimit, limit: Name) -> Name:
-    """Return what a task waits for that wants to take a limit: the limit, or the subject of its key
-    of it."""
+    """Return what a task waits for in order to take a limit: the limit, or the subject of its
+    key."""
     tables: SchedulingTables = state.parts["scheduling"]
     task = state.tasks.get(serial_of(command.task_id))
     key = None if task is None else key_for(tables, limit, task)
@@ -152,9 +152,9 @@ def awaited(state: State, command: TakeLimit, limit: Name) -> Name:
 def opens_in_ms(
     state: State, command: TakeLimit, name: Name, now_ms: int, under_way: int
 ) -> int | None:
-    """Return how long a task has to wait until it may try to take a limit; None if that does not
-    depend on time. 0 also stands for what is refused, or taken already. `under_way`: so much is
-    about to be taken."""
+    """Return how long a task must wait before it tries to take a limit, or None if that does not
+    depend on time. The result is also 0 if the limit would be refused or is already taken.
+    `under_way` is the amount that other requests are about to take."""
     tables: SchedulingTables = state.parts["scheduling"]
     task, limit = state.tasks.get(serial_of(command.task_id)), tables.limits.get(name)
     if task is None or task.token != command.fencing_token or _has_it(task, command):
@@ -172,8 +172,8 @@ def opens_in_ms(
 
 @dataclass(slots=True)
 class ReturnLimit:
-    """Give back what `TakeLimit` took. `result`: a `coord.core.scheduling.limits.breakers.Result`.
-    `charge`: what it did cost of a budget, if that is not what it was expected to."""
+    """Release what `TakeLimit` took. `result` is a `Result` for the limit's breaker. `charge` is
+    the real cost to a budget, if it differs from the estimate."""
 
     task_id: str
     fencing_token: int
@@ -193,7 +193,7 @@ def _validate_return(command: ReturnLimit, level: int) -> Rejected | None:
 
 
 def _return(ctx: Context, tables: TaskTables, command: ReturnLimit) -> Rejected | Done:
-    """Give a limit back; what is not there is given back already."""
+    """Release a use of a limit. Releasing it again changes nothing."""
     held = held_under(ctx, tables, command.task_id, command.fencing_token)
     if isinstance(held, ItemOutcome):
         return held.rejected or Done(held.revision)

@@ -49,13 +49,13 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import is_overdue
 from coord.core.tasks.versioning import late_version, pin_late
 
-MAX_LOOKS: Final = 12_000  # at claims, of one match: some 10 ms
+_MAX_LOOKS: Final = 12_000  # at claims, in one match: about 10 ms
 _REQUEST_US: Final = 6  # for each claim of a match
 _LOOK_NS: Final = 700  # at one claim for one task
 
 
 class WaitingClaim(NamedTuple):
-    """A claim that waits at the leader, as its worker has sent it."""
+    """A claim that waits at the leader, as its worker sent it."""
 
     request_id: RequestId
     command: ClaimTasks
@@ -64,15 +64,15 @@ class WaitingClaim(NamedTuple):
 
 @dataclass(slots=True)
 class MatchTasks:
-    """Hand out ready tasks of one queue to claims that wait, the one that came first first. Only
-    leaders propose it."""
+    """Assign the ready tasks of one queue to waiting claims, oldest claim first. Only the leader
+    proposes it."""
 
     queue: str
     claims: tuple[WaitingClaim, ...]
 
 
 class Matched(NamedTuple):
-    """One reply for each claim, as if it had been made by itself: `Claimed` or `Rejected`."""
+    """One reply for each claim, as if it had been made alone: `Claimed` or `Rejected`."""
 
     replies: tuple[Claimed | Rejected, ...]
 
@@ -92,13 +92,12 @@ def _match_cost(state: State, namespace: str, command: MatchTasks) -> int:
         return 0
     count, wanted = len(command.claims), sum([one.command.max_tasks for one in command.claims])
     tasks = min(wanted, len(queue.ready))
-    looks = min(count * tasks, MAX_LOOKS) * _LOOK_NS // 1_000
+    looks = min(count * tasks, _MAX_LOOKS) * _LOOK_NS // 1_000
     return count * (_REQUEST_US + len(queue.ready.special) * CLASS_US) + tasks * CLAIM_US + looks
 
 
 def _match(ctx: Context, tables: TaskTables, command: MatchTasks) -> Matched:
-    """Hand out tasks to claims that wait. What does not fit into one entry is left for the next
-    match."""
+    """Assign tasks to the claims. What does not fit into one entry is left for the next match."""
     name = ctx.name(command.queue)
     guests = _enter_all(ctx, tables, command.claims, name)
     queue = tables.queues.get(name)
@@ -109,7 +108,7 @@ def _match(ctx: Context, tables: TaskTables, command: MatchTasks) -> Matched:
 
 
 class _Guest:
-    """A claim in a match. `reply`: its answer, from the beginning if it takes no part."""
+    """A claim in a match. Its `reply` is set from the start if it takes no part."""
 
     __slots__ = ("claim", "picker", "reply", "room", "taken", "worker")
 
@@ -125,8 +124,8 @@ class _Guest:
 def _enter_all(
     ctx: Context, tables: TaskTables, claims: tuple[WaitingClaim, ...], queue: Name
 ) -> list[_Guest]:
-    """A guest for each claim. A claim may wait twice, because its worker has repeated it over
-    another connection; then both are one guest."""
+    """Return a guest for each claim. A claim may wait twice, because its worker has repeated it
+    over another connection; then both are the same guest."""
     known: dict[tuple[int, int], _Guest] = {}
     guests = []
     for claim in claims:
@@ -165,7 +164,7 @@ def _check_claim(
 
 
 def _enter(ctx: Context, tables: TaskTables, claim: WaitingClaim, session: Session) -> _Guest:
-    """Let a claim take part, unless it has its answer already."""
+    """Let a claim take part, unless it already has a reply."""
     request_id, sessions = claim.request_id, tables.sessions
     sessions.sessions.edit(session.session_id)
     touch(ctx, session)
@@ -195,7 +194,7 @@ def _digest_of(claim: ClaimTasks, legacy: bool) -> int:
 
 
 class _Match:
-    """The hand-out of the ready tasks of one queue to several claims."""
+    """The assignment of the ready tasks of one queue to several claims."""
 
     def __init__(
         self, ctx: Context, tables: TaskTables, queue: Queue, guests: list[_Guest]
@@ -204,7 +203,7 @@ class _Match:
         self._tables = tables
         self._queue = queue
         self._guests = guests
-        self._looks_left = MAX_LOOKS
+        self._looks_left = _MAX_LOOKS
         self._turns: Turns | None = None
         if takes_turns(queue.placement):
             self._turns = _turns_of(tables, queue)
@@ -226,7 +225,7 @@ class _Match:
         )
 
     def run(self) -> None:
-        """Hand out what can be handed out, in the order of the queue."""
+        """Assign as many tasks as possible, in the order of the queue."""
         gangs = self._look()
         while self._seats and self._looks_left > 0:
             place, able = self._next()
@@ -242,7 +241,7 @@ class _Match:
         return gang_at is not None and gang_at < place
 
     def _look(self) -> list[SchedulingClass]:
-        """Look at the queue anew; return the gangs that may begin."""
+        """Examine the queue again, and return the gangs that may start."""
         ctx, tables, queue = self._ctx, self._tables.scheduling, self._queue
         for seat in self._seats:
             picker = Picker(ctx, tables, queue.name, queue.ready, seat.session_id)
@@ -268,7 +267,7 @@ class _Match:
         return best, able
 
     def _hand_out_one(self, place: Place, able: list[Seat]) -> bool:
-        """Hand out the task at a place, or time it out. Return False if this entry is full."""
+        """Assign the task at a place, or time it out. Return False if this entry is full."""
         task = self._tables.tasks[serial_of_rank(place[2])]
         if is_overdue(self._ctx, task):
             return end_overdue(self._ctx, self._tables, task)
@@ -286,7 +285,7 @@ class _Match:
         return True
 
     def _give(self, serial: int, size: int, able: list[Seat]) -> Seat:
-        """Hand a task to one of the workers that can take it, and return that."""
+        """Assign a task to one of the workers that can take it, and return that worker's seat."""
         seat = choose(self._queue.placement, self._turns, able, serial)
         guest, tables = self._guests[seat.position], self._tables
         task, command = tables.tasks[serial], guest.claim.command
@@ -301,7 +300,8 @@ class _Match:
         return seat
 
     def _begin(self, gang: SchedulingClass) -> bool:
-        """Hand out all tasks of a gang if there is a slot for each. Return whether it began."""
+        """Assign all tasks of a gang if there is a slot for each. Return whether the gang
+        started."""
         ready = self._queue.ready
         ranks = ready.ranks_in(gang)
         tasks = [self._tables.tasks[serial_of_rank(rank)] for rank in ranks]
@@ -326,13 +326,13 @@ class _Match:
 
 
 def largest_of(level: int, tables: TaskTables, ranks: list[int]) -> int:
-    """Return the bytes of the largest of these ready tasks in an answer; at least 1."""
+    """Return the bytes that the largest of these ready tasks takes in a reply; at least 1."""
     tasks = [tables.tasks[serial_of_rank(rank)] for rank in ranks]
     return max([1, *[claim_size(level, tables, task) for task in tasks]])
 
 
 def _turns_of(tables: TaskTables, queue: Queue) -> Turns:
-    """The accounts of the workers of a queue, for edit."""
+    """Return the accounts of a queue's workers, for editing."""
     turns = tables.scheduling.turns
     if queue.name not in turns:
         turns.insert(queue.name, Turns(queue.name))

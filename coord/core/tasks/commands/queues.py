@@ -48,8 +48,9 @@ _MANAGES: Final = (Need(Verb.MANAGE, Thing.QUEUE, named_queue),)
 
 @dataclass(slots=True)
 class SetQueue:
-    """None, no speeds, and 0 for `policy` (a `RetentionPolicy`), `order`, `fairness_charge` and
-    `placement` leave as it is. A quota of 0 is none, and so are 0 retries a minute."""
+    """Change the settings of a queue. None, empty `speeds`, and 0 for `policy` (a
+    `RetentionPolicy`), `order`, `fairness_charge` and `placement` keep the present value. A quota
+    of 0, or 0 retries per minute, means no limit."""
 
     queue: str
     quota_tasks: int | None = None
@@ -107,8 +108,7 @@ def _validate_weights(weights: dict[str, int]) -> Rejected | None:
 
 
 def _set_queue(ctx: Context, tables: TaskTables, command: SetQueue) -> Rejected | Done:
-    """Sets what is given and leaves the rest. Makes the queue, so that one can have its quotas
-    before its first task."""
+    """Create the queue if necessary, so that it can have quotas before its first task."""
     name = ctx.name(command.queue)
     known = tables.queues.get(name)
     if known is None:
@@ -144,8 +144,7 @@ def _wanted_order(order: Order, command: SetQueue) -> Order:
 
 
 def _set_placement(ctx: Context, tables: TaskTables, queue: Queue, command: SetQueue) -> None:
-    """Change how the queue chooses between workers that wait. With another policy, all of them
-    start level."""
+    """Change how the queue chooses between waiting workers. A new policy resets their accounts."""
     policy, seed = queue.placement
     if command.placement and command.placement != policy:
         policy = command.placement
@@ -167,6 +166,8 @@ SET_QUEUE: Final = CommandSpec(
 
 @dataclass(slots=True)
 class PauseQueue:
+    """Stop or resume the assignment of a queue's tasks."""
+
     queue: str
     paused: bool
 
@@ -176,7 +177,7 @@ def _validate_pause(command: PauseQueue, level: int) -> Rejected | None:
 
 
 def _pause(ctx: Context, tables: TaskTables, command: PauseQueue) -> Rejected | Done:
-    """Stops or resumes handing out. Makes the queue, so that one can be paused before its start."""
+    """Create the queue if necessary, so that it can be paused before its first task."""
     name = ctx.name(command.queue)
     known = tables.queues.get(name)
     if known is not None and known.paused == command.paused:
@@ -206,6 +207,8 @@ PAUSE: Final = CommandSpec(
 
 @dataclass(slots=True)
 class RedriveQueue:
+    """Return up to `limit` dead tasks to their queue, in submission order."""
+
     queue: str
     limit: int
 
@@ -229,8 +232,7 @@ def _redrive_cost(state: State, namespace: str, command: RedriveQueue) -> int:
 
 
 def _redrive(ctx: Context, tables: TaskTables, command: RedriveQueue) -> Rejected | Redriven:
-    """Puts dead tasks of a queue back, in order of submission, up to the limit. From level 1 on,
-    the following entries do what is too much for this one."""
+    """From level 1 on, later entries revive the tasks that do not fit into this one."""
     name = ctx.name(command.queue)
     if name not in tables.queues:
         return queue_not_found(command.queue)
@@ -261,7 +263,7 @@ REDRIVE: Final = CommandSpec(
 
 @dataclass(slots=True)
 class DeleteQueue:
-    """`force` cancels unfinished tasks. `limit`: so much in one step."""
+    """Delete a queue in steps of `limit` tasks. `force` cancels unfinished tasks."""
 
     queue: str
     force: bool
@@ -269,7 +271,7 @@ class DeleteQueue:
 
 
 class QueueDeleted(NamedTuple):
-    """One step of it. `remaining` 0: the queue is gone."""
+    """The result of one step. The queue is gone when `remaining` is 0."""
 
     deleted: int
     remaining: int
@@ -283,8 +285,8 @@ def _validate_delete(command: DeleteQueue, level: int) -> Rejected | None:
 
 
 def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected | QueueDeleted:
-    """Takes up to `limit` tasks, or what is left of them, out of a queue, and the queue itself once
-    there are no more. From the first call on it takes and hands out nothing."""
+    """Purge up to `limit` tasks and tombstones, and the queue itself once it is empty. From the
+    first step on, the queue neither accepts nor assigns tasks."""
     name = ctx.name(command.queue)
     queue = tables.queues.get(name)
     if queue is None:
@@ -309,9 +311,9 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
 
 
 def _cancel_some(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
-    """Ends unfinished tasks and forgets them, those that run last."""
+    """Cancel and purge unfinished tasks, the running ones last."""
     ready = queue.ready
-    # Builds of the levels below know no lanes.
+    # Lanes came with level 3.
     ranks = ready.some_ranks(at_most) if ctx.level >= 3 else ready.first_ranks(at_most)
     serials = [serial_of_rank(rank) for rank in ranks]
     serials += islice(queue.scheduled, at_most - len(serials))
@@ -327,7 +329,7 @@ def _cancel_some(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -
 
 
 def _forget_ended(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
-    """The dead, the cancelled, and what completed at level 0."""
+    """Purge dead and cancelled tasks, and those that completed at level 0."""
     serials = list(islice(queue.dead, at_most))
     serials += islice(queue.cancelled, at_most - len(serials))
     retained = sum(len(line.rows) for line in queue.retained.values())
@@ -360,7 +362,7 @@ def _kept_for_others(queue: Queue) -> int:
 
 
 def _forget_kept(ctx: Context, tables: TaskTables, queue: Queue, at_most: int) -> int:
-    """Forget completed tasks that are kept for workflows or parents: these lose their results."""
+    """Purge completed tasks that are kept for workflows or parents, which lose these results."""
     serials = list(islice(queue.completed, at_most))
     for serial in serials:
         forget(ctx, tables, serial)
@@ -378,7 +380,7 @@ DELETE_QUEUE: Final = CommandSpec(
 
 @dataclass(slots=True)
 class SetNamespaceQuota:
-    """Limit what the tasks of a namespace take together; 0 is without a bound."""
+    """Limit the tasks and bytes of a whole namespace. 0 means no limit."""
 
     namespace: str
     tasks: int
@@ -400,7 +402,6 @@ def _validate_namespace_quota(command: SetNamespaceQuota, level: int) -> Rejecte
 def _set_namespace_quota(
     ctx: Context, tables: TaskTables, command: SetNamespaceQuota
 ) -> Rejected | Done:
-    """Set how many tasks and bytes a namespace may have; 0 is without a bound."""
     name, quotas = command.namespace, tables.namespace_quotas
     quota, known = (command.tasks, command.bytes), quotas.get(command.namespace)
     if quota == (known or (0, 0)):

@@ -46,13 +46,12 @@ _NODE_US: Final = 50  # that a commit adds
 
 
 class ItemOutcomes(NamedTuple):
-    """One per item of the batch, in order."""
+    """One outcome for each item of the batch, in order."""
 
     items: tuple[ItemOutcome, ...]
 
 
 def _settle_items(ctx: Context, tables: TaskTables, command: _Report) -> None:
-    """The tasks that their holder names."""
     for item in command.items:
         settle_task(ctx, tables, serial_of(item.task_id))
 
@@ -75,6 +74,8 @@ class HeartbeatItem:
 
 @dataclass(slots=True)
 class HeartbeatTasks:
+    """Renew leases. An item takes a revision only if it stores something with the task."""
+
     items: list[HeartbeatItem]
 
 
@@ -94,7 +95,6 @@ def _validate_heartbeat_item(item: HeartbeatItem) -> Rejected | None:
 
 
 def _heartbeat(ctx: Context, tables: TaskTables, command: HeartbeatTasks) -> ItemOutcomes:
-    """Renews leases. Takes a revision only when it stores something with the task."""
     return ItemOutcomes(tuple([_heartbeat_item(ctx, tables, item) for item in command.items]))
 
 
@@ -139,6 +139,8 @@ class CompleteItem:
 
 @dataclass(slots=True)
 class CompleteTasks:
+    """Commit the results of tasks."""
+
     items: list[CompleteItem]
 
 
@@ -163,7 +165,6 @@ def _complete_cost(state: State, namespace: str, command: CompleteTasks) -> int:
 
 
 def _complete(ctx: Context, tables: TaskTables, command: CompleteTasks) -> ItemOutcomes:
-    """Commits results."""
     return ItemOutcomes(tuple([_complete_item(ctx, tables, item) for item in command.items]))
 
 
@@ -221,11 +222,13 @@ class FailItem:
     retry_after_ms: int | None = None
     charges: dict[str, int] | None = None
     fault: bool = False  # of what the limits of the task protect
-    error_class: int = 0  # an `ErrorClass`; if it is known, it decides about the two before
+    error_class: int = 0  # an `ErrorClass`; if known, it overrides `retryable` and `fault`
 
 
 @dataclass(slots=True)
 class FailTasks:
+    """End attempts with an error. A task is retried after its backoff, or is dead."""
+
     items: list[FailItem]
 
 
@@ -245,7 +248,6 @@ def _validate_fail_item(item: FailItem) -> Rejected | None:
 
 
 def _fail(ctx: Context, tables: TaskTables, command: FailTasks) -> ItemOutcomes:
-    """Ends attempts with an error: another one after the backoff, or the dead letter."""
     return ItemOutcomes(tuple([_fail_item(ctx, tables, item) for item in command.items]))
 
 
@@ -291,6 +293,8 @@ class ReleaseItem:
 
 @dataclass(slots=True)
 class ReleaseTasks:
+    """Return tasks to their queues. The attempt does not count."""
+
     items: list[ReleaseItem]
 
 
@@ -307,7 +311,6 @@ def _validate_release_item(item: ReleaseItem) -> Rejected | None:
 
 
 def _release(ctx: Context, tables: TaskTables, command: ReleaseTasks) -> ItemOutcomes:
-    """Gives tasks back; the attempt does not count."""
     return ItemOutcomes(tuple([_release_item(ctx, tables, item) for item in command.items]))
 
 

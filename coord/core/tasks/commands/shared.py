@@ -26,8 +26,8 @@ LIMIT_KEY_US: Final = 15  # the cost of one key of a limit
 
 
 def span_of_task(state: State, namespace: str, task_id: str) -> Span:
-    """Return the queue of a task, or of what is left of it. A task that nobody knows here touches
-    no queue: the caller learns that there is none."""
+    """Return the queue of a task or its tombstone. An unknown task touches no queue, so the caller
+    learns only that it does not exist."""
     serial = serial_of(task_id)
     task = state.tasks.get(serial) or state.tombstones.get(serial)
     if task is None or task.queue[0] != namespace:
@@ -45,6 +45,7 @@ def _named_task(state: State, namespace: str, command: Any) -> Iterable[Span]:
 
 
 def named_queue(state: State, namespace: str, command: Any) -> Iterable[Span]:
+    """Return the span of the queue that a command names."""
     return (only(command.queue),)
 
 
@@ -61,22 +62,25 @@ def limits_of_task(state: State, namespace: str, task_id: str) -> list[str]:
 
 
 def task_id_in(command: Any) -> str:
+    """Return the id of the task that a command names."""
     task_id: str = command.task_id
     return task_id
 
 
 def queue_in(command: Any) -> str:
+    """Return the queue that a command names."""
     queue: str = command.queue
     return queue
 
 
 HOLDS: Final = (Need(Verb.WORK, Thing.QUEUE, _of_holder),)
-"""What commands need that show the fencing token of a task."""
+"""The needs of a command that presents the fencing token of a task."""
 SUBMITS: Final = (Need(Verb.SUBMIT, Thing.QUEUE, _named_task),)
-"""What commands need that act on a task for its submitter."""
+"""The needs of a command that acts on a task for its submitter."""
 
 
 def validate_lease(task_id: str, fencing_token: int) -> Rejected | None:
+    """Return why a task id or a fencing token is malformed, or None."""
     if not task_id or len(task_id) > LIMITS.max_name_bytes or not task_id.isascii():
         return validate_name("task_id", task_id)
     return check_range("fencing_token", fencing_token, 0, MAX_TOKEN)

@@ -51,13 +51,13 @@ _VIEW_US: Final = 5  # for each task and each speed of its queue but the first
 _CHILD_US: Final = 6  # its link to its parent
 _OPTIONS_US: Final = 6
 _LABEL_US: Final = 3
-_NEEDS_US: Final = 12  # a concurrency key of its own, say
+_NEEDS_US: Final = 12  # for example, a concurrency key
 _AFFINITY_US: Final = 12
 _STRATEGY_US: Final = 20
 _CANCEL_US: Final = 15
 _LOOKS_US: Final = 10_000  # at workers: coord.core.scheduling.feasibility
 
-_STRATEGY_WEIGHT: Final = 4  # it may end another task, and counts as so many labels
+_STRATEGY_WEIGHT: Final = 4  # in labels; a strategy may cancel another task
 _AFFINITY_WEIGHT: Final = 2
 
 _MAY_DIFFER_IN_GANG: Final = frozenset({"payload", "idempotency_key", "labels"})
@@ -68,9 +68,11 @@ _GANG_FIELDS: Final = tuple(
 
 @dataclass(slots=True)
 class SubmitTasks:
+    """Submit a batch of tasks. All of them are accepted, or none."""
+
     tasks: list[TaskSpec]
     refuse_infeasible: bool = False  # see `coord.core.scheduling.feasibility`
-    gang: bool = False  # all of them begin at once: see `coord.core.scheduling.gangs`
+    gang: bool = False  # all tasks start together: see `coord.core.scheduling.gangs`
     parent: Parent | None = None  # from level 8 on
     version: str = ""  # of the submitter; from level 8 on
 
@@ -107,7 +109,7 @@ def _validate_submit(command: SubmitTasks, level: int) -> Rejected | None:
 
 
 def _validate_gang(tasks: list[TaskSpec]) -> Rejected | None:
-    """All tasks of a gang need the same, so that any free slots will do."""
+    """Check that all tasks of a gang have the same needs, so that any free slots suit them."""
     first, most = tasks[0], LIMITS.max_gang_tasks
     if not 2 <= len(tasks) <= most:
         return invalid("gang", f"a gang has 2 to {most} tasks, not {len(tasks)}")
@@ -133,7 +135,7 @@ def _validate_gang(tasks: list[TaskSpec]) -> Rejected | None:
 
 
 def _validate_label_count(command: SubmitTasks) -> Rejected | None:
-    """Each of them costs a fifth of a task."""
+    """Bound the labels and idempotency keys of a batch. Each costs a fifth of a task."""
     count = 0
     for spec in command.tasks:
         if spec.idempotency_key:
@@ -164,8 +166,8 @@ def _submit_cost(state: State, namespace: str, command: SubmitTasks) -> int:
 
 
 def _keys_cost(state: State, namespace: str, command: SubmitTasks) -> int:
-    """Affinity keys, keys of limits, and the strategies of concurrency keys, which may cancel other
-    tasks."""
+    """Return the cost of affinity keys, keys of limits, and concurrency strategies, which may
+    cancel other tasks."""
     affinity = count = waiting = limited = 0
     has_keys = len(state.parts["scheduling"].keyed) > 0
     for spec in command.tasks:
@@ -183,8 +185,8 @@ def _keys_cost(state: State, namespace: str, command: SubmitTasks) -> int:
 
 
 def _settle_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> None:
-    """The tasks whose idempotency keys are submitted again, and the oldest ones of concurrency keys
-    whose strategy looks at them; and the parent."""
+    """Bring up to date the parent, the tasks whose idempotency keys are repeated, and the oldest
+    task of each concurrency key that has a strategy."""
     if command.parent is not None:
         settle_task(ctx, tables, serial_of(command.parent.task_id))
     for spec in command.tasks:
@@ -200,7 +202,8 @@ def _settle_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> No
 
 
 def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:
-    """Accepts every task of the batch, or none; each takes a revision, which is also its id."""
+    """Create the tasks whose idempotency keys are new. Each takes a revision, which is also its
+    id."""
     digests = _admit(ctx, tables, command) if ctx.level else {}  # level 0 accepts everything
     if isinstance(digests, Rejected):
         return digests
@@ -280,11 +283,15 @@ SUBMIT: Final = CommandSpec(
 
 @dataclass(slots=True)
 class CancelTask:
+    """Cancel an unfinished task. Its holder's token is refused from now on."""
+
     task_id: str
     reason: str = ""
 
 
 class TaskChanged(NamedTuple):
+    """The state of a task after a cancel or a retry."""
+
     state: int
     revision: int
 
@@ -300,8 +307,8 @@ def _validate_cancel(command: CancelTask, level: int) -> Rejected | None:
 
 
 def _cancel(ctx: Context, tables: TaskTables, command: CancelTask) -> Rejected | TaskChanged:
-    """Ends an unfinished task; its holder's token is refused from now on. Cancelling a cancelled
-    task is done already. A dead task can be cancelled only while it blocks an ordered key."""
+    """Cancelling a task again changes nothing. A dead task can be cancelled only while it blocks an
+    ordered key."""
     task = tables.task_here(ctx, command.task_id)
     if task is None:
         return task_not_found(command.task_id)
@@ -329,6 +336,8 @@ CANCEL: Final = CommandSpec(
 
 @dataclass(slots=True)
 class RetryTask:
+    """Return a dead or cancelled task to its queue, with fresh attempts."""
+
     task_id: str
 
 
@@ -337,7 +346,6 @@ def _validate_retry(command: RetryTask, level: int) -> Rejected | None:
 
 
 def _retry(ctx: Context, tables: TaskTables, command: RetryTask) -> Rejected | TaskChanged:
-    """Puts one dead or cancelled task back in its queue with fresh attempts."""
     task = tables.task_here(ctx, command.task_id)
     if task is None:
         return task_not_found(command.task_id)

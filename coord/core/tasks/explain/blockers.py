@@ -1,7 +1,7 @@
-"""What holds one ready task: each part of the admission predicate that has no room for it.
+"""What blocks one ready task: each part of the admission predicate that has no room for it.
 
-The answer is empty, or names only the order, exactly if some worker of its queue could be handed a
-task of its kind now. The work is bounded, however many workers and tasks there are."""
+The result is empty, or names only the order, exactly if some worker of the queue could claim a task
+of this kind now. The work is bounded, however many workers and tasks there are."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def workers_of(state: State, queue: Name) -> list[int]:
 
 
 def sees(caller: Grants | None, queue: Name) -> bool:
-    """Return whether somebody may know about the tasks of a queue; None is for all queues."""
+    """Return whether a caller may know about the tasks of a queue. None may see all queues."""
     return caller is None or caller.may(Verb.READ, Thing.QUEUE, queue)
 
 
@@ -76,7 +76,7 @@ def blockers_of(
     found = paused(queue)
     found += _placement(state, queue, task, workers, now_ms)
     if task.needs is not None:
-        found += turn_blockers(state, queue, task) or _key(state, queue, task.needs)
+        found += _turn_blockers(state, queue, task) or _key(state, queue, task.needs)
         found += _limits(state, queue, task, moment(state, now_ms), caller)
     if not found:
         at = moment(state, now_ms)
@@ -141,7 +141,7 @@ def _placement(
     return found
 
 
-def turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
+def _turn_blockers(state: State, queue: Queue, task: Task) -> list[Blocker]:
     """Return what holds a task that waits for its turn at an ordered key."""
     if task.needs is None or not task.needs.waits_turn:
         return []
@@ -260,6 +260,6 @@ def behind(ahead: int) -> str:
 
 
 def has_free_slot(state: State, session_id: int) -> bool:
-    """Return whether a worker has fewer tasks than slots, as far as it says how many it has."""
+    """Return whether a worker has fewer tasks than slots, or has not declared its slots."""
     session = state.sessions[session_id]
     return not session.slots or len(held_by(session, TASK)) < session.slots

@@ -1,4 +1,4 @@
-"""Why a worker is given nothing: for each of its queues, what holds the ready tasks from it."""
+"""Why a worker is idle: for each of its queues, what keeps the ready tasks from it."""
 
 from __future__ import annotations
 

@@ -19,19 +19,19 @@ from coord.core.tasks.states import CLAIMED, READY
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import revive
 
-_REORDER_ROWS_PER_STEP: Final = 16  # of other tasks, that are looked at
-
-_REKEY_ROWS_PER_STEP: Final = 64  # of other tasks, that are looked at
+_REORDER_ROWS_PER_STEP: Final = 16  # skipping this many unaffected tasks counts as one step
+_REKEY_ROWS_PER_STEP: Final = 64
 
 
 def has_chores(tables: TaskTables) -> bool:
-    """Return whether a redrive, a new order, or a change of a limit with keys is under way."""
+    """Return whether a redrive, a change of order, or a change of a limit with keys is in
+    progress."""
     redrives, reorders, rekeyings = tables.redrives, tables.reorders, tables.scheduling.rekeyings
     return len(redrives) > 0 or len(reorders) > 0 or len(rekeyings) > 0
 
 
 def go_on(ctx: Context, tables: TaskTables, max_tasks: int) -> int:
-    """Do the next part, redrives first; return how many tasks that were."""
+    """Do the next part, redrives first, and return the number of steps."""
     done = _go_on_with_redrives(ctx, tables, max_tasks)
     done += _go_on_with_reorders(ctx, tables, max_tasks - done)
     return done + _go_on_with_rekeyings(ctx, tables, max_tasks - done)
@@ -42,7 +42,7 @@ def go_on(ctx: Context, tables: TaskTables, max_tasks: int) -> int:
 
 
 def _go_on_with_redrives(ctx: Context, tables: TaskTables, max_tasks: int) -> int:
-    """Look at so many tasks of all redrives at most; how many it looked at."""
+    """Examine up to `max_tasks` tasks of all redrives, and return their number."""
     done = 0
     for name in list(islice(tables.redrives, max_tasks)):
         done += go_on_redriving(ctx, tables, name, max_tasks - done)
@@ -50,14 +50,15 @@ def _go_on_with_redrives(ctx: Context, tables: TaskTables, max_tasks: int) -> in
 
 
 def may_revive(tables: TaskTables, serial: int) -> bool:
-    """Return whether a dead task can go back to its queue: its workflow, if it has one, must still
+    """Return whether a dead task can return to its queue: its workflow, if it has one, must still
     wait for it."""
     task = tables.tasks[serial]
     return task.flow is None or tables.flows.check_retry(task) is None
 
 
 def go_on_redriving(ctx: Context, tables: TaskTables, name: Name, max_tasks: int) -> int:
-    """Revive the next tasks of a redrive, and forget it when it is done; how many it looked at."""
+    """Revive the next tasks of a redrive, and remove the redrive when it is done. Return the number
+    of tasks examined."""
     rest, known = tables.redrives.edit(name), tables.queues.get(name)
     if max_tasks <= 0:
         return 0
@@ -89,7 +90,7 @@ def go_on_redriving(ctx: Context, tables: TaskTables, name: Name, max_tasks: int
 
 
 def set_order(ctx: Context, tables: TaskTables, queue: Queue, order: Order) -> None:
-    """Give a queue another order. If it is being sorted anew, that comes to its end first."""
+    """Change the order of a queue. A change that is in progress finishes first."""
     before, queue.order = in_force(queue.order), order
     if queue.reorder is None and before != in_force(order):
         _begin_reorder(ctx, tables, queue, before)
@@ -97,7 +98,8 @@ def set_order(ctx: Context, tables: TaskTables, queue: Queue, order: Order) -> N
 
 
 def _go_on_with_reorders(ctx: Context, tables: TaskTables, max_steps: int) -> int:
-    """Do so many steps for all queues at most; return how many. A step gives a task one rank."""
+    """Do up to `max_steps` steps for all queues, and return their number. A step gives a task one
+    rank."""
     done = 0
     for name in list(islice(tables.reorders, max_steps)):
         done += _go_on_reordering(ctx, tables, name, max_steps - done)
@@ -105,7 +107,7 @@ def _go_on_with_reorders(ctx: Context, tables: TaskTables, max_steps: int) -> in
 
 
 def _go_on_reordering(ctx: Context, tables: TaskTables, name: Name, max_steps: int) -> int:
-    """Move the next tasks of a queue; return how many steps that were."""
+    """Move the next tasks of a queue, and return the number of steps."""
     if max_steps <= 0:
         return 0
     queue, rest = tables.queues[name], tables.reorders.edit(name)
@@ -135,7 +137,7 @@ def _go_on_reordering(ctx: Context, tables: TaskTables, name: Name, max_steps: i
 
 
 def forget_reorder(tables: TaskTables, name: Name) -> None:
-    """The queue goes, and nothing is left of it."""
+    """Remove the pending change of order of a deleted queue."""
     if name in tables.reorders:
         tables.reorders.remove(name)
 
@@ -165,8 +167,8 @@ def _end_reorder(ctx: Context, tables: TaskTables, queue: Queue, rest: Reorder) 
 
 
 def _go_on_with_rekeyings(ctx: Context, tables: TaskTables, max_steps: int) -> int:
-    """Do so many steps for all limits at most; return how many. A step gives a task its keys, or
-    drops a key."""
+    """Do up to `max_steps` steps for all limits, and return their number. A step gives a task its
+    keys, or removes a key."""
     done = 0
     for limit in list(islice(tables.scheduling.rekeyings, max_steps)):
         while done < max_steps and limit in tables.scheduling.rekeyings:
@@ -179,7 +181,7 @@ def _go_on_with_rekeyings(ctx: Context, tables: TaskTables, max_steps: int) -> i
 
 
 def _rekey_tasks(ctx: Context, tables: TaskTables, rest: Rekeying, max_steps: int) -> int:
-    """Give the next tasks their keys; return how many steps that were."""
+    """Give the next tasks their keys, and return the number of steps."""
     moved, looked, max_rows = 0, 0, max_steps * _REKEY_ROWS_PER_STEP
     span = tables.tasks.keys_between(rest.first, rest.last, inclusive=(True, True))
     for serial in islice(span, max_rows):
@@ -194,7 +196,7 @@ def _rekey_tasks(ctx: Context, tables: TaskTables, rest: Rekeying, max_steps: in
 
 
 def _rekey(ctx: Context, tables: TaskTables, rest: Rekeying, task: Task) -> bool:
-    """Give a task its keys of a limit; return whether it names that."""
+    """Give a task its keys of a limit, and return whether it uses that limit."""
     if task.queue[0] != rest.limit[0]:
         return False
     if task.state is READY:

@@ -41,7 +41,7 @@ Digests = dict[tuple[str, str], int]  # of specs, by queue and idempotency key
 
 
 class _Wanted:
-    """What one submit wants of one queue."""
+    """What one submit needs from one queue."""
 
     __slots__ = ("counts_bytes", "kinds", "queue", "size", "tasks")
 
@@ -56,7 +56,7 @@ class _Wanted:
 def check_submit(
     ctx: Context, tables: TaskTables, specs: list[TaskSpec], refuse_infeasible: bool
 ) -> Rejected | Digests:
-    """Why no task of this submit is accepted, or the digests of the new ones that have a key."""
+    """Return why a submit is refused, or the digests of its new tasks that have a key."""
     feasibility = Feasibility(ctx, tables.scheduling) if refuse_infeasible else None
     if len(specs) == 1 and not specs[0].idempotency_key:
         return _check_one(ctx, tables, specs[0], feasibility) or {}
@@ -102,7 +102,7 @@ def _check_wanted(ctx: Context, tables: TaskTables, wanted: list[_Wanted]) -> Re
 def _check_one(
     ctx: Context, tables: TaskTables, spec: TaskSpec, feasibility: Feasibility | None
 ) -> Rejected | None:
-    """The same for the most frequent submit: one task without a key."""
+    """Do the same as `check_submit` for the most frequent case: one task without a key."""
     queue = tables.queues.get(ctx.name(spec.queue))
     refused = None
     if spec.needs is not None or feasibility is not None:
@@ -129,9 +129,8 @@ def _look_up(
     spec: TaskSpec,
     position: int,
 ) -> Rejected | bool:
-    """Return whether the key of a spec names a task already, or one before it in the same submit.
-
-    Refuse it if that is another task."""
+    """Return whether the key of a spec already names a task, or an earlier spec of the same submit.
+    Refuse the key if that task is different."""
     at = (spec.queue, spec.idempotency_key)
     serial = 0 if queue is None else queue.known_keys.get(spec.idempotency_key) or 0
     if serial:
@@ -187,8 +186,8 @@ def _check_needs(
     position: int,
     feasibility: Feasibility | None,
 ) -> Rejected | None:
-    """Why a task with these needs is not accepted, or None: its queue has as many kinds of tasks as
-    one claim can look at, it names a limit that there is not, or nobody could ever take it."""
+    """Return why a task with these needs is refused, or None: its queue has as many kinds of tasks
+    as one claim can examine, it names an unknown limit, or no worker could ever claim it."""
     needs, refused = spec.needs, None
     if needs is not None:
         refused = _check_kinds(ctx, wanted, (spec.type, needs.demands))
@@ -199,7 +198,7 @@ def _check_needs(
 
 
 def _check_kinds(ctx: Context, wanted: _Wanted, kind: ClassKey) -> Rejected | None:
-    """Tasks that are delayed or run count, too: they may all be ready at the same time."""
+    """Delayed and running tasks count too, because they may all be ready at the same time."""
     known = {} if wanted.queue is None else wanted.queue.keyed.kinds
     if kind in known or kind in wanted.kinds:
         return None
@@ -223,8 +222,8 @@ def check_pins(ctx: Context, queue: Queue | None) -> Rejected | None:
 def check_task_of_flow(
     ctx: Context, tables: TaskTables, name: Name, kind: str, needs: Needs | None
 ) -> Rejected | None:
-    """Return why the workflow that wants a task cannot have it, or None. Quotas are asked when a
-    workflow starts, and not in its middle."""
+    """Return why a workflow cannot create a task, or None. Quotas apply only when a workflow
+    starts."""
     queue = tables.queues.get(name)
     if queue is None:
         refused = check_new_queues(ctx, tables, 1)
@@ -243,7 +242,7 @@ def check_task_of_flow(
 def check_gang(
     ctx: Context, tables: TaskTables, specs: list[TaskSpec], refuse_infeasible: bool
 ) -> Rejected | None:
-    """Why a gang is not accepted, though each of its tasks could be; or None."""
+    """Return why a gang is refused although each of its tasks is acceptable, or None."""
     first, size = specs[0], len(specs)
     name = ctx.name(first.queue)
     queue = tables.queues.get(name)
@@ -260,13 +259,13 @@ def check_gang(
 
 
 def check_new_queues(ctx: Context, tables: TaskTables, count: int) -> Rejected | None:
-    """Why so many more queues are not made, or None."""
+    """Return why `count` more queues cannot be created, or None."""
     limit = ctx.limits.max_queues
     return limit_exceeded("queues", limit) if len(tables.queues) + count > limit else None
 
 
 def kept_tasks(queue: Queue) -> int:
-    """Tasks of a queue, in whatever state."""
+    """Return the number of a queue's tasks, in any state."""
     return queue.unfinished + len(queue.completed) + len(queue.dead) + len(queue.cancelled)
 
 
@@ -278,8 +277,8 @@ def full_by(queue: Queue) -> str:
 
 
 def drop_surplus(ctx: Context, tables: TaskTables, queue: Queue) -> None:
-    """Has some completed tasks go early, if a quota is exceeded and that is the policy. A few for
-    each task that comes or ends, so that the work is bounded and the surplus, too."""
+    """Purge some completed tasks early if a quota is exceeded and the policy allows it. A few are
+    purged for each task that arrives or ends, which bounds both the work and the surplus."""
     if queue.policy is not _DROP_RESULTS_OLDEST:
         return
     for _ in range(_DROPPED_AT_ONCE):
@@ -291,14 +290,14 @@ def drop_surplus(ctx: Context, tables: TaskTables, queue: Queue) -> None:
 
 
 class Taken(NamedTuple):
-    """What the tasks of a namespace take, with what is left of them."""
+    """The usage of a namespace. `size` includes tombstones."""
 
     tasks: int
     size: int
 
 
 def taken_by(tables: TaskTables, namespace: str) -> Taken:
-    """Return what the tasks of a namespace take."""
+    """Return the usage of a namespace."""
     if namespace != DEFAULT_NAMESPACE:
         use = tables.uses.get(namespace)
         return Taken(0, 0) if use is None else Taken(use.tasks, use.size)

@@ -6,7 +6,7 @@ the policy gives the task, and the serial.
 
 It depends on nothing but the task and the order of its queue, and does not change while the task is
 ready. A queue that ranks for several speeds has a further view of its backlog for each of them, and
-every ready task stands in all views."""
+every ready task is in all views."""
 
 from __future__ import annotations
 
@@ -48,10 +48,10 @@ def rank_of(queue: Queue, task: Task) -> int:
 def ranks_of(queue: Queue, task: Task) -> list[int]:
     """The rank of a task in each view of its queue."""
     rest = queue.reorder
-    return ranks_under(queue.order_in_force if rest is None else rest.order_of(task.serial), task)
+    return _ranks_under(queue.order_in_force if rest is None else rest.order_of(task.serial), task)
 
 
-def ranks_under(order: Order, task: Task) -> list[int]:
+def _ranks_under(order: Order, task: Task) -> list[int]:
     """The ranks that an order in force gives a task, one for each of its speeds."""
     policy, ageing_ms, speeds = order
     if policy == FIFO and not ageing_ms:
@@ -81,7 +81,8 @@ def _shifted(value: int) -> int:
 
 
 def form_of(order: Order) -> int:
-    """The form of an order: while a queue is sorted anew, tasks in a smaller form come first."""
+    """Return the form of an order. While a queue is reordered, tasks in a smaller form come
+    first."""
     return order.policy if order != PLAIN else 0
 
 
@@ -116,7 +117,7 @@ def add(queue: Queue, task: Task, gates: tuple[Gate, ...]) -> None:
 
 
 def take(queue: Queue, task: Task, gates: tuple[Gate, ...]) -> int:
-    """Remove a task because it is handed out; return what its tenant is charged for now."""
+    """Remove a task that is claimed, and return what its tenant is charged for now."""
     ranks = ranks_of(queue, task)
     queue.ready_uneven -= ranks[0] != task.serial
     charged = queue.ready.take(task.type, task.needs, ranks[0], gates)
@@ -145,8 +146,8 @@ def rekey(queue: Queue, task: Task, before: tuple[Gate, ...], after: tuple[Gate,
 
 
 def change_needs(queue: Queue, task: Task, needs: Needs | None, gates: tuple[Gate, ...]) -> None:
-    """Give a ready task other needs, but for its limits. It comes before it goes, so that its
-    tenant does not leave."""
+    """Change the needs of a ready task, except its limits. The task is added before it is removed,
+    so that its tenant keeps its account."""
     ranks, views = ranks_of(queue, task), (queue.ready, *queue.ready.views)
     for view, rank in zip(views, ranks, strict=False):
         view.add(task.type, needs, rank, gates)
@@ -155,8 +156,9 @@ def change_needs(queue: Queue, task: Task, needs: Needs | None, gates: tuple[Gat
 
 
 def move(queue: Queue, task: Task, before: Order, after: Order, gates: tuple[Gate, ...]) -> None:
-    """Rank a ready task anew. It comes before it goes, so that its tenant does not leave."""
-    old, new = ranks_under(before, task), ranks_under(after, task)
+    """Give a ready task its new ranks. The task is added before it is removed, so that its tenant
+    keeps its account."""
+    old, new = _ranks_under(before, task), _ranks_under(after, task)
     queue.ready_uneven += (new[0] != task.serial) - (old[0] != task.serial)
     views = (queue.ready, *queue.ready.views)
     for at, rank in enumerate(new):
@@ -168,8 +170,8 @@ def move(queue: Queue, task: Task, before: Order, after: Order, gates: tuple[Gat
 
 
 def view_for(tables: TaskTables, queue: Queue, session_id: int) -> Backlog:
-    """The ready tasks in the order for the speed of a worker. While they are sorted anew, only the
-    first view has all of them."""
+    """Return the ready tasks in the order for a worker's speed. While the queue is reordered, only
+    the first view has all of them."""
     ready = queue.ready
     if not ready.views or queue.reorder is not None:
         return ready
@@ -180,7 +182,7 @@ def view_for(tables: TaskTables, queue: Queue, session_id: int) -> Backlog:
 
 
 def is_in_views(queue: Queue, task: Task, gates: tuple[Gate, ...]) -> bool:
-    """Return whether a task stands in the backlog as it should."""
+    """Return whether a ready task is in the backlog under the right ranks."""
     views = (queue.ready, *queue.ready.views)
     ranks = ranks_of(queue, task)
     return all(

@@ -21,7 +21,7 @@ MAX_RETRIES_PER_MINUTE: Final = 1_000_000
 
 
 class RetentionPolicy(IntEnum):
-    """What a queue does when a quota of it is used up. Numbers are those of
+    """What a queue does when one of its quotas is used up. Numbers are those of
     coord.v1.RetentionPolicy."""
 
     REFUSE = 1  # new tasks
@@ -30,7 +30,7 @@ class RetentionPolicy(IntEnum):
 
 @dataclass(slots=True)
 class Tombstone:
-    """What is left of a completed task that was forgotten: its idempotency key is still known."""
+    """The idempotency key of a completed task that was purged."""
 
     serial: int
     queue: Name
@@ -43,8 +43,8 @@ class Tombstone:
 
 
 class Retained:
-    """Completed tasks of one queue with one retention, oldest end first, and behind them what is
-    left of those that were forgotten."""
+    """A retention line: the completed tasks of one queue with one retention period, oldest first,
+    and the tombstones of those that were purged."""
 
     __slots__ = ("rows", "stones")
 
@@ -81,7 +81,7 @@ class Reorder:
 
 
 class NamespaceUse:
-    """What the tasks of one namespace take. `whole` counts those of all namespaces together."""
+    """The usage of one namespace. `whole` counts all namespaces together."""
 
     __slots__ = ("queues", "size", "tasks", "whole")
 
@@ -92,7 +92,7 @@ class NamespaceUse:
         self.size = 0  # bytes of tasks and tombstones
 
     def add(self, tasks: int, size: int) -> None:
-        """Count what has come or, negative, gone."""
+        """Count tasks and bytes. Negative numbers subtract."""
         self.tasks += tasks
         self.size += size
         if self.whole is not None:
@@ -101,7 +101,8 @@ class NamespaceUse:
 
 @dataclass(slots=True)
 class Queue:
-    """Made by its first submit or pause. The totals never decrease."""
+    """A queue, created by the first command that submits to it or configures it. Its totals never
+    decrease."""
 
     name: Name
     paused: bool = False
@@ -115,7 +116,7 @@ class Queue:
     quota_bytes: int = 0  # of tasks and of what is left of them; 0: none
     policy: RetentionPolicy = RetentionPolicy.REFUSE
     forgotten_early_total: int = 0
-    deleting: bool = False  # takes and hands out nothing any more
+    deleting: bool = False  # neither accepts nor assigns tasks
     order: Order = PLAIN
     fairness_charge: int = BY_COUNT  # a `FairnessCharge`
     placement: Placement = FIRST_COME  # from level 4 on
@@ -154,8 +155,9 @@ class Queue:
 
 @dataclass(slots=True)
 class QueueRetries:
-    """Only queues that need one have it. `rate`: None if retries are not bounded. `paused_by`: the
-    serial of the task whose attempts were used up; 0 if no task has paused the queue."""
+    """The retry settings of a queue, which exist only if it needs them. `rate` is None if retries
+    are unlimited. `paused_by` is the serial of the task that paused the queue by running out of
+    attempts, or 0."""
 
     queue: Name
     rate: Rate | None = None

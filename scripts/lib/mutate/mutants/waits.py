@@ -34,7 +34,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "wait-counts-as-an-attempt",
         "coord/core/tasks/attempts/suspension.py",
-        "    task.attempt -= 1  # whoever takes it goes on with this one\n",
+        "    task.attempt -= 1  # the next holder continues this attempt\n",
         "",
         _SCENARIOS,
     ),
