@@ -27,8 +27,8 @@ from coord.core.tasks.commands.match import Matched, WaitingClaim
 from coord.core.tasks.commands.queues import QueueDeleted, Redriven
 from coord.core.tasks.commands.reports import ItemOutcomes
 from coord.core.tasks.commands.submit import Submitted, TaskChanged
-from coord.core.tasks.family import Parent
 from coord.core.tasks.records import rank_key, serial_of, serial_of_rank, task_id_of
+from coord.core.workflows.operations.common import NodeChanged
 
 SERIALS = st.integers(1, 2**63)
 PRIORITIES = st.integers(-(2**31), 2**31 - 1)
@@ -88,15 +88,22 @@ def test_reply_survives_as_row(reply: Reply) -> None:
 def test_every_reply_of_a_domain_has_a_number() -> None:
     """All named tuples beside its commands are replies, or parts of them. Those of a match are
     never kept: each of its claims keeps a reply of its own."""
+    shared = {ItemOutcome, KeyValue, KvRangeReply, NodeChanged}  # defined below the commands
+    assert shared <= {kind.made for domain in DOMAINS for kind in domain.replies.values()}
     for domain in DOMAINS:
         if not domain.commands:
             assert not domain.replies
             continue
-        commands = import_module(next(iter(domain.commands)).__module__)
-        own = [one for one in vars(commands).values() if isinstance(one, type)]
-        own = [one for one in own if one.__module__ == commands.__name__]
-        made = {one for one in own if issubclass(one, tuple)} - {Matched, Parent, WaitingClaim}
-        assert made == {kind.made for kind in domain.replies.values()}, domain.name
+        numbered = {kind.made for kind in domain.replies.values()}
+        modules = {spec.command.__module__ for spec in domain.commands}
+        own = {
+            one
+            for module in modules
+            for name, one in vars(import_module(module)).items()
+            if isinstance(one, type) and one.__module__ == module and not name.startswith("_")
+        }
+        made = {one for one in own if issubclass(one, tuple)} - {Matched, WaitingClaim}
+        assert made == numbered - shared, domain.name
 
 
 def test_a_reply_without_a_number_is_not_kept() -> None:
