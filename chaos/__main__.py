@@ -1,5 +1,8 @@
 """The entry point of `python -m chaos`."""
 
-from chaos.cli import main
+from coord.terminal.imports import without_collections
+
+with without_collections():
+    from chaos.cli import main
 
 main()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 from collections.abc import AsyncIterator, Generator, Iterator
@@ -17,6 +18,7 @@ from coord.terminal.interrupts import take_interrupts
 pytest.register_assert_rewrite("tests.support")  # asserts there say what they compared, too
 for variable in ("COORD_TOKEN", "COORD_CREDENTIALS", "COORD_NAMESPACE"):
     os.environ.pop(variable, None)  # of whoever runs the tests
+gc.set_threshold(20_000)  # the default of 700 costs the suite several percent of its time
 take_interrupts()  # also when the suite is a background job; its children inherit it
 
 _PROCESS_STATE = (

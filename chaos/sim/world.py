@@ -347,15 +347,14 @@ def simulate(plan: SimPlan) -> SimResult:
 def _collected_afterwards() -> Iterator[None]:
     """Turn the garbage collector off during the run, and collect everything at the end.
 
-    A world has many reference cycles, and nodes that load snapshots freeze all objects, as they
-    would in a process of their own.
+    A world has many reference cycles. With the collector on, a node that loads a snapshot would
+    freeze them, as it does in its own process.
     """
     enabled = gc.isenabled()
     gc.disable()
     try:
         yield
     finally:
-        gc.unfreeze()
         gc.collect()
         if enabled:
             gc.enable()

@@ -78,15 +78,16 @@ class ScheduledGc:
 @contextmanager
 def building() -> Iterator[None]:
     """Disable collections while very many permanent objects are created, and freeze these at the
-    end."""
-    was_enabled = gc.isenabled()
+    end. Do nothing if the caller has already disabled the collector."""
+    if not gc.isenabled():
+        yield
+        return
     gc.disable()
     try:
         yield
         gc.freeze()
     finally:
-        if was_enabled:
-            gc.enable()
+        gc.enable()
 
 
 def _middle_collections() -> int:

@@ -77,8 +77,10 @@ async def test_stopping_puts_the_thresholds_back(request: pytest.FixtureRequest)
 def test_nothing_is_collected_while_building() -> None:
     with building():
         assert not gc.isenabled()
+        frozen = gc.get_freeze_count()
         with building():
             pass
+        assert gc.get_freeze_count() <= frozen
         assert not gc.isenabled()
     assert gc.isenabled()
 
