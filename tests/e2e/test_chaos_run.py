@@ -14,7 +14,9 @@ from typing import Any
 
 import psutil
 import pytest
+from typer.testing import CliRunner
 
+from chaos.cli import app
 from chaos.commands.matrix import cells_of
 from chaos.nemeses import NEMESES
 from chaos.run.matrix import Cell
@@ -98,22 +100,8 @@ def test_a_run_is_judged_and_reported(tmp_path: Path) -> None:
     assert report.count("<svg") >= 4
     assert "http://" not in report.replace("http://www.w3.org", "")
     assert "--seed 5" in report
-    again = subprocess.run(
-        [
-            sys.executable,
-            "-m",
-            "chaos",
-            "check",
-            str(run.history),
-            "--model",
-            "queue",
-        ],
-        cwd=ROOT,
-        check=False,
-        capture_output=True,
-        text=True,
-    )
-    assert (again.returncode, "verdict: valid" in again.stdout) == (0, True)
+    again = CliRunner().invoke(app, ["check", str(run.history), "--model", "queue"])
+    assert (again.exit_code, "verdict: valid" in again.stdout) == (0, True)
     assert run.nothing_is_left()
 
 

@@ -27,7 +27,7 @@ registry = Registry()
 @registry.task()
 def poison(folder: str) -> None:
     """Kills its process once its neighbours run in it."""
-    while len(list(Path(folder).glob("neighbour-*"))) < 8:
+    while len(list(Path(folder).glob("neighbour-*"))) < NEIGHBOURS:
         time.sleep(0.01)
     os.kill(os.getpid(), signal.SIGKILL)
 
@@ -66,19 +66,20 @@ async def vanish(folder: str, ctx: AsyncTaskContext) -> str:
 
 
 @pytest.mark.slow
-async def test_one_poison_among_nine_dies_alone(tmp_path: Path) -> None:
-    (tmp_path / "handlers.py").write_text(HANDLERS)
+@pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.long)])
+async def test_a_poison_task_dies_alone(tmp_path: Path, count: int) -> None:
+    (tmp_path / "handlers.py").write_text(f"{HANDLERS}\nNEIGHBOURS = {count}\n")
     queue, payload = f"q-{uuid.uuid4().hex[:8]}", json.dumps(str(tmp_path)).encode()
     async with local_node() as node, Client(node.address) as client:
         await client.limits.set("effects", slots=2)
-        kinds = ["poison"] + ["neighbour"] * 8
+        kinds = ["poison"] + ["neighbour"] * count
         specs = [
             TaskSpec(queue, payload, type=kind, max_attempts=2, backoff_initial_ms=1)
             for kind in kinds
         ]
         tasks = await client.tasks.submit_many(specs)
         run = ["run", "handlers.py", "--queues", queue, "--endpoints", node.address]
-        options = ["--slots", "9", "--lease-ttl-ms"]
+        options = ["--slots", str(count + 1), "--lease-ttl-ms"]
         async with agent(tmp_path, *run, *options, "3000") as first:
             assert await first.wait(60) == -signal.SIGKILL
         async with agent(tmp_path, *run, *options, "15000") as second:
@@ -86,7 +87,7 @@ async def test_one_poison_among_nine_dies_alone(tmp_path: Path) -> None:
             poison, *neighbours = await client.tasks.wait(ids, timeout_ms=90_000)
             assert second.process.poll() is None, "nobody took the second worker along"
         told = await client.tasks.explain(poison.task_id)
-    assert [task.state for task in neighbours] == [TaskState.COMPLETED] * 8, [
+    assert [task.state for task in neighbours] == [TaskState.COMPLETED] * count, [
         (task.attempt, task.lost_leases, task.last_error) for task in [poison, *neighbours]
     ]
     for task in neighbours:
@@ -95,7 +96,7 @@ async def test_one_poison_among_nine_dies_alone(tmp_path: Path) -> None:
         assert result["once"] == task.attempt
         assert (result["steps"], result["left"]) == ([1, 1], [task.attempt - 1, 2])
         assert task.lost_leases == 1
-    assert len({json.loads(task.result)["pid"] for task in neighbours}) == 8, "each apart"
+    assert len({json.loads(task.result)["pid"] for task in neighbours}) == count, "each apart"
     assert (poison.state, poison.lost_leases, poison.attempt) == (TaskState.DEAD, 1, 3)
     assert "ran out of memory; it ran in a separate process" in poison.last_error
     assert "was killed by signal 9" in told.summary

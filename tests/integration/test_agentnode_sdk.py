@@ -10,10 +10,11 @@ import signal
 import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import psutil
 import pytest
+import pytest_asyncio
 
 from agentnode import Rate, as_completed, gather
 from coord.client import (
@@ -123,6 +124,11 @@ async def wait(ctx: Context) -> None:
 '''
 
 
+class Served(NamedTuple):
+    address: str
+    worker: AgentProcess
+
+
 @pytest.fixture
 async def node() -> AsyncIterator[LocalNode]:
     async with local_node() as running:
@@ -144,17 +150,20 @@ def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     return module
 
 
-@pytest.fixture
-async def worker(node: LocalNode, app: Any, tmp_path: Path) -> AsyncIterator[AgentProcess]:
-    run = ("run", "app_of_tasks.py", "--endpoints", node.address, "--slots", "4")
-    async with agent(tmp_path, *run) as process:
-        yield process
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def served(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[Served]:
+    """A node and a worker of the app, for all tests that leave both running."""
+    folder = tmp_path_factory.mktemp("served")
+    (folder / "app_of_tasks.py").write_text(APP)
+    async with local_node() as node:
+        run = ("run", "app_of_tasks.py", "--endpoints", node.address, "--slots", "4")
+        async with agent(folder, *run) as worker:
+            yield Served(node.address, worker)
 
 
-async def test_results_come_back_as_the_annotations_say(
-    node: LocalNode, app: Any, worker: AgentProcess
-) -> None:
-    async with app.agent.connect(node.address):
+@pytest.mark.asyncio(loop_scope="module")
+async def test_results_come_back_as_the_annotations_say(served: Served, app: Any) -> None:
+    async with app.agent.connect(served.address):
         handle = await app.read.submit("a")
         assert await handle.result() == app.Page("a", 1)
         assert await handle.status() is TaskState.COMPLETED
@@ -165,14 +174,15 @@ async def test_results_come_back_as_the_annotations_say(
         found = [await one.result() async for one in as_completed(handles + handles[:3])]
         assert sorted(page.words for page in found) == [*range(200)]
         assert await gather() == []
-    assert "queues=['web', 'llm', 'default']" in worker.log
+    assert "queues=['web', 'llm', 'default']" in served.worker.log
 
 
 @pytest.mark.slow
+@pytest.mark.asyncio(loop_scope="module")
 async def test_a_handler_process_has_a_client_and_its_charges_outlive_it(
-    node: LocalNode, app: Any, worker: AgentProcess
+    served: Served, app: Any
 ) -> None:
-    async with app.agent.connect(node.address) as client:
+    async with app.agent.connect(served.address) as client:
         await client.limits.set("usd", budget=Budget(1_000))
         with pytest.raises(TaskFailedError, match="SIGKILL"):
             await (await app.spend.submit("usd")).result()
@@ -181,18 +191,18 @@ async def test_a_handler_process_has_a_client_and_its_charges_outlive_it(
 
 
 @pytest.mark.slow
+@pytest.mark.asyncio(loop_scope="module")
 async def test_a_handler_submits_tasks_to_the_cluster_that_it_serves(
-    node: LocalNode, app: Any, worker: AgentProcess
+    served: Served, app: Any
 ) -> None:
-    async with app.agent.connect(node.address):
+    async with app.agent.connect(served.address):
         assert await (await app.summarize.submit(["a", "bc"])).result() == {"a": 1, "bc": 2}
 
 
 @pytest.mark.slow
-async def test_tasks_that_fail_are_cancelled_or_take_long(
-    node: LocalNode, app: Any, worker: AgentProcess
-) -> None:
-    async with app.agent.connect(node.address):
+@pytest.mark.asyncio(loop_scope="module")
+async def test_tasks_that_fail_are_cancelled_or_take_long(served: Served, app: Any) -> None:
+    async with app.agent.connect(served.address):
         once = app.read.options(max_attempts=1)
         good, bad = await once.submit("good"), await once.submit("bad")
         with pytest.raises(TaskFailedError, match="LookupError: no such page"):
@@ -208,16 +218,16 @@ async def test_tasks_that_fail_are_cancelled_or_take_long(
         assert await long.cancel("not wanted") is TaskState.CANCELLED
         with pytest.raises(TaskFailedError, match="cancelled: not wanted"):
             await long.result()
-        await eventually(lambda: "task dropped" in worker.log)
+        dropped = re.compile(rf"task dropped.*task_id={long.task_id}\b")
+        await eventually(lambda: dropped.search(served.worker.log))
         with pytest.raises(NotFoundError):
             await app.wait.handle("t99999").result()
 
 
 @pytest.mark.slow
-async def test_output_is_read_while_the_function_runs(
-    node: LocalNode, app: Any, worker: AgentProcess
-) -> None:
-    async with app.agent.connect(node.address):
+@pytest.mark.asyncio(loop_scope="module")
+async def test_output_is_read_while_the_function_runs(served: Served, app: Any) -> None:
+    async with app.agent.connect(served.address):
         for word in ("one", "after", "another"):
             handle = await app.spell.submit(word)
             events = [event async for event in handle.stream()]
@@ -257,7 +267,7 @@ async def test_handlers_that_compute_run_in_processes_that_stay(
         agent(tmp_path, *run, "--lease-ttl-ms", "3000") as worker,
         app.agent.connect(node.address),
     ):
-        first = await gather(*await app.compute.map([4.0, 4.0]))
+        first = await gather(*await app.compute.map([4.0, 0.5]))
         pids = {pid for pid, _ in first}
         assert len(pids) == 2
         assert worker.pid not in pids

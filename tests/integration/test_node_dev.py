@@ -18,6 +18,7 @@ import pytest
 
 from coord.client import Client
 from coord.localcluster import free_base_port
+from tests.support.coord_command import bare_environment
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.integration
@@ -62,7 +63,7 @@ async def dev(tmp_path: Path, *arguments: str) -> AsyncIterator[Dev]:
         *arguments,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
-        env={"TMPDIR": str(tmp_path), "PATH": "/usr/bin:/bin", "HOME": str(tmp_path)},
+        env=bare_environment(TMPDIR=str(tmp_path), PATH="/usr/bin:/bin", HOME=str(tmp_path)),
     )
     children: list[psutil.Process] = []
     running = Dev(process)

@@ -28,6 +28,7 @@ from coord.client import (
 from coord.client.sync import Client as BlockingClient
 from coord.security.tokens import hash_of
 from tests.support.agent_processes import AgentProcess, agent
+from tests.support.coord_command import bare_environment
 from tests.support.ports import free_port
 from tests.support.secured_endpoint import secured_endpoint
 
@@ -154,7 +155,7 @@ async def test_handlers_get_a_token_of_their_own_and_leave_none_behind(
     admin: Client, bot: str, tmp_path: Path
 ) -> None:
     (tmp_path / "handlers.py").write_text(HANDLERS)
-    env = {"COORD_TOKEN": bot, "COORD_ENDPOINTS": ",".join(admin.endpoints)}
+    env = bare_environment(COORD_TOKEN=bot, COORD_ENDPOINTS=",".join(admin.endpoints))
     async with agent(tmp_path, "run", "handlers.py", "--queues", "q", env=env) as process:
         for kind in ("here", "apart"):
             found = await _result(admin, kind)
@@ -175,7 +176,7 @@ async def test_commands_in_any_language_get_a_token_of_their_own(
 ) -> None:
     """The worker has its token on the command line, and does not pass it on there."""
     arguments = ("exec", "--queues", "q", "--dialogue", "--processes", "2", "--token", bot)
-    env = {"COORD_ENDPOINTS": ",".join(admin.endpoints)}
+    env = bare_environment(COORD_ENDPOINTS=",".join(admin.endpoints))
     async with agent(tmp_path, *arguments, "--", "sh", "-c", COMMAND, env=env) as process:
         found = await _result(admin, "any")
         assert bot not in str(found)
@@ -191,8 +192,8 @@ async def test_a_worker_that_is_not_let_in_says_so_and_ends(
 ) -> None:
     nodes = ",".join(admin.endpoints)
     for env, said in (
-        ({"COORD_ENDPOINTS": nodes}, "has no credentials"),
-        ({"COORD_ENDPOINTS": nodes, "COORD_TOKEN": bot[:-1] + "_"}, "UNAUTHENTICATED"),
+        (bare_environment(COORD_ENDPOINTS=nodes), "has no credentials"),
+        (bare_environment(COORD_ENDPOINTS=nodes, COORD_TOKEN=bot[:-1] + "_"), "UNAUTHENTICATED"),
     ):
         async with agent(tmp_path, "exec", "--queues", "q", "--", "true", env=env) as process:
             assert await process.wait() == 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from functools import cache
@@ -13,6 +14,11 @@ import typer
 from coord.cli.app import run
 
 _get_command = cache(typer.main.get_command)  # building the commands takes longer than most calls
+
+
+def bare_environment(**variables: str) -> dict[str, str]:
+    """Return an environment with only these variables and the location of cached bytecode."""
+    return {k: v for k, v in os.environ.items() if k == "PYTHONPYCACHEPREFIX"} | variables
 
 
 def coord_process(*arguments: str, stdin: bytes = b"") -> subprocess.CompletedProcess[str]:
