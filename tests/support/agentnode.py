@@ -1,4 +1,5 @@
-"""A cluster in memory, as far as a worker can tell: tasks, leases, tokens, a key-value store."""
+"""A fake client for worker tests that need what `coord.testing` cannot provide: injected faults,
+old feature levels, or handlers in other processes."""
 
 from __future__ import annotations
 
@@ -8,6 +9,7 @@ import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 from typing import Any
 
 from agentnode.base.ports import (
@@ -369,7 +371,6 @@ class FakeKv:
     def __init__(self) -> None:
         self.entries: dict[str, FakeKeyValue] = {}
         self.revision = 0
-        self.fail_next: list[CoordError] = []
 
     async def get(self, key: str) -> FakeKeyValue | None:
         await asyncio.sleep(0)
@@ -377,8 +378,6 @@ class FakeKv:
 
     async def compare_and_set(self, key: str, expected_mod_revision: int, value: bytes) -> bool:
         await asyncio.sleep(0)
-        if self.fail_next:
-            raise self.fail_next.pop(0)
         found = self.entries.get(key)
         if (found.mod_revision if found else 0) != expected_mod_revision:
             return False
@@ -400,34 +399,6 @@ class FakeAuth:
     async def create_task_token(self, task: ClaimedTask, *, roles: Sequence[str]) -> NewToken:
         self.asked.append((task.task_id, tuple(roles)))
         return NewToken(f"coord.f.{len(self.asked)}")
-
-
-class FakeLimits:
-    """`Client.limits`, as far as handlers use it: every limit has `slots`."""
-
-    def __init__(self) -> None:
-        self.slots = 1
-        self.taken: dict[tuple[str, int], tuple[str, int]] = {}
-        self.returned: list[bool | None] = []
-        self.fail_next: list[CoordError] = []
-
-    async def take(
-        self, task: ClaimedTask, name: str, cost: int = 1, *, use: int, wait_ms: int
-    ) -> bool:
-        await asyncio.sleep(0.001)
-        if self.fail_next:
-            raise self.fail_next.pop(0)
-        if sum(taken for known, taken in self.taken.values() if known == name) + cost > self.slots:
-            return False
-        self.taken[task.task_id, use] = (name, cost)
-        return True
-
-    async def give_back(
-        self, task: ClaimedTask, name: str, *, use: int, succeeded: bool | None, charge: int | None
-    ) -> None:
-        await asyncio.sleep(0)
-        if self.taken.pop((task.task_id, use), None) is not None:
-            self.returned.append(succeeded)
 
 
 class FakeWorkers:
@@ -465,7 +436,7 @@ class FakeClient:
         self.tasks = FakeTasks()
         self.workers = FakeWorkers()
         self.kv = FakeKv()
-        self.limits = FakeLimits()
+        self.limits = SimpleNamespace(take=None)  # tests of limits use `coord.testing`
         self.auth = FakeAuth()
         self.stuck: list[list[str]] = []
 

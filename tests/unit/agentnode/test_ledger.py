@@ -9,62 +9,59 @@ import pytest
 
 from agentnode.errors import TaskCancelledError, UnfinishedSideEffectError
 from agentnode.replay.legacy_effects import Intent, Recorded, SideEffectLedger
-from tests.support.agentnode import FakeKv
+from coord.testing import LocalCluster
 
 
-def ledger(kv: FakeKv, attempt: int = 1, token: int = 10) -> SideEffectLedger:
-    return SideEffectLedger(kv, task_id="t1", attempt=attempt, fencing_token=token)
+def ledger(cluster: LocalCluster, attempt: int = 1, token: int = 10) -> SideEffectLedger:
+    return SideEffectLedger(cluster.client.kv, task_id="t1", attempt=attempt, fencing_token=token)
 
 
-async def test_intent_is_recorded_before_and_outcome_after() -> None:
-    kv = FakeKv()
-    intent = await ledger(kv).begin("mail", repeatable=False)
+async def test_intent_is_recorded_before_and_outcome_after(cluster: LocalCluster) -> None:
+    intent = await ledger(cluster).begin("mail", repeatable=False)
     assert isinstance(intent, Intent)
     key = "agentnode/effects/t1/mail"
-    assert json.loads(kv.entries[key].value) == {
+    assert json.loads((await cluster.client.kv.get(key)).value) == {
         "state": "intent",
         "attempt": 1,
         "fencing_token": 10,
     }
-    assert await ledger(kv).finish(intent, {"id": 5}) == {"id": 5}
-    assert json.loads(kv.entries[key].value)["state"] == "done"
-    assert await ledger(kv, 2, 20).begin("mail", repeatable=False) == Recorded({"id": 5})
+    assert await ledger(cluster).finish(intent, {"id": 5}) == {"id": 5}
+    assert json.loads((await cluster.client.kv.get(key)).value)["state"] == "done"
+    assert await ledger(cluster, 2, 20).begin("mail", repeatable=False) == Recorded({"id": 5})
 
 
 @pytest.mark.parametrize("value", [b"\x00\xff", b"", "text", None, 0, [1, {"a": None}]])
-async def test_every_repeat_sees_the_same_outcome(value: object) -> None:
-    kv = FakeKv()
-    intent = await ledger(kv).begin("e", repeatable=False)
+async def test_every_repeat_sees_the_same_outcome(cluster: LocalCluster, value: object) -> None:
+    intent = await ledger(cluster).begin("e", repeatable=False)
     assert isinstance(intent, Intent)
-    assert await ledger(kv).finish(intent, value) == value
-    assert await ledger(kv, 2, 20).begin("e", repeatable=True) == Recorded(value)
+    assert await ledger(cluster).finish(intent, value) == value
+    assert await ledger(cluster, 2, 20).begin("e", repeatable=True) == Recorded(value)
 
 
-async def test_unfinished_effect_is_reported_with_its_attempt() -> None:
-    kv = FakeKv()
-    await ledger(kv, attempt=1, token=10).begin("mail", repeatable=False)
+async def test_unfinished_effect_is_reported_with_its_attempt(cluster: LocalCluster) -> None:
+    await ledger(cluster, attempt=1, token=10).begin("mail", repeatable=False)
     with pytest.raises(UnfinishedSideEffectError, match="started by attempt 1") as caught:
-        await ledger(kv, attempt=2, token=20).begin("mail", repeatable=False)
+        await ledger(cluster, attempt=2, token=20).begin("mail", repeatable=False)
     assert (caught.value.name, caught.value.attempt) == ("mail", 1)
 
 
-async def test_repeatable_effect_may_be_begun_again_and_fences_the_old_attempt() -> None:
-    kv = FakeKv()
-    old = await ledger(kv, 1, 10).begin("put", repeatable=True)
-    new = await ledger(kv, 2, 20).begin("put", repeatable=True)
+async def test_repeatable_effect_may_be_begun_again_and_fences_the_old_attempt(
+    cluster: LocalCluster,
+) -> None:
+    old = await ledger(cluster, 1, 10).begin("put", repeatable=True)
+    new = await ledger(cluster, 2, 20).begin("put", repeatable=True)
     assert isinstance(old, Intent)
     assert isinstance(new, Intent)
     with pytest.raises(TaskCancelledError):
-        await ledger(kv, 1, 10).finish(old, "old")
+        await ledger(cluster, 1, 10).finish(old, "old")
     with pytest.raises(TaskCancelledError):
-        await ledger(kv, 1, 10).begin("put", repeatable=True)
-    assert await ledger(kv, 2, 20).finish(new, "new") == "new"
+        await ledger(cluster, 1, 10).begin("put", repeatable=True)
+    assert await ledger(cluster, 2, 20).finish(new, "new") == "new"
 
 
-async def test_of_overlapping_attempts_only_one_begins() -> None:
-    kv = FakeKv()
+async def test_of_overlapping_attempts_only_one_begins(cluster: LocalCluster) -> None:
     results = await asyncio.gather(
-        *(ledger(kv, n, n).begin("e", repeatable=False) for n in range(1, 6)),
+        *(ledger(cluster, n, n).begin("e", repeatable=False) for n in range(1, 6)),
         return_exceptions=True,
     )
     assert sum(isinstance(result, Intent) for result in results) == 1
@@ -74,10 +71,9 @@ async def test_of_overlapping_attempts_only_one_begins() -> None:
     )
 
 
-async def test_effects_of_one_task_are_told_apart_by_name() -> None:
-    kv = FakeKv()
-    assert isinstance(await ledger(kv).begin("a", repeatable=False), Intent)
-    assert isinstance(await ledger(kv).begin("b", repeatable=False), Intent)
+async def test_effects_of_one_task_are_told_apart_by_name(cluster: LocalCluster) -> None:
+    assert isinstance(await ledger(cluster).begin("a", repeatable=False), Intent)
+    assert isinstance(await ledger(cluster).begin("b", repeatable=False), Intent)
     for bad in ("", "x" * 1025):
         with pytest.raises(ValueError, match="name"):
-            await ledger(kv).begin(bad, repeatable=False)
+            await ledger(cluster).begin(bad, repeatable=False)

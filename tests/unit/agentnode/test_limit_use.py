@@ -1,86 +1,93 @@
-"""`ctx.limit`: a handler holds a named limit for a part of its work, and always gives it back."""
+"""`ctx.limit`: a handler holds a named limit for a part of its work, and always releases it."""
 
 from __future__ import annotations
 
-import asyncio
-import threading
+from typing import Any
 
 import pytest
 
-from agentnode.base.ports import DefiniteError
-from agentnode.errors import ServiceFault
-from agentnode.handler.context import AsyncTaskContext, TaskContext
-from agentnode.handler.registry import Registry
-from tests.support.agentnode import FakeClient, running_worker, unavailable
+from agentnode import Agent, Context, Retry, ServiceFault, TaskContext
+from coord.client import TaskFailedError
+from coord.testing import LocalCluster
+from tests.support.agentnode import unavailable
 from tests.support.waiting import eventually
-
-
-@pytest.fixture
-def registry() -> Registry:
-    return Registry()
 
 
 @pytest.mark.parametrize(
     ("error", "told"), [(None, True), (ServiceFault("overloaded"), False), (ValueError("x"), None)]
 )
 async def test_the_breaker_hears_how_it_went(
-    registry: Registry, error: Exception | None, told: bool | None
+    cluster: LocalCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    error: Exception | None,
+    told: bool | None,
 ) -> None:
-    client = FakeClient()
-    client.limits.fail_next = [unavailable()]
+    agent, limits = Agent(), cluster.client.limits
+    take, give_back = type(limits).take, type(limits).give_back
+    outages, returned = [unavailable()], []
 
-    @registry.task()
-    async def waits(_: object, ctx: AsyncTaskContext) -> None:
+    async def take_after_an_outage(*args: Any, **named: Any) -> bool:
+        if outages:
+            raise outages.pop()
+        return await take(*args, **named)
+
+    async def noting(*args: Any, **named: Any) -> None:
+        await give_back(*args, **named)
+        returned.append(named["succeeded"])
+
+    monkeypatch.setattr(type(limits), "take", take_after_an_outage)
+    monkeypatch.setattr(type(limits), "give_back", noting)
+
+    @agent.task(retry=Retry(1))
+    async def waits(ctx: Context) -> None:
         async with ctx.limit("api"):
             if error is not None:
                 raise error
 
-    @registry.task()
-    def blocks(_: object, ctx: TaskContext) -> None:
+    @agent.task(retry=Retry(1))
+    def blocks(ctx: TaskContext) -> None:
         with ctx.limit("api"):
             if error is not None:
                 raise error
 
-    for name in ("waits", "blocks"):
-        client.tasks.add(type=name)
-    async with running_worker(client, registry):
-        await eventually(lambda: len(client.limits.returned) >= 2)
-    assert set(client.limits.returned) == {told}
-    assert not client.limits.taken
+    await limits.set("api", slots=1)
+    cluster.work(agent)
+    await cluster.client.tasks.wait([(await one.submit()).task_id for one in (waits, blocks)])
+    assert returned == [told, told]
+    assert (await limits.get("api")).in_use == 0
 
 
-async def test_a_refused_limit_fails_the_attempt(registry: Registry) -> None:
-    client = FakeClient()
-    client.limits.fail_next = [DefiniteError("there is no limit 'api'", "LIMIT_NOT_FOUND")]
+async def test_a_refused_limit_fails_the_attempt(cluster: LocalCluster) -> None:
+    agent = Agent()
 
-    @registry.task()
-    async def work(_: object, ctx: AsyncTaskContext) -> None:
+    @agent.task(retry=Retry(1))
+    async def work(ctx: Context) -> None:
         async with ctx.limit("api"):
             raise AssertionError("it was refused")
 
-    task = client.tasks.add()
-    async with running_worker(client, registry):
-        await eventually(lambda: bool(task.errors))
-    assert "there is no limit 'api'" in task.errors[0][0]
+    cluster.work(agent)
+    with pytest.raises(TaskFailedError, match=r"NotFoundError: .*api"):
+        await (await work.submit()).result()
 
 
-async def test_a_cancelled_attempt_waits_no_longer(registry: Registry) -> None:
-    client, ended = FakeClient(), threading.Event()
-    client.limits.slots = 0
-    waiting = threading.Event()
+async def test_a_cancelled_attempt_waits_no_longer(cluster: LocalCluster) -> None:
+    agent, seen = Agent(), []
 
-    @registry.task()
-    def work(_: object, ctx: TaskContext) -> None:
-        waiting.set()
+    @agent.task()
+    def work(ctx: TaskContext) -> None:
         try:
             with ctx.limit("api"):
-                raise AssertionError("it never has room")
+                seen.append("waiting")
+                with ctx.limit("api"):
+                    seen.append("has two slots of one")
         finally:
-            ended.set()
+            seen.append("ended")
 
-    client.tasks.add()
-    async with running_worker(client, registry, drain_timeout_ms=10) as worker:
-        await eventually(waiting.is_set)
-        worker.stop()
-        await asyncio.sleep(0)
-        await eventually(ended.is_set)
+    await cluster.client.limits.set("api", slots=1)
+    cluster.work(agent)
+    handle = await work.submit()
+    await eventually(lambda: seen)
+    await cluster.settle()
+    assert seen == ["waiting"]
+    await handle.cancel()
+    await eventually(lambda: seen == ["waiting", "ended"])
