@@ -63,6 +63,7 @@ class DurableCall:
         self._outcome = b""
         self._pending: Pending | None = None
         self._timeouts_at_start: dict[str, timeouts.Timer] = {}
+        self._expired_at_start: list[str] = []
 
     async def step(self) -> Any:
         """Return the outcome of a step."""
@@ -95,7 +96,8 @@ class DurableCall:
         self._branch = run.branches.current() if run.order.is_open else None
         if self._branch is not None and self._branch.parent is not None:
             # A parent may leave the block of its timeout before this call learns of it.
-            self._timeouts_at_start = timeouts.around(self._branch.parent)
+            self._timeouts_at_start = timers = timeouts.around(self._branch.parent)
+            self._expired_at_start = [at for at, one in timers.items() if one.expired()]
         found = run.begin(self._call, self._origin)
         try:
             if isinstance(found, Slot):
@@ -370,7 +372,7 @@ class DurableCall:
             await self._hold(looked)
             if run.has_ended:
                 return  # it would come after the entry that drops the attempt's cancellations
-            if expired and self._is_replayed:
+            if self._is_replayed and self._has_timed_out(expired):
                 run.break_with(
                     ReplayError(
                         f"a timeout cancelled {self._call}, which had succeeded before. Give the"
@@ -384,6 +386,12 @@ class DurableCall:
         finally:
             if is_wait:
                 run.waits.cancelling -= 1
+
+    def _has_timed_out(self, expired: list[str]) -> bool:
+        """Return whether a timeout has expired since the call began. A call in a `finally` block
+        may run under timeouts that had expired before; those of its own task had cancelled it."""
+        own = sum(at.startswith("0.") for at in expired)
+        return own > self._cancels or len(set(expired) - set(self._expired_at_start)) > own
 
     async def _hold(self, turn: Turn) -> None:
         """Wait for a turn although the task is cancelled, possibly more than once."""
@@ -432,6 +440,8 @@ class DurableCall:
                 )
             )
         run.history.drop(slot)
+        if self._call.kind is Kind.WAIT:
+            run.history.reclaim_signal(slot)
         # The call keeps its place in the order, so it does not wait for this write.
         run.journal.submit([run.dropping([entry.stored_key], attempt_failed=False)], lambda _: None)
 

@@ -68,7 +68,7 @@ class History:
         self.has_plain_steps = False
         self.last_failed_attempt = 0  # the position at which an attempt last failed
         self.last_success = 0  # the position of the last step, effect or signal
-        self._passed_on: set[str] = set()  # keys of waits whose signal went to another wait
+        self._passed_on: dict[str, Slot] = {}  # the wait that got a signal, by the key of the giver
         self._abandoned: list[range] = []
         self._effect_failures: dict[tuple[str, int], bytes] = {}  # by identity and fencing token
 
@@ -146,6 +146,34 @@ class History:
                 if found is not None and found.entry.state is JournalState.WAITED:
                     yield slot, found.entry.signal
 
+    def reclaim_signal(self, slot: Slot) -> None:
+        """Prepare a cancelled wait to run again. If its signal went to another wait, the first of
+        them that this run calls gets it, and the other one waits for a new signal."""
+        if slot.key not in self._passed_on:
+            return
+        again = f"{slot.address.label}:again:{digest(slot.key, 8)}"
+        is_used = any(one.taken for one in self._receivers(slot.key))
+        if is_used or (Kind.WAIT, again) in self.outcomes:
+            slot.key = again
+        else:
+            self._take_back(slot.key)
+
+    def _receivers(self, key: str) -> Iterator[Slot]:
+        """Yield the waits that have got the signal of a wait, one from the other."""
+        signal = self.outcomes[Kind.WAIT, key].entry
+        while (slot := self._passed_on.get(key)) is not None:
+            found = self.outcome(slot)
+            if found is None or found.entry is not signal:
+                return
+            yield slot
+            key = slot.key
+
+    def _take_back(self, key: str) -> None:
+        for slot in list(self._receivers(key)):
+            del self.outcomes[Kind.WAIT, slot.key]
+            self._passed_on.pop(slot.key, None)
+        self._passed_on.pop(key, None)
+
     def _note(self, slot: Slot, note: Note, entry: JournalEntry) -> None:
         if note is Note.DEADLINE:
             slot.deadline_ms = json.loads(entry.outcome)
@@ -158,7 +186,9 @@ class History:
                 self.last_success = entry.number
         elif note is Note.SIGNAL:
             source, key = json.loads(entry.outcome)
-            self._passed_on.add(source)
+            self._take_back(source)
+            self._passed_on.pop(key, None)
+            self._passed_on[source] = slot
             signal = self.outcomes[Kind.WAIT, source].entry
             self.outcomes[Kind.WAIT, key] = Recorded(entry.number, signal)
             self.last_success = entry.number

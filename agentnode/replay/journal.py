@@ -122,6 +122,9 @@ class Journal:
         """Make another request that may add an entry, between two writes."""
         # It is counted twice, because it may overtake writes and be overtaken until it is sent.
         self.writes += 1
+        if self._queue:
+            # Let the sender go first. It may hold the end of an effect that counts on being next.
+            await asyncio.sleep(0)
         async with self._lock:
             self.writes += 1
             entry = await write()

@@ -14,7 +14,7 @@ from tests.support.replay_trials import bench
 STEP, OTHER = ("step", "lambda", 0), ("step", "method", 1)
 FAILED_ONCE = (504, 824, 1890, 2423, 2527, 2895, 2899, 5741, 10357, 11779, 61499)
 FAILED_ONCE += (101326, 102574, 102857, 104618, 106804, 204059, 212247, 212832)
-FAILED_ONCE += (313701, 313965)
+FAILED_ONCE += (313701, 313965, 411347, 412837)
 SEEDS = st.integers(0, 2**32)
 
 
@@ -43,6 +43,18 @@ def test_small_programs_interrupted_at_every_point(program, seed):
 
 def test_programs_interrupted_at_random_points():
     asyncio.run(at_random([*range(20), *FAILED_ONCE]))
+
+
+def test_an_expired_timeout_is_not_blamed_for_cancellations_in_its_cleanup():
+    step = ("step", "lambda", 0)
+    cleanup = ("task_group", ("wait", "a", 0), step)
+
+    async def run():
+        async with bench() as one:
+            program = ("timeout", 10, ("try", ("sleep", 300), step, cleanup))
+            return await one.run(program, 0, {0: "drain", 2: "drain"})
+
+    assert len(asyncio.run(run()).runs) > 2
 
 
 @pytest.mark.long
