@@ -511,7 +511,7 @@ def crowded_packages(paths: Iterable[Path]) -> dict[Path, int]:
 
 
 def test_large_packages_have_subfolders() -> None:
-    exempt = modules_in("coord.pb", "coord.core")
+    exempt = modules_in("coord.pb")
     assert not crowded_packages(set(modules()).difference(exempt))
 
 
