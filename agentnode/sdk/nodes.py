@@ -75,7 +75,10 @@ class Node(NodeBuilder, Generic[R]):
     def compensate(self, task: HasOptions | None = None, /, **options: Any) -> Self:
         """Register a task that undoes this node if the workflow later fails or is cancelled. The
         task receives the node's result. Pass an `@agent.task()` function, or task options."""
-        converted = {name: option_value(name, value) for name, value in options.items()}
+        converted = {  # a definition takes a choice as its word
+            name: value if isinstance(value, str) else option_value(name, value)
+            for name, value in options.items()
+        }
         return super().compensate(task, **converted)
 
     def loop(self, *, until: Condition, max_iterations: int) -> Self:
