@@ -50,6 +50,6 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "agentnode/runners/process_main.py",
         "self._held.clear()",
         "self._held.copy()",
-        "tests/unit/agentnode/test_isolated.py",
+        "tests/unit/agentnode/test_process_pool.py",
     ),
 )
