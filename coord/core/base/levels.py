@@ -42,7 +42,7 @@ new level. The level never goes down.
               get around an approval that names roles; digests of requests follow from their fields
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
-beside it, because old logs are replayed with it.
+in the domain's `legacy` module, because old logs are replayed with it.
 """
 
 from __future__ import annotations
