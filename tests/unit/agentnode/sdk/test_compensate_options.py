@@ -26,6 +26,6 @@ def test_choices_and_durations_reach_the_definition(choice):
         return book.node().compensate(cancel, on_exhausted=choice, attempt_timeout_ms=timeout)
 
     (node,) = trip.definition.definition.nodes
-    spec = node.compensate
+    spec = node.compensate.task
     assert task_spec_pb2.OnExhausted.Name(spec.on_exhausted) == f"ON_EXHAUSTED_{choice.upper()}"
     assert spec.attempt_timeout_ms == 2_000
