@@ -446,4 +446,9 @@ def _lease_ends_at_ms(tables: AuthTables, serial: int, fencing_token: int) -> in
     return task.lease.expires_at_ms
 
 
-COMMANDS: Final = (CREATE_TOKEN, REVOKE_TOKEN, USE_JOIN_TOKEN, REVOKE_CERTIFICATE)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (
+    CREATE_TOKEN,
+    REVOKE_TOKEN,
+    USE_JOIN_TOKEN,
+    REVOKE_CERTIFICATE,
+)

@@ -240,4 +240,4 @@ COMPACT: Final = CommandSpec(
 )
 
 
-COMMANDS: Final = (PUT, DELETE, COMPACT)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (PUT, DELETE, COMPACT)

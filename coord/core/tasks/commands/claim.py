@@ -186,4 +186,4 @@ CLAIM: Final = CommandSpec(
     legacy_digest=legacy.claim_digest,
 )
 
-COMMANDS: Final = (CLAIM,)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (CLAIM,)

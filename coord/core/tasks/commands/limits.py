@@ -377,4 +377,4 @@ CHARGE: Final = CommandSpec(
     cost=_charge_cost,
 )
 
-COMMANDS: Final = (TAKE_LIMIT, RETURN_LIMIT, CHARGE)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (TAKE_LIMIT, RETURN_LIMIT, CHARGE)

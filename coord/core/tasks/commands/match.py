@@ -348,4 +348,4 @@ MATCH: Final = CommandSpec(
     legacy_digest=claim_digest,
 )
 
-COMMANDS: Final = (MATCH,)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (MATCH,)

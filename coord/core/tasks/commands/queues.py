@@ -428,4 +428,10 @@ SET_NAMESPACE_QUOTA: Final = CommandSpec(
     legacy_digest=legacy.NAMESPACE_QUOTA_DIGEST,
 )
 
-COMMANDS: Final = (SET_QUEUE, PAUSE, REDRIVE, DELETE_QUEUE, SET_NAMESPACE_QUOTA)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (
+    SET_QUEUE,
+    PAUSE,
+    REDRIVE,
+    DELETE_QUEUE,
+    SET_NAMESPACE_QUOTA,
+)

@@ -345,4 +345,4 @@ RELEASE: Final = CommandSpec(
 
 _Report = HeartbeatTasks | CompleteTasks | FailTasks | ReleaseTasks
 
-COMMANDS: Final = (HEARTBEAT, COMPLETE, FAIL, RELEASE)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (HEARTBEAT, COMPLETE, FAIL, RELEASE)

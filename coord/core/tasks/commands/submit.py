@@ -370,4 +370,4 @@ RETRY: Final = CommandSpec(
     legacy_digest=legacy.RETRY_DIGEST,
 )
 
-COMMANDS: Final = (SUBMIT, CANCEL, RETRY)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (SUBMIT, CANCEL, RETRY)

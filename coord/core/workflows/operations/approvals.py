@@ -427,4 +427,4 @@ def _work_of(node: Node) -> tuple[str, str] | None:
     return ("", node.does.digest) if isinstance(node.does, Child) else None
 
 
-COMMANDS: Final = (DECIDE,)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (DECIDE,)

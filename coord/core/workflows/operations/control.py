@@ -371,4 +371,4 @@ CONTROL_NODE: Final = CommandSpec(
     trims=legacy.CONTROL_NODE_TRIMS,
 )
 
-COMMANDS: Final = (SIGNAL, CONTROL, CONTROL_NODE)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (SIGNAL, CONTROL, CONTROL_NODE)

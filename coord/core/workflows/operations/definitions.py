@@ -177,4 +177,4 @@ DELETE_DEFINITION: Final = CommandSpec(
     legacy_digest=legacy.DEFINITION_DIGEST,
 )
 
-COMMANDS: Final = (PUT_DEFINITION, DELETE_DEFINITION)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (PUT_DEFINITION, DELETE_DEFINITION)

@@ -499,4 +499,4 @@ def _take_over_key(ctx: Context, tables: FlowTables, source: Workflow, fork: Wor
     release_key(ctx, tables, tables.workflows.edit(source.serial))
 
 
-COMMANDS: Final = (FORK,)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (FORK,)

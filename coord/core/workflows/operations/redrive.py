@@ -336,4 +336,4 @@ def declared_name(tables: FlowTables, workflow: Workflow, place: int) -> str:
     return graph.nodes[place].name
 
 
-COMMANDS: Final = (REDRIVE,)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (REDRIVE,)

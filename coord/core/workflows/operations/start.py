@@ -212,4 +212,4 @@ START: Final = CommandSpec(
     trims=legacy.START_TRIMS,
 )
 
-COMMANDS: Final = (START,)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (START,)

@@ -254,4 +254,4 @@ UPGRADE: Final = CommandSpec(
     trims=legacy.UPGRADE_TRIMS,
 )
 
-COMMANDS: Final = (UPGRADE,)
+COMMANDS: Final[tuple[CommandSpec, ...]] = (UPGRADE,)
