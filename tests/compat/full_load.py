@@ -12,7 +12,7 @@ from varied_load import QUEUES, Load, Made
 
 from coord.codec.envelope import NamespacedItem
 from coord.codec.kinds import CommandKind as Kind
-from coord.core.workflows.definitions.model import Approval
+from coord.core.workflows.definitions import Approval
 from coord.pb import (
     auth_pb2,
     cluster_pb2,

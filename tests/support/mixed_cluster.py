@@ -43,6 +43,14 @@ def _starting(build: Build) -> Iterator[None]:
                 os.environ[name] = value
 
 
+# Release 0.1.0 starts its nodes with an option that conda's Python lacks.
+_WITHOUT_SETSID = """
+import os
+spawn = os.posix_spawn
+os.posix_spawn = lambda *arguments, setsid, **options: spawn(*arguments, setpgroup=0, **options)
+"""
+
+
 class MixedCluster:
     """Wraps a `LocalCluster`. Methods block."""
 
@@ -59,7 +67,8 @@ class MixedCluster:
         try:
             # Importing the node first saves each of the three from compiling it.
             node = "coord.node.serve" if build.level else "coord.serve"
-            build.run("-c", f"import {node}; from coord.localcluster import *; {made}.up()")
+            before = "" if build.level else _WITHOUT_SETSID
+            build.run("-c", f"{before}import {node}; from coord.localcluster import *; {made}.up()")
             self._note(*cluster.node_ids, build=build)
         except BaseException:
             cluster.down(grace_ms=0)
