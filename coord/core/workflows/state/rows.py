@@ -126,8 +126,10 @@ def _cleanup_in(row: GivenRow) -> Cleanup:
 
 
 def _map_in(row: GivenRow) -> MapOver:
-    over = MapOver(*row)
-    return over._replace(lists=tuple([MapList(*one) for one in over.lists]))
+    # Snapshots have a list where the compiled core insists on a tuple.
+    values = dict(zip(MapOver._fields, row, strict=False))
+    values["lists"] = tuple([MapList(*one) for one in values.get("lists", ())])
+    return MapOver(**values)
 
 
 def node_row(node: Node) -> Row:
