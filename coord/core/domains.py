@@ -82,7 +82,8 @@ def cost_us(
     plain Python, include decoding, and are rounded up (`scripts/bench --scenario bounds` measures
     them again). They are based on the applied state, which changes little until the entry is
     applied; the limits bound every single command."""
-    of_its_own = registry.commands[type(command)].cost
+    spec = registry.commands.get(type(command))  # the simulator may run further domains
+    of_its_own = None if spec is None else spec.cost
     fixed = _REQUEST_US + size // _BYTES_A_US
     return fixed if of_its_own is None else fixed + of_its_own(state, namespace, command)
 

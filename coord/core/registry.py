@@ -58,8 +58,8 @@ class Registry:
 
     def grows_by(self, command: Any) -> bool:
         """Return whether a command may leave more payload behind than there was before."""
-        grows = self.commands[type(command)].grows
-        return grows is not None and grows(command)
+        spec = self.commands.get(type(command))
+        return spec is not None and spec.grows is not None and spec.grows(command)
 
     def trim(self, command: Any, level: int) -> None:
         """Take out of a command what a build does not know that is at this level at most."""

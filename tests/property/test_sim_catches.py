@@ -199,15 +199,14 @@ def nodes_disagree(patch: pytest.MonkeyPatch) -> None:
 
 
 def lock_tokens_are_reused(patch: pytest.MonkeyPatch) -> None:
-    create = locks._create
+    grant = locks.grant
 
-    def same(ctx: Context, tables: LockTables, command: Any, session_id: int) -> int:
-        create(ctx, tables, command, session_id)
-        lock = tables.locks.edit(command.name)
-        lock.token = 1
+    def same(ctx: Context, tables: LockTables, name: Any, holder: str, ttl_ms: int) -> int:
+        grant(ctx, tables, name, holder, ttl_ms)
+        tables.locks.edit(name).token = 1
         return 1
 
-    patch.setattr(locks, "_create", same)
+    patch.setattr(locks, "grant", same)
 
 
 def elections_end(patch: pytest.MonkeyPatch) -> None:
