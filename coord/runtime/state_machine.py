@@ -23,6 +23,7 @@ from coord.core.state import State
 from coord.replication.port import DigestGivenUpError, DigestSource, SnapshotSource
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.gc import building
+from coord.values.front import Values
 
 _FIRST_SCHEME: Final = "coord-0.1.0"
 
@@ -67,7 +68,9 @@ class ReplicatedStateMachine:
         cache: BatchCache | None = None,
         domains: tuple[Domain, ...] = DOMAINS,
         decode_command: Decode = decode,
+        values: Values | None = None,
     ) -> None:
+        self.values = values or Values()
         self._clock = clock
         self._cache = cache
         self._domains = domains

@@ -35,10 +35,18 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.workflow": (),
     "coord.codec": ("coord.core", "coord.workflow"),
     "coord.wal": (),
-    "coord.replication": ("coord.wal", "coord.ratelimit"),
+    "coord.values": ("coord.wal",),
+    "coord.replication": ("coord.values", "coord.wal", "coord.ratelimit"),
     # How a node drives the state machine, without gRPC.
-    "coord.runtime": ("coord.core", "coord.codec", "coord.ratelimit", "coord.replication"),
+    "coord.runtime": (
+        "coord.core",
+        "coord.codec",
+        "coord.ratelimit",
+        "coord.replication",
+        "coord.values",
+    ),
     "coord.rpc": (
+        "coord.values",
         "coord.channels",
         "coord.clock",
         "coord.core",
@@ -51,6 +59,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     # The one place where everything is wired.
     "coord.node": (
+        "coord.values",
         "coord.channels",
         "coord.codec",
         "coord.core",
@@ -139,6 +148,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # Runs in the node's process: `coord serve`'s node, on a disk and clocks that can be hurt.
     "chaos.nodes": ("coord.wal", "coord.node", "coord.node.config", "coord.node.serve"),
     "chaos.sim": (
+        "coord.values",
         "coord.core",
         "coord.codec",
         "coord.wal",

@@ -49,6 +49,7 @@ from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.state_quota import StateQuota
 from coord.runtime.watches import Watches
 from coord.security.signing import NodeAuthority
+from coord.values.front import Values
 
 T = TypeVar("T")
 
@@ -101,6 +102,11 @@ class Backend:
     def state(self) -> State:
         """The applied state of this node."""
         return self.state_machine.machine.state
+
+    @property
+    def values(self) -> Values:
+        """The bytes that the state refers to."""
+        return self.state_machine.values
 
     def decode(
         self,

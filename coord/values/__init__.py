@@ -1,0 +1,1 @@
+"""The local store for the bytes that the replicated state refers to."""
