@@ -31,3 +31,7 @@ class UnknownCommandError(CodecError):
 
 class SnapshotDamagedError(CodecError):
     """A snapshot is truncated, changed or out of order. No part of it may be used."""
+
+
+class ValueDamagedError(CodecError):
+    """A stored form does not hold the bytes that its reference describes."""

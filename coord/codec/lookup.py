@@ -8,6 +8,7 @@ from typing import Any, Protocol
 from google.protobuf.message import Message
 
 from coord.core.base.names import DEFAULT_NAMESPACE
+from coord.core.base.values import Read, inline_only
 from coord.core.locks.queries import LockInfo, get_lock
 from coord.core.state import State
 from coord.core.tasks.attempts.retrying import attempts_allowed
@@ -18,9 +19,16 @@ class StateLookup:
     """An implementation of `Lookup` for a state. `now_ms` is the caller's cluster time, if that is
     later than the state's. `namespace` is that of the request."""
 
-    __slots__ = ("namespace", "now_ms", "state")
+    __slots__ = ("namespace", "now_ms", "read", "state")
 
-    def __init__(self, state: State, now_ms: int = 0, namespace: str = DEFAULT_NAMESPACE) -> None:
+    def __init__(
+        self,
+        state: State,
+        now_ms: int = 0,
+        namespace: str = DEFAULT_NAMESPACE,
+        read: Read = inline_only,
+    ) -> None:
+        self.read = read
         self.state = state
         self.namespace = namespace
         self.now_ms = now_ms
@@ -49,6 +57,11 @@ class Lookup(Protocol):
     @property
     def state(self) -> State:
         """The applied state, for reading only."""
+        ...
+
+    @property
+    def read(self) -> Read:
+        """The function that returns the plain bytes of a value."""
         ...
 
     def claimed_task(self, task_id: str, fencing_token: int) -> Task | None:

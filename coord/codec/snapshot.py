@@ -5,7 +5,7 @@ A chunk has a header and a body. The header, in big-endian order: magic (4 bytes
 in it (4), length of the body (4), CRC-32 of all that and the body (4). The body of a rows chunk is
 msgpack: [table, row, row, ...], one such list after the other. The body of the end chunk is [number
 of all rows, SHA-256 of all chunks before]. If the end chunk is missing or does not match, the
-snapshot is truncated or changed.
+snapshot is truncated or changed. A reference is a msgpack extension (`coord.codec.values`).
 
 A chunk holds 256 KiB, or one larger row. A row larger than 4 MiB (no key, task or lock is that
 large, but a kept reply can be) gets its own chunks, called pieces: their concatenated bodies are
@@ -25,6 +25,7 @@ import msgpack
 
 from coord.codec.errors import SnapshotDamagedError
 from coord.codec.pieces import PieceUnpacker, pack_pieces
+from coord.codec.values import OnRef, ref_packer, ref_unpacker
 from coord.core.base.sizes import weight_of
 
 FORMAT: Final = 1
@@ -59,12 +60,14 @@ class SnapshotEncoder:
     """The snapshot encoder: it converts rows to chunks, a slice of work at a time. It is a
     `coord.replication.port.SnapshotSource`.
 
-    The rows that wait to be packed are references to values of the state, not copies."""
+    The rows that wait to be packed are references to values of the state, not copies. `on_ref`
+    is called for each `Ref` that is packed."""
 
     __slots__ = (
         "_ended",
         "_exhausted",
         "_number",
+        "_on_ref",
         "_packer",
         "_piece",
         "_pieces",
@@ -74,9 +77,10 @@ class SnapshotEncoder:
         "_total",
     )
 
-    def __init__(self, source: RowSource) -> None:
+    def __init__(self, source: RowSource, on_ref: OnRef | None = None) -> None:
+        self._on_ref = on_ref
         self._source = source
-        self._packer = msgpack.Packer(autoreset=False)
+        self._packer = msgpack.Packer(autoreset=False, default=ref_packer(on_ref))
         self._rows: list[NamedRow] = []  # read but not yet packed
         self._pieces: Iterator[bytes] = iter(())  # of the current large row
         self._piece: bytes | None = None  # the next piece
@@ -98,7 +102,7 @@ class SnapshotEncoder:
             self._packer.reset()
             return self._counted(_ROWS, rows, body)
         if self._rows:
-            self._pieces = pack_pieces(self._rows.pop(0), _TARGET_CHUNK_BYTES)
+            self._pieces = pack_pieces(self._rows.pop(0), _TARGET_CHUNK_BYTES, self._on_ref)
             self._piece = next(self._pieces)
             return self._next_piece()
         self._ended = True
@@ -169,9 +173,10 @@ class SnapshotEncoder:
         return count
 
 
-def decode_snapshot(chunks: Iterable[bytes]) -> Iterator[NamedRow]:
+def decode_snapshot(chunks: Iterable[bytes], on_ref: OnRef | None = None) -> Iterator[NamedRow]:
     """Yield the rows of a snapshot. Only at the end is it certain that the snapshot is complete. So
-    the caller must build the state separately and not use it before the iterator ends.
+    the caller must build the state separately and not use it before the iterator ends. `on_ref` is
+    called for each `Ref` that is unpacked.
 
     Raises SnapshotDamagedError and nothing else, whatever the bytes are."""
     total, number, ended = 0, 0, False
@@ -195,12 +200,12 @@ def decode_snapshot(chunks: Iterable[bytes]) -> Iterator[NamedRow]:
             ended = True
             continue
         if kind == _PIECE:
-            pieces = pieces or PieceUnpacker()
+            pieces = pieces or PieceUnpacker(on_ref)
             yield from _piece(pieces, body, number, count)
             if count:
                 pieces = None
         else:
-            yield from _rows(body, number, count)
+            yield from _rows(body, number, count, on_ref)
         digest.update(chunk)
         total += count
         number += 1
@@ -210,10 +215,10 @@ def decode_snapshot(chunks: Iterable[bytes]) -> Iterator[NamedRow]:
         )
 
 
-def _rows(body: memoryview, number: int, count: int) -> Iterator[NamedRow]:
+def _rows(body: memoryview, number: int, count: int, on_ref: OnRef | None) -> Iterator[NamedRow]:
     """Yield the rows of a rows chunk."""
     found = 0
-    for group in _unpack(body, number):
+    for group in _unpack(body, number, on_ref):
         name, rows = _named(group, number)
         found += len(rows)
         for row in rows:
@@ -272,10 +277,15 @@ def _open_chunk(chunk: bytes, expected_number: int) -> tuple[int, int, memoryvie
     return kind, rows, body
 
 
-def _unpack(body: memoryview, number: int) -> Iterator[Any]:
+def _unpack(body: memoryview, number: int, on_ref: OnRef | None = None) -> Iterator[Any]:
     """Yield every msgpack value of a body."""
     # Nothing in a body can be longer than the body.
-    unpacker = msgpack.Unpacker(use_list=False, strict_map_key=False, max_buffer_size=len(body))
+    unpacker = msgpack.Unpacker(
+        use_list=False,
+        strict_map_key=False,
+        max_buffer_size=len(body),
+        ext_hook=ref_unpacker(on_ref),
+    )
     try:
         unpacker.feed(body)
         while unpacker.tell() < len(body):

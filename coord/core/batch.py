@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from coord.core.base.access import ANONYMOUS, Principal
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.request import Event, RequestId
+from coord.core.base.values import NewValue
 
 Command = Any
 """A command: an instance of a class that a domain handles (`coord.core.domain.Domain.commands`)."""
@@ -40,8 +42,10 @@ class Batch:
 
 @dataclass(slots=True)
 class Applied:
-    """The outcome of one batch: one reply for each request, and the events, both in order."""
+    """The outcome of one batch: one reply for each request, and the events, both in order.
+    `values` are those that the state now refers to, and that the node must store."""
 
     replies: list[Reply]
     events: list[Event]
     revision: int
+    values: Sequence[NewValue] = ()

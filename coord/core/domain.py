@@ -17,6 +17,7 @@ from coord.core.base.digests import Mix
 from coord.core.base.limits import Limits
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sentences import Case, Earlier, Sentence
+from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.batch import Reply
 from coord.core.sessions.state import LetGo
@@ -100,6 +101,16 @@ class Retention(NamedTuple):
     forget: Callable[[Context, Any], None]
 
 
+class ValueTable(NamedTuple):
+    """A table whose records hold values, with keys that are integers, text or tuples of these.
+
+    `convert` replaces each value of the record with the given key by `References.converted`. It is
+    called once for every record after the feature level that brought references is reached."""
+
+    table: Callable[[Any], Table[Any, Any]]
+    convert: Callable[[Context, Any, Any], None]
+
+
 class Steps(NamedTuple):
     """The rules for a transition between two states, for `coord.core.invariants`. `mark` extracts
     what is needed from one state; `check` compares the marks of an earlier and a later state."""
@@ -153,6 +164,7 @@ class Domain:
     follow: Follow | None = None
     retention: Retention | None = None
     steps: Steps | None = None
+    value_tables: tuple[ValueTable, ...] = ()
 
 
 def always(command: Any) -> bool:

@@ -89,6 +89,7 @@ def cost_us(
 
 
 def state_size(state: State, registry: Registry = REGISTRY) -> int:
-    """Return the size of the whole state in bytes. It is a running total and costs nothing to
-    read."""
-    return sum([domain.size(state.parts[domain.name]) for domain in registry.domains])
+    """Return the size of the whole state in memory, in bytes. It is a running total and costs
+    nothing to read."""
+    counted = sum([domain.size(state.parts[domain.name]) for domain in registry.domains])
+    return counted - state.ctx.refs.saved_bytes

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from coord.core.base.invariants import invariant
+from coord.core.base.values import Ref
 from coord.core.domain import Domain
 from coord.core.domains import DOMAINS
 from coord.core.state import State
@@ -19,6 +20,28 @@ def check_state(state: State, domains: Iterable[Domain] = DOMAINS) -> None:
     """Check everything that must hold between batches."""
     for domain in domains:
         domain.check(state)
+    if state.ctx.refs.count:
+        _check_references(state)
+
+
+def _check_references(state: State) -> None:
+    """The totals of references are what a recount of all rows gives."""
+    sizes: list[int] = []
+    for table in state.tables():
+        for key in table:
+            _add_sizes(table.row(key), sizes)
+    refs = state.ctx.refs
+    totals, found = (refs.count, refs.size), (len(sizes), sum(sizes))
+    invariant(totals == found, "number and bytes of references", (totals, found))
+
+
+def _add_sizes(row: Any, sizes: list[int]) -> None:
+    for item in row:
+        kind = type(item)
+        if kind is Ref:
+            sizes.append(item.size)
+        elif kind is tuple or kind is list:
+            _add_sizes(item, sizes)
 
 
 class Marks(NamedTuple):

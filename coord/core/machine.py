@@ -66,7 +66,7 @@ class Machine:
             self._handle_guarded(request) if identity.guarded else handle(request)
             for request in batch.requests
         ]
-        return Applied(replies, ctx.events, ctx.revision)
+        return Applied(replies, ctx.events, ctx.revision, ctx.refs.take_new())
 
     @property
     def has_chores(self) -> bool:

@@ -10,6 +10,7 @@ from coord.core.base.limits import Limits
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
 from coord.core.base.request import Event
 from coord.core.base.timers import Timers
+from coord.core.base.values import VALUES_LEVEL, References
 
 
 class Caller(Protocol):
@@ -58,6 +59,7 @@ class Context:
         "limits",
         "namespace",
         "now_ms",
+        "refs",
         "retentions",
         "revision",
         "rules",
@@ -77,6 +79,7 @@ class Context:
         self.timers = Timers()  # cluster time
         self.wall_timers = Timers()  # Unix time: not-before of tasks
         self.retentions: list[Timers] = []  # cluster time: those of `coord.core.domain.Retention`
+        self.refs = References()
         self.namespace = DEFAULT_NAMESPACE  # of the current request
         self.session_id = 0  # of the current request; 0 if it names none
         # Of the current request. None: no rules hold for it.
@@ -106,6 +109,8 @@ class Context:
         self.events = []
         self.expiries_left = self.limits.max_expiries_per_batch
         self.steps_left = self.limits.max_workflow_steps
+        if self.level >= VALUES_LEVEL:
+            self.refs.min_bytes = self.limits.min_referenced_bytes
         self._announced.clear()
         self.caller = None
 

@@ -21,6 +21,8 @@ from dataclasses import MISSING, fields
 from typing import Any, Final
 from zlib import crc32
 
+from coord.core.base.values import Ref, Value, crc_of, size_of
+
 DERIVED_LEVEL: Final = 8
 """The feature level from which digests follow from the fields."""
 
@@ -50,9 +52,10 @@ def _mix(crc: int, value: Any) -> int:
     return mix(crc, value)
 
 
-def mix_bytes(crc: int, value: bytes) -> int:
-    """Mix in bytes. Their length goes first, so that adjacent fields cannot be confused."""
-    return crc32(value, crc ^ len(value))
+def mix_bytes(crc: int, value: Value) -> int:
+    """Mix in bytes, or a reference to them, with the same result. Their length goes first, so that
+    adjacent fields cannot be confused."""
+    return crc_of(value, crc ^ size_of(value))
 
 
 def mix_plain(crc: int, value: Any) -> int:
@@ -82,6 +85,7 @@ def _mix_mapping(crc: int, values: dict[Any, Any]) -> int:
 
 _MIXERS: Final[dict[type, Mix]] = {
     bytes: mix_bytes,
+    Ref: mix_bytes,
     str: _mix_text,
     int: _mix_integer,
     bool: mix_plain,

@@ -39,7 +39,8 @@ new level. The level never goes down.
               journal keeps its payload; signals reach child workflows; histories record retries;
               a waiting claim is refused for its caller before its session;
               the verbs start and use; only workers of its queue end an effect; operators cannot
-              get around an approval that names roles; digests of requests follow from their fields
+              get around an approval that names roles; digests of requests follow from their fields;
+              the state holds references in place of large values
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.

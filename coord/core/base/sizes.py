@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from coord.core.base.request import Labels
+from coord.core.base.values import REF_BYTES, Ref
 
 ITEM_BYTES: Final = 120  # refused items take up to one or two hundred more
 _LABEL_BYTES: Final = 160
@@ -26,7 +27,7 @@ def labels_size(labels: Labels) -> int:
 
 def weight_of(row: Any) -> int:
     """Return the approximate size of any row, in memory and in a snapshot, without encoding it: 16
-    for each value at any depth, plus the lengths of text and bytes.
+    for each value at any depth, plus the lengths of text and bytes, and the memory of references.
 
     No encoding of the row takes more than four times as much, because a character of text takes up
     to four bytes."""
@@ -39,4 +40,6 @@ def weight_of(row: Any) -> int:
             weight += len(value)
         elif kind is tuple or kind is list:
             weight += weight_of(value)
+        elif kind is Ref:
+            weight += REF_BYTES
     return weight

@@ -66,8 +66,8 @@ class Table(Generic[K, V]):
     bytes, or tuples of these.
 
     `encode(key, record)` returns the row of a record for snapshots and digests: a flat tuple of
-    integers, text, bytes, None, booleans, lists and tuples. `decode(row)` returns the key and the
-    record. In snapshots and digests, tables are sorted by `place`."""
+    integers, text, bytes, references, None, booleans, lists and tuples. `decode(row)` returns the
+    key and the record. In snapshots and digests, tables are sorted by `place`."""
 
     __slots__ = ("_decode", "_encode", "_keys", "_rows", "_views", "get", "name", "place")
 

@@ -1,0 +1,57 @@
+"""The encodings of values: a reference in a snapshot, and the stored form of its bytes."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from typing import Any, Final
+from zlib import crc32
+
+import msgpack
+
+from coord.codec.errors import ValueDamagedError
+from coord.core.base.values import KEY_BYTES, PLAIN, Ref
+
+_REF_TYPE: Final = 1  # of the msgpack extension
+_REF: Final = struct.Struct(f">{KEY_BYTES}sII")
+
+OnRef = Callable[[Ref], None]
+"""A function that is called for each reference in a snapshot, as often as it occurs."""
+
+
+def ref_packer(on_ref: OnRef | None = None) -> Callable[[Any], msgpack.ExtType]:
+    """Return the `default` function with which msgpack packs references."""
+
+    def pack(value: Any) -> msgpack.ExtType:
+        if type(value) is not Ref:
+            raise TypeError(f"a row cannot contain a {type(value).__name__}")
+        if on_ref is not None:
+            on_ref(value)
+        return msgpack.ExtType(_REF_TYPE, _REF.pack(value.key, value.size, value.crc))
+
+    return pack
+
+
+def ref_unpacker(on_ref: OnRef | None = None) -> Callable[[int, bytes], Ref]:
+    """Return the `ext_hook` with which msgpack unpacks references. It raises ValueError."""
+
+    def unpack(code: int, data: bytes) -> Ref:
+        if code != _REF_TYPE or len(data) != _REF.size:
+            raise ValueError(f"extension type {code} with {len(data)} bytes is not a reference")
+        ref = Ref(*_REF.unpack(data))
+        if on_ref is not None:
+            on_ref(ref)
+        return ref
+
+    return unpack
+
+
+def plain_of(ref: Ref, stored: bytes) -> bytes:
+    """Return the plain bytes in the stored form of a value, after checking their size and CRC.
+    Raises ValueDamagedError."""
+    if stored[:1] != PLAIN:
+        raise ValueDamagedError(f"value {ref.key.hex()} has an unknown encoding")
+    plain = stored[1:]
+    if len(plain) != ref.size or crc32(plain) != ref.crc:
+        raise ValueDamagedError(f"value {ref.key.hex()} does not match its checksum")
+    return plain
