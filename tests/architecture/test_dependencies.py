@@ -28,6 +28,8 @@ DISTRIBUTIONS = {
 }
 # Optional distributions, and the only modules that may import them.
 OPTIONAL = {
+    "boto3": {"coord.backup.s3"},
+    "botocore": {"coord.backup.s3"},
     "pytest": {"coord.pytest_plugin", "chaos.testing"},
     "pytest-asyncio": {"coord.pytest_plugin"},
     "resvg-py": {"chaos.report.png"},

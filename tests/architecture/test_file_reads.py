@@ -23,6 +23,7 @@ EXEMPT = {
     "chaos.stock.node": "a configuration that the harness writes",
     "chaos.testbed": "logs and devices",
     "chaos.workloads.journal": "what its handlers write",
+    "coord.backup.directory": "backups, which are binary and streamed",
     "coord.cli.keys.guard": "/proc",
     "coord.cli.new": "templates in the package",
     "coord.demo": "the standard library, and its own report",

@@ -45,6 +45,8 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.replication",
         "coord.values",
     ),
+    "coord.backup": ("coord.security",),
+    "coord.backup.verify": ("coord.backup", "coord.codec", "coord.core", "coord.runtime"),
     "coord.rpc": (
         "coord.values",
         "coord.channels",

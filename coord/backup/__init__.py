@@ -1,0 +1,1 @@
+"""Backups: the file format, encryption, destinations and verification."""
