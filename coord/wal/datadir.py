@@ -7,6 +7,8 @@ peers        the last seen runs of the other nodes
 stopped      where the WAL ended at the last clean stop
 copied       the reason why this directory must not be used any more: the other nodes know a later
              one
+RESTORING    present only until `coord backup restore` has finished
+RECOVERING   present only while `coord recover` replaces the files
 journal/     the write-ahead log
 snapshots/   snapshots
 """
@@ -33,6 +35,8 @@ from coord.wal.io import (
 
 FORMAT_VERSION = 1
 COPIED_NAME = "copied"
+RESTORING_NAME = "RESTORING"
+RECOVERING_NAME = "RECOVERING"
 _MAX_REASON_BYTES = 4096
 _OWN_NAMES = frozenset({"vote", "journal", "snapshots"})
 
@@ -88,12 +92,32 @@ class DataDirectory:
                 f"data directory {path} cannot be used: {reason}. What to do: {advice_on(error)}"
             ) from error
         try:
+            _check_finished(fs, path)
             identity = _claim(fs, path, cluster_id, node_id, wall_ms)
             _check_not_copied(fs, f"{path}/{COPIED_NAME}")
         except BaseException:
             lock.release()
             raise
         return cls(fs, path, lock, identity)
+
+    @classmethod
+    def inspect(cls, path: str, fs: FileSystem) -> DataDirectory:
+        """Lock an existing directory for reading, whoever owns it. Raises DataDirectoryError,
+        StorageDamagedError, StorageUnusableError."""
+        path = path.rstrip("/") or "/"
+        try:
+            lock = fs.lock(f"{path}/LOCK")
+        except BlockingIOError as error:
+            raise DataDirectoryError(
+                f"data directory {path} is in use by a running node; stop that node first"
+            ) from error
+        except OSError as error:
+            raise DataDirectoryError(f"{path} cannot be read: {error.strerror}") from error
+        try:
+            return cls(fs, path, lock, _read_identity(fs, path))
+        except BaseException:
+            lock.release()
+            raise
 
     @property
     def wal_directory(self) -> str:
@@ -157,6 +181,25 @@ class DataDirectory:
     def close(self) -> None:
         """Release the lock. Idempotent."""
         self._lock.release()
+
+
+def _read_identity(fs: FileSystem, path: str) -> Identity:
+    _check_finished(fs, path)
+    file = f"{path}/IDENTITY"
+    if not file_exists(fs, file):
+        raise DataDirectoryError(
+            f"{path} is not a data directory: it has no IDENTITY file; check the path"
+        )
+    return _decode(file, read_file(fs, file))
+
+
+def _check_finished(fs: FileSystem, path: str) -> None:
+    for name, command in ((RESTORING_NAME, "backup restore"), (RECOVERING_NAME, "recover")):
+        if file_exists(fs, f"{path}/{name}"):
+            raise DataDirectoryError(
+                f"data directory {path} is incomplete because 'coord {command}' was interrupted; "
+                "run that command again"
+            )
 
 
 def _check_not_copied(fs: FileSystem, file: str) -> None:

@@ -238,9 +238,12 @@ class OsFileSystem:
             os.close(descriptor)
 
     def lock(self, path: str) -> FileLock:
+        return self._lock(path, os.O_RDWR | os.O_CREAT)
+
+    def _lock(self, path: str, flags: int) -> FileLock:
         import fcntl
 
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        descriptor = os.open(path, flags | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:

@@ -1,0 +1,1 @@
+"""Disaster recovery: reading a stopped node's data directory, and building new ones."""
