@@ -39,6 +39,9 @@ QUICK_TIMING = Timing(
     saturation_s=3.0,
     sustained_s=6.0,
     kill_every_s=6.0,
+    agent_default_s=2.0,
+    agent_steady_s=3.0,
+    suspended=50,
     task_rate=300.0,
 )
 FULL_TIMING = Timing(
@@ -52,6 +55,9 @@ FULL_TIMING = Timing(
     saturation_s=300.0,
     sustained_s=1_800.0,
     kill_every_s=60.0,
+    agent_default_s=200.0,
+    agent_steady_s=600.0,
+    suspended=10_000,
 )
 FILE_WIDTH = 150
 EARLIER = "measure nothing; report on these results of --json, put together"

@@ -1,16 +1,22 @@
-"""The chain of no-op steps for DBOS."""
+"""The chain of no-op steps and the agent run for DBOS."""
 
 from __future__ import annotations
 
 import importlib
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, NamedTuple
 
+from bench.apps.agent_work import STEPS, reply
 from bench.drivers.base import CHAIN_STEPS, CHAINS
 
 
-def launch(url: str) -> Callable[[str], Awaitable[str]]:
-    """Connect to the system database, and return the workflow."""
+class Workflows(NamedTuple):
+    chain: Callable[[str], Awaitable[str]]
+    agent_run: Callable[[str, int], Awaitable[str]]
+
+
+def launch(url: str) -> Workflows:
+    """Connect to the system database, and return the workflows."""
     dbos: Any = importlib.import_module("dbos").DBOS
     config = {
         "name": "bench",
@@ -23,13 +29,22 @@ def launch(url: str) -> Callable[[str], Awaitable[str]]:
     async def noop(data: str) -> str:
         return data
 
-    step = dbos.step()(noop)
+    async def think(run: str, step: int, size: int) -> str:
+        return reply(run, step, size)
+
+    noop_step, think_step = dbos.step()(noop), dbos.step()(think)
 
     async def chain(data: str) -> str:
         for _ in range(CHAIN_STEPS):
-            data = await step(data)
+            data = await noop_step(data)
         return data
 
-    workflow: Callable[[str], Awaitable[str]] = dbos.workflow()(chain)
+    async def agent_run(run: str, size: int) -> str:
+        text = ""
+        for step in range(STEPS):
+            text = await think_step(run, step, size)
+        return text
+
+    workflows = Workflows(dbos.workflow()(chain), dbos.workflow()(agent_run))
     dbos.launch()
-    return workflow
+    return workflows

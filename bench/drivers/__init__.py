@@ -10,6 +10,9 @@ from bench.errors import BenchError
 # Drivers are only imported when needed, because each needs its own client library.
 _MODULES = {
     "coord": ("bench.drivers.coord", "CoordDriver"),
+    "coord-sdk": ("bench.drivers.coord_sdk", "CoordSdkDriver"),
+    "restate": ("bench.drivers.agent_runs", "RestateDriver"),
+    "temporal": ("bench.drivers.agent_runs", "TemporalDriver"),
     "floor": ("bench.drivers.floor", "FloorDriver"),
     "etcd": ("bench.drivers.etcd", "EtcdDriver"),
     "postgres": ("bench.drivers.postgres", "PostgresDriver"),

@@ -28,6 +28,7 @@ class Driver(ABC):
     - `awaited`: hand over `batch` tasks, of which `CHAINS` are in flight. Each is waited for by
       itself.
     - `chain`: do the same with workflows of `CHAIN_STEPS` tasks, one after the other.
+    - `agent_run`: run an agent whose steps each return `payload_bytes` of text, and wait for it.
     - `ask`: start a workflow that waits for an approval.
     - `map`: run a workflow with a task for each of `batch` items, and wait for it.
     """

@@ -9,6 +9,7 @@ import time
 from collections import deque
 from typing import Any
 
+from bench.drivers.agent_runs import checked_runs
 from bench.drivers.base import CHAIN_STEPS, CHAINS, Driver, in_flight, payload
 from bench.errors import BenchError
 from bench.harness.job import Job
@@ -88,11 +89,11 @@ class CeleryDriver(Driver):
 class DbosDriver(Driver):
     """The driver for DBOS, which runs workflows in the process that starts them."""
 
-    _chain: Any
+    _workflows: Any
 
     async def open(self, job: Job) -> None:
         module = importlib.import_module("bench.apps.dbos_app")
-        self._chain = await asyncio.to_thread(module.launch, job.connect["url"])
+        self._workflows = await asyncio.to_thread(module.launch, job.connect["url"])
 
     async def close(self) -> None:
         dbos = importlib.import_module("dbos")
@@ -102,9 +103,12 @@ class DbosDriver(Driver):
         data = payload(job).decode("latin-1")
 
         async def chain(_: int) -> int:
-            return await in_flight(job, lambda: self._chain(data), CHAIN_STEPS)
+            return await in_flight(job, lambda: self._workflows.chain(data), CHAIN_STEPS)
 
         return chain
+
+    def op_agent_run(self, job: Job) -> Operation:
+        return checked_runs(job, self._workflows.agent_run)
 
 
 class ProcrastinateDriver(Driver):

@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import selectors
+import shutil
 import subprocess
 import sys
 import time
@@ -45,6 +46,9 @@ class Timing:
     saturation_s: float = 15.0
     sustained_s: float = 60.0
     kill_every_s: float = 15.0  # within sustained_s
+    agent_default_s: float = 20.0  # agent runs with default settings
+    agent_steady_s: float = 30.0  # agent runs with a retention of a tenth of this time
+    suspended: int = 1_000  # tasks that wait with a large journal
     task_rate: float = 1_157.0  # 100 million tasks a day
 
 
@@ -117,12 +121,15 @@ class Bench:
 
     @contextmanager
     def fresh(self, system: System) -> Iterator[System]:
-        """Run this system, which must not be running yet, within the context."""
+        """Run this system, which must not be running yet, within the context. Then remove its
+        data."""
+        directory = self.new_directory(system.name)
         try:
-            system.start(self.new_directory(system.name))
+            system.start(directory)
             yield system
         finally:
             system.stop()
+            shutil.rmtree(directory, ignore_errors=True)
 
 
 class ClientProcess:

@@ -221,3 +221,29 @@ def cpu_seconds(pids: Sequence[int]) -> float:
 def memory_bytes(pid: int) -> int:
     """Return the memory of a process that it does not share."""
     return int(psutil.Process(pid).memory_full_info().uss)
+
+
+def anonymous_bytes(pid: int) -> int:
+    """Return the resident memory of a process without mapped files, which the kernel can evict."""
+    memory = psutil.Process(pid).memory_info()
+    return int(memory.rss - getattr(memory, "shared", 0))
+
+
+def disk_bytes(directory: Path) -> int:
+    """Return the disk space of the files under a directory that is being written to."""
+    total = 0
+    for folder, _, names in os.walk(directory):
+        for name in names:
+            with suppress(FileNotFoundError):
+                total += Path(folder, name).stat().st_blocks * 512
+    return total
+
+
+def need_disk(directory: Path, size: float) -> None:
+    """Raise BenchError unless the directory's file system has `size` bytes free."""
+    free = shutil.disk_usage(directory).free
+    if free < size:
+        raise BenchError(
+            f"this scenario needs {size / 1e9:.1f} GB of disk space, but {directory} has "
+            f"{free / 1e9:.1f} GB free. Choose another directory with --dir."
+        )

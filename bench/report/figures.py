@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from bench.report.results import REFERENCE, Results, Row
-from bench.scenarios import floor, load, workflows
+from bench.scenarios import agent_run, floor, load, workflows
 from bench.scenarios.base import Scenario
 
 
@@ -25,6 +25,11 @@ class Headline:
     less: bool = False
 
 
+AGENTS_SMALL = Headline("Agent runs, 100 B steps", agent_run.NAME, agent_run.SMALL)
+AGENTS_LARGE = Headline("Agent runs, 32 KB steps", agent_run.NAME, agent_run.LARGE)
+AGENT_ALONE = Headline(
+    "One agent run, latency", agent_run.NAME, agent_run.ALONE, "p50_ms", less=True
+)
 CYCLE = Headline("Task cycle, 1 task a call", "cycle", "64 callers, 1 task a call")
 BATCH_32 = Headline("Task cycle, 32 tasks a call", "batch", "32 tasks a call, 16 callers")
 BATCH_100 = Headline("Task cycle, 100 tasks a call", "batch", "100 tasks a call, 16 callers")
@@ -36,6 +41,7 @@ GET = Headline("Linearizable get, 64 callers", "kv", "get, 64 callers")
 GET_UNARY = Headline("Linearizable get, etcd's protocol", "unary", load.UNARY)
 CHAINS = Headline("Chains of 3 no-op steps", "workflows", workflows.CHAIN)
 HEADLINES = (
+    *(AGENTS_SMALL, AGENTS_LARGE, AGENT_ALONE),
     *(CYCLE, BATCH_32, BATCH_100, END_TO_END, COMMIT),
     *(LOCK, LOCK_SERIAL, GET, GET_UNARY),
     CHAINS,

@@ -12,6 +12,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from bench.report.figures import (
+    AGENT_ALONE,
+    AGENTS_LARGE,
+    AGENTS_SMALL,
     BATCH_32,
     BATCH_100,
     CHAINS,
@@ -27,9 +30,22 @@ from bench.report.figures import (
 )
 from bench.report.results import Row
 from bench.report.text import number
-from bench.scenarios import fairness, floor, limits, load, steps, streams, tls, workflows
+from bench.scenarios import (
+    agent_storage,
+    fairness,
+    floor,
+    limits,
+    load,
+    steps,
+    streams,
+    tls,
+    workflows,
+)
 
 DEEP = "1,000,000 pending"
+DEFAULT_LOAD = "default settings, 200 s"
+STEADY_LOAD = "retention of 60 s, 600 s"
+SUSPENDED = (agent_storage.SUSPENDED, "10,000 tasks", "memory_mb")
 SUSTAINED_S = 1_800
 SUSTAINED_RATE = 1_157
 KILLS = 100
@@ -188,6 +204,14 @@ def _sustained(target: int, text: str, bound: float, unit: str, figure: str) -> 
     return Claim(target, text, bound, unit, measured, at_most=True, broken=broken)
 
 
+def _agent_load(text: str, label: str, figure: str, bound: float, unit: str) -> Claim:
+    """Return a claim about a long load, which any failed run breaks."""
+    claim = _value(
+        0, f"32 KB steps, {label}: {text}", (agent_storage.LOAD, label, figure), bound, unit
+    )
+    return dataclasses.replace(claim, broken=lambda figures: figures.errors(agent_storage.LOAD))
+
+
 FLOOR_CLAIMS: Mapping[str, Claim] = {
     floor.CYCLE.label: _of_floor(floor.CYCLE, 0.6),
     floor.BATCH_32.label: _of_floor(floor.BATCH_32, 0.9),
@@ -195,6 +219,16 @@ FLOOR_CLAIMS: Mapping[str, Claim] = {
     floor.COMMIT.label: _of_floor(floor.COMMIT, 1.1, at_most=True),
 }
 CLAIMS: tuple[Claim, ...] = (
+    _ratio(0, AGENTS_SMALL, "restate", 5),
+    _ratio(0, AGENTS_LARGE, "restate", 3),
+    _ratio(0, AGENT_ALONE, "restate", 1 / 0.35),
+    _agent_load("memory", DEFAULT_LOAD, "memory_mb", 500, "MB"),
+    _agent_load("longest write", DEFAULT_LOAD, "write_gap_ms", 500, "ms"),
+    _agent_load("memory", STEADY_LOAD, "memory_mb", 500, "MB"),
+    _agent_load("longest write", STEADY_LOAD, "write_gap_ms", 500, "ms"),
+    _agent_load("memory growth", STEADY_LOAD, "memory_growth_mb_per_min", 5, "MB/min"),
+    _agent_load("disk growth", STEADY_LOAD, "disk_growth_mb_per_min", 20, "MB/min"),
+    _value(0, "Memory with 10,000 suspended tasks of 320 KB", SUSPENDED, 400, "MB"),
     *FLOOR_CLAIMS.values(),
     _ratio(1, CYCLE, "postgres", 4),
     _ratio(1, CYCLE, "etcd", 9),

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from bench.scenarios import (
+    agent_run,
+    agent_storage,
     agents,
     availability,
     big_state,
@@ -28,6 +30,8 @@ from bench.scenarios.base import Scenario
 SCENARIOS: dict[str, Scenario] = {
     scenario.name: scenario
     for scenario in (
+        agent_run.SCENARIO,
+        *agent_storage.SCENARIOS,
         floor.SCENARIO,
         *load.SCENARIOS,
         end_to_end.SCENARIO,

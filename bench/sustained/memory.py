@@ -20,14 +20,21 @@ Look = tuple[float, float]
 class MemoryWatch(threading.Thread):
     """A thread that measures the memory of all running nodes at intervals.
 
-    `looks` has the largest node of each measurement, and `of_node` has every node.
+    `looks` has the largest node of each measurement, and `of_node` has every node. `measure`
+    returns the bytes of one process.
     """
 
-    def __init__(self, pids: Callable[[], Mapping[str, int]], every_s: float) -> None:
+    def __init__(
+        self,
+        pids: Callable[[], Mapping[str, int]],
+        every_s: float,
+        measure: Callable[[int], int] = memory_bytes,
+    ) -> None:
         super().__init__(name="memory", daemon=True)
         self.looks: list[Look] = []
         self.of_node: dict[str, list[Look]] = {}
         self._pids = pids
+        self._measure = measure
         self._every_s = every_s
         self._ended = threading.Event()
 
@@ -45,7 +52,7 @@ class MemoryWatch(threading.Thread):
         largest = 0
         for node, pid in self._pids().items():
             with suppress(psutil.NoSuchProcess):
-                size = memory_bytes(pid)
+                size = self._measure(pid)
                 largest = max(largest, size)
                 self.of_node.setdefault(node, []).append((time.monotonic(), size))
         if largest:

@@ -15,6 +15,8 @@ from bench.systems.frameworks import (
 )
 from bench.systems.postgres import PostgresSystem, SinglePostgresSystem
 from bench.systems.redis import RedisSystem
+from bench.systems.restate import HypercornRestateSystem, RestateSystem
+from bench.systems.temporal import TemporalSystem
 
 PEERS: dict[str, Callable[[], System]] = {
     "etcd": EtcdSystem,
@@ -23,6 +25,9 @@ PEERS: dict[str, Callable[[], System]] = {
     "redis": RedisSystem,
     "celery": CelerySystem,
     "dbos": DbosSystem,
+    "restate": RestateSystem,
+    "restate-hypercorn": HypercornRestateSystem,
+    "temporal": TemporalSystem,
     "procrastinate": ProcrastinateSystem,
     "dask": DaskSystem,
     "floor": FloorSystem,

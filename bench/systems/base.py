@@ -35,6 +35,10 @@ class System(ABC):
     def driver(self) -> str:
         return self.name
 
+    def another(self) -> System:
+        """Return a system with the same configuration that has not been started."""
+        return type(self)()
+
     @abstractmethod
     def check(self) -> None:
         """Raise NotAvailableError if the system cannot run here."""
@@ -74,6 +78,11 @@ class System(ABC):
         """
         raise NotImplementedError
         yield {}
+
+    @contextmanager
+    def agent_worker(self, directory: Path) -> Iterator[None]:
+        """Run the worker for the operation `agent_run`, if the system needs one."""
+        yield
 
 
 def find_program(name: str) -> str:

@@ -10,6 +10,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
+from bench.apps.agent_work import RUNS_IN_FLIGHT
 from bench.errors import BenchError
 from bench.harness.workspace import ROOT, Child
 from bench.state.probes import BEGIN, END, ask_probe, probed_command
@@ -38,6 +39,7 @@ class CoordSystem(System):
                 "chain",
                 "map",
                 "ask",
+                "agent_run",
             ),
         }
     )
@@ -58,6 +60,9 @@ class CoordSystem(System):
     def cluster(self) -> LocalCluster:
         assert self._cluster is not None, "start first"
         return self._cluster
+
+    def another(self) -> CoordSystem:
+        return CoordSystem(self.nodes, self.settings, secure=self._secure)
 
     def check(self) -> None:
         """Do nothing, because this store is always available."""
@@ -152,3 +157,16 @@ class CoordSystem(System):
                 worker = Child(argv, directory / f"worker{number}.log", env=env)
                 stack.callback(worker.stop)
             yield {"queue": queue}
+
+    @contextmanager
+    def agent_worker(self, directory: Path) -> Iterator[None]:
+        argv = [
+            *(sys.executable, "-m", "agentnode", "run", "bench.apps.coord_agent:agent"),
+            *("--slots", str(RUNS_IN_FLIGHT), "--log-level", "warning"),
+        ]
+        env = {"COORD_ENDPOINTS": self.connect()["endpoints"], "PYTHONPATH": str(ROOT)}
+        worker = Child(argv, directory / "worker.log", env=env)
+        try:
+            yield
+        finally:
+            worker.stop()

@@ -93,7 +93,7 @@ class DbosSystem(_Framework[PostgresSystem]):
     starts workflows also runs them, which spares a queue."""
 
     name = "dbos"
-    operations = CHAIN
+    operations = CHAIN | {"agent_run"}
 
     def __init__(self) -> None:
         super().__init__(PostgresSystem())

@@ -149,6 +149,15 @@ def test_nodes_that_hold_much_are_measured(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_agent_runs_and_their_storage_are_measured(tmp_path: Path) -> None:
+    found = medians(tmp_path, "--scenario", "agent-run,agent-load,suspended")
+    assert [row["per_second"] > 0 for row in found["agent-run"]] == [True] * 4
+    assert [row["memory_mb"] > 0 < row["write_gap_ms"] for row in found["agent-load"]] == [True] * 2
+    [suspended] = found["suspended"]
+    assert suspended["disk_mb"] > suspended["tasks"] * 0.1
+
+
+@pytest.mark.long
 def test_scheduling_is_measured(tmp_path: Path) -> None:
     found = medians(tmp_path, "--scenario", "fairness,limits,placement")
     (fairness,) = found["fairness"]
