@@ -9,6 +9,7 @@ from bench.scenarios import (
     availability,
     big_state,
     bounds,
+    counts,
     depth,
     end_to_end,
     fairness,
@@ -49,6 +50,7 @@ SCENARIOS: dict[str, Scenario] = {
         placement.SCENARIO,
         streams.SCENARIO,
         steps.SCENARIO,
+        counts.SCENARIO,
         tls.SCENARIO,
         *workflows.SCENARIOS,
     )
