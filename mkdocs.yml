@@ -73,6 +73,7 @@ nav:
       - operations/quotas.md
       - operations/performance.md
       - operations/upgrading.md
+      - operations/doctor.md
       - operations/troubleshooting.md
   - Reference:
       - Tasks and workers:

@@ -32,6 +32,7 @@ from coord.terminal.text import os_reason
 
 MODULES: Final = {
     "status": "cluster.status",
+    "doctor": "cluster.doctor",
     "digest": "cluster.digest",
     "whoami": "auth.identity",
     "login": "auth.identity",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 
 from coord.client.cluster_types import (
@@ -12,6 +13,7 @@ from coord.client.cluster_types import (
     Member,
     MemberStatus,
     NamespaceQuota,
+    NodeDiagnosis,
     NodeDigest,
     NodeStatus,
     Quota,
@@ -19,7 +21,12 @@ from coord.client.cluster_types import (
 from coord.client.context import ClientContext
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.discovery import STATUS
-from coord.client.transport.errors import CoordError, FailedPreconditionError
+from coord.client.transport.errors import (
+    CoordError,
+    FailedPreconditionError,
+    UnavailableError,
+    UnimplementedError,
+)
 from coord.client.transport.liveness import NODE_STATUS
 from coord.client.transport.retry import Deadline
 from coord.pb import cluster_pb2 as pb
@@ -28,6 +35,7 @@ _SERVICE = "/coord.v1.Cluster/"
 NODE_DIGEST = ClientMethod(
     _SERVICE + "NodeDigest", pb.NodeDigestRequest, pb.NodeDigestResponse, alone=True
 )
+DIAGNOSE = ClientMethod(_SERVICE + "Diagnose", pb.DiagnoseRequest, pb.DiagnoseResponse, alone=True)
 TRANSFER = ClientMethod(
     _SERVICE + "TransferLeader",
     pb.TransferLeaderRequest,
@@ -117,6 +125,21 @@ class Cluster:
         timeout_s = max(deadline.remaining_s, 0.05)
         digests = [self._digest(member, index, timeout_s) for member in status.members]
         return list(await asyncio.gather(*digests))
+
+    async def diagnose(self, *, timeout_ms: int | None = None) -> list[NodeDiagnosis]:
+        """Measure each member's disk, clock and network delay, as `coord doctor` does. The node
+        that responded comes first; members that are unreachable or run an older release are
+        omitted. Works without a leader."""
+        request, deadline = pb.DiagnoseRequest(), self._core.deadline(timeout_ms)
+        try:
+            return _diagnoses(await self._core.read(DIAGNOSE, request, timeout_ms))
+        except UnimplementedError:  # during an upgrade, another node may support it
+            for member in (await self.status(timeout_ms=timeout_ms)).members:
+                if member.reachable:
+                    node = self._core.caller.discovery.connection(member.address)
+                    with contextlib.suppress(UnimplementedError, UnavailableError):
+                        return _diagnoses(await node.call(DIAGNOSE, request, deadline.remaining_s))
+            raise
 
     async def transfer_leader(
         self, target: str = "", *, timeout_ms: int | None = None
@@ -254,6 +277,25 @@ class Cluster:
 
 def _quota(reply: pb.QuotaResponse) -> Quota:
     return Quota(reply.bytes, reply.limit_bytes, reply.alarm, reply.automatic)
+
+
+def _diagnoses(reply: pb.DiagnoseResponse) -> list[NodeDiagnosis]:
+    return [
+        NodeDiagnosis(
+            id=one.id,
+            disk_free_bytes=one.disk.free_bytes,
+            disk_total_bytes=one.disk.total_bytes,
+            sync_median_us=one.disk.sync_median_us,
+            disk_error=one.disk.error,
+            memory_bytes=one.memory_bytes,
+            clock_offset_ms=one.clock_offset_ms,
+            round_trip_us=one.round_trip_us,
+            election_timeout_ms=one.election_timeout_ms,
+            certificate_begins_unix_ms=one.certificate_begins_unix_ms,
+            ca_expires_unix_ms=one.ca_expires_unix_ms,
+        )
+        for one in reply.nodes
+    ]
 
 
 def _of_namespace(reply: pb.NamespaceQuotaResponse) -> NamespaceQuota:

@@ -69,6 +69,25 @@ class NodeStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class NodeDiagnosis:
+    """Measurements of one node. `clock_offset_ms` and `round_trip_us` are relative to the node that
+    responded. `disk_error` explains a failed test write. The disk figures are 0 for a node without
+    a disk, and the certificate times are 0 without TLS."""
+
+    id: str
+    disk_free_bytes: int
+    disk_total_bytes: int
+    sync_median_us: int
+    disk_error: str
+    memory_bytes: int
+    clock_offset_ms: int
+    round_trip_us: int
+    election_timeout_ms: int
+    certificate_begins_unix_ms: int
+    ca_expires_unix_ms: int
+
+
+@dataclass(frozen=True, slots=True)
 class NodeDigest:
     """The digest of one node's state. Nodes with the same `applied_index` must have the same
     `digest`. `error` explains a missing digest."""

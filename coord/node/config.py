@@ -146,6 +146,12 @@ class ServerConfig(BaseSettings):
     peer_advertise: str = _setting(
         "", ADDRESS_RULE, "The peer address to advertise. Defaults to the one in `members`."
     )
+    http_listen: str = _setting(
+        "",
+        ADDRESS_RULE,
+        "The address on which to serve the health probes `/healthz` and `/readyz`, over plain "
+        "HTTP and without authentication. If empty, they are not served.",
+    )
     members: Annotated[tuple[MemberConfig, ...], NoDecode] = _setting(
         (),
         f"1 to {MAX_MEMBERS} of {_MEMBER_RULE}, ';' between them",
@@ -338,7 +344,7 @@ class ServerConfig(BaseSettings):
     def _names(cls, value: str) -> str:
         return checked_name(value)
 
-    @field_validator("listen", "advertise", "peer_listen", "peer_advertise")
+    @field_validator("listen", "advertise", "peer_listen", "peer_advertise", "http_listen")
     @classmethod
     def _addresses(cls, value: str) -> str:
         return checked_address(value)

@@ -15,6 +15,8 @@ from coord.core.auth.queries import is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
+from coord.node.diagnosis import MachineInspector
+from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
 from coord.ratelimit import LogLimiter
 from coord.replication.election import ElectionTimes
@@ -87,6 +89,8 @@ class Node:
         self._hurry = asyncio.Event()
         self._fatal: BaseException | None = None
         self._serving = False
+        self._leaving = False
+        self._probes = ProbeServer(self._why_not_ready)
         # A peer can raise terms as fast as it can send.
         self._limiter = LogLimiter(time.monotonic, burst=50, interval_s=1.0)
         self._shown: tuple[Role, int, str | None] | None = None
@@ -129,6 +133,8 @@ class Node:
 
     async def _start(self) -> None:
         try:
+            if self.config.http_listen:  # first, because loading a large state takes a while
+                await self._probes.start(self.config.http_listen)
             self.security = self._load_security()
             clock = ClusterClock(self._machine.monotonic_ns, self._machine.wall_ns)
             self._server = server = RpcServer(self._settings(), self._make_replicator, clock)
@@ -147,6 +153,14 @@ class Node:
         except BaseException:
             await self._tear_down(0)
             raise
+
+    def _why_not_ready(self) -> str:
+        if self._leaving or not self._serving:
+            return "stopping" if self._leaving else "starting"
+        replicator = self.server.replicator
+        return why_not_ready(
+            replicator.status(), replicator.age_ms(), self.config.election_timeout_ms
+        )
 
     def _load_security(self) -> NodeSecurity | None:
         config = self.config
@@ -171,7 +185,9 @@ class Node:
             max_connections=max_client_connections(),
             leader_wait_ms=config.leader_wait_ms,
             hold_back_ms=config.hold_back_ms,
+            election_timeout_ms=config.election_timeout_ms,
             debug=config.log_level == "debug",
+            inspect=MachineInspector(config, self._machine.fs, self.security),
             certificates=self.security,
             security=self.security,
             authority=self.security.authority if self.security else None,
@@ -236,6 +252,7 @@ class Node:
         if self._server is None:
             return
         self._log.info("node.stopping")
+        self._leaving = True
         await self._server.announce_leaving()
         if self._fatal is None:
             await self._hand_over()
@@ -294,6 +311,7 @@ class Node:
             server.refuse_calls()
             await server.stop(0 if self._hurry.is_set() else grace_ms / 1000)
             await server.replicator.stop()
+        await self._probes.stop()
 
     # ---- reports of replication
 

@@ -68,7 +68,7 @@ class NodeStatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class NodeStatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "state_bytes", "quota_bytes", "quota_alarm")
+    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -78,6 +78,7 @@ class NodeStatusResponse(_message.Message):
     SNAPSHOT_INDEX_FIELD_NUMBER: _ClassVar[int]
     LOG_FIRST_INDEX_FIELD_NUMBER: _ClassVar[int]
     LOG_LAST_INDEX_FIELD_NUMBER: _ClassVar[int]
+    WALL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     STATE_BYTES_FIELD_NUMBER: _ClassVar[int]
     QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
     QUOTA_ALARM_FIELD_NUMBER: _ClassVar[int]
@@ -90,10 +91,11 @@ class NodeStatusResponse(_message.Message):
     snapshot_index: int
     log_first_index: int
     log_last_index: int
+    wall_unix_ms: int
     state_bytes: int
     quota_bytes: int
     quota_alarm: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ...) -> None: ...
+    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ...) -> None: ...
 
 class NodeDigestRequest(_message.Message):
     __slots__ = ("min_applied_index", "wait_ms")
@@ -114,6 +116,50 @@ class NodeDigestResponse(_message.Message):
     revision: int
     digest: str
     def __init__(self, node_id: _Optional[str] = ..., applied_index: _Optional[int] = ..., revision: _Optional[int] = ..., digest: _Optional[str] = ...) -> None: ...
+
+class DiagnoseRequest(_message.Message):
+    __slots__ = ("local",)
+    LOCAL_FIELD_NUMBER: _ClassVar[int]
+    local: bool
+    def __init__(self, local: bool = ...) -> None: ...
+
+class DiskDiagnosis(_message.Message):
+    __slots__ = ("free_bytes", "total_bytes", "sync_median_us", "error")
+    FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    TOTAL_BYTES_FIELD_NUMBER: _ClassVar[int]
+    SYNC_MEDIAN_US_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    free_bytes: int
+    total_bytes: int
+    sync_median_us: int
+    error: str
+    def __init__(self, free_bytes: _Optional[int] = ..., total_bytes: _Optional[int] = ..., sync_median_us: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+
+class NodeDiagnosis(_message.Message):
+    __slots__ = ("id", "disk", "memory_bytes", "clock_offset_ms", "round_trip_us", "election_timeout_ms", "certificate_begins_unix_ms", "ca_expires_unix_ms")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    DISK_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_FIELD_NUMBER: _ClassVar[int]
+    CLOCK_OFFSET_MS_FIELD_NUMBER: _ClassVar[int]
+    ROUND_TRIP_US_FIELD_NUMBER: _ClassVar[int]
+    ELECTION_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    CERTIFICATE_BEGINS_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    CA_EXPIRES_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    disk: DiskDiagnosis
+    memory_bytes: int
+    clock_offset_ms: int
+    round_trip_us: int
+    election_timeout_ms: int
+    certificate_begins_unix_ms: int
+    ca_expires_unix_ms: int
+    def __init__(self, id: _Optional[str] = ..., disk: _Optional[_Union[DiskDiagnosis, _Mapping]] = ..., memory_bytes: _Optional[int] = ..., clock_offset_ms: _Optional[int] = ..., round_trip_us: _Optional[int] = ..., election_timeout_ms: _Optional[int] = ..., certificate_begins_unix_ms: _Optional[int] = ..., ca_expires_unix_ms: _Optional[int] = ...) -> None: ...
+
+class DiagnoseResponse(_message.Message):
+    __slots__ = ("nodes",)
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    nodes: _containers.RepeatedCompositeFieldContainer[NodeDiagnosis]
+    def __init__(self, nodes: _Optional[_Iterable[_Union[NodeDiagnosis, _Mapping]]] = ...) -> None: ...
 
 class TransferLeaderRequest(_message.Message):
     __slots__ = ("target",)

@@ -49,6 +49,11 @@ class ClusterStub(object):
                 request_serializer=coord_dot_v1_dot_cluster__pb2.NodeDigestRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_cluster__pb2.NodeDigestResponse.FromString,
                 _registered_method=True)
+        self.Diagnose = channel.unary_unary(
+                '/coord.v1.Cluster/Diagnose',
+                request_serializer=coord_dot_v1_dot_cluster__pb2.DiagnoseRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_cluster__pb2.DiagnoseResponse.FromString,
+                _registered_method=True)
         self.TransferLeader = channel.unary_unary(
                 '/coord.v1.Cluster/TransferLeader',
                 request_serializer=coord_dot_v1_dot_cluster__pb2.TransferLeaderRequest.SerializeToString,
@@ -126,6 +131,14 @@ class ClusterServicer(object):
 
     def NodeDigest(self, request, context):
         """Returns the digest of this node's state at its applied index. Never forwarded.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Diagnose(self, request, context):
+        """Returns measurements of each reachable member's disk, clock and network. Any node serves it,
+        even without a leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -224,6 +237,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.NodeDigest,
                     request_deserializer=coord_dot_v1_dot_cluster__pb2.NodeDigestRequest.FromString,
                     response_serializer=coord_dot_v1_dot_cluster__pb2.NodeDigestResponse.SerializeToString,
+            ),
+            'Diagnose': grpc.unary_unary_rpc_method_handler(
+                    servicer.Diagnose,
+                    request_deserializer=coord_dot_v1_dot_cluster__pb2.DiagnoseRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_cluster__pb2.DiagnoseResponse.SerializeToString,
             ),
             'TransferLeader': grpc.unary_unary_rpc_method_handler(
                     servicer.TransferLeader,
@@ -362,6 +380,33 @@ class Cluster(object):
             '/coord.v1.Cluster/NodeDigest',
             coord_dot_v1_dot_cluster__pb2.NodeDigestRequest.SerializeToString,
             coord_dot_v1_dot_cluster__pb2.NodeDigestResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Diagnose(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Cluster/Diagnose',
+            coord_dot_v1_dot_cluster__pb2.DiagnoseRequest.SerializeToString,
+            coord_dot_v1_dot_cluster__pb2.DiagnoseResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -239,6 +239,7 @@ class ReplicaStatus:
     peers: Mapping[str, PeerProgress] = field(default_factory=dict)
     checked_index: int = 0  # the last index at which a majority was seen to have this node's state
     alarms: tuple[str, ...] = ()  # for operators: SNAPSHOT_FAILED, ...
+    connected: tuple[str, ...] = ()  # peers that this node can send messages to
     one_way: tuple[str, ...] = ()  # peers that reach this node, but that this node does not reach
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -25,6 +25,7 @@ from coord.codec.replies import ReplyEncoder
 from coord.core.batch import Reply
 from coord.core.state import State
 from coord.pb import auth_pb2
+from coord.pb.cluster_pb2 import NodeDiagnosis
 from coord.replication.port import Replicator, StateMachine
 from coord.rpc.access import Rules
 from coord.rpc.audit import EdgeAudit
@@ -41,6 +42,7 @@ from coord.rpc.services.auth import AuthService
 from coord.rpc.services.cluster import ClusterService
 from coord.rpc.services.context import Backend, numeric_id
 from coord.rpc.services.deployments import DeploymentService
+from coord.rpc.services.diagnosis import DiagnosisService
 from coord.rpc.services.locks import LockService
 from coord.rpc.services.scheduling import SchedulingService
 from coord.rpc.services.sessions import SessionService
@@ -83,6 +85,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     AuthService,
     OutputService,
     ClusterService,
+    DiagnosisService,
     EtcdKvService,
     EtcdAuthService,
 )
@@ -110,7 +113,9 @@ class ServerSettings:
     max_connections: int = 32_768
     leader_wait_ms: int = 2_000
     hold_back_ms: int = 250
+    election_timeout_ms: int = 600
     debug: bool = False
+    inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
     memory_bytes: int = 0  # for all nodes on this machine; 0: as the machine says
     proposer: ProposerLimits = field(default_factory=ProposerLimits)
     certificates: PortCertificates | None = INSECURE  # of its port
@@ -297,6 +302,8 @@ class RpcServer:
             encoder=ReplyEncoder(*ids, numeric_id(ids[0]), numeric_id(ids[1])),
             quota=StateQuota(settings.node_id, settings.memory_bytes or usable_memory_bytes()),
             rules=self._rules,
+            inspect=settings.inspect,
+            election_timeout_ms=settings.election_timeout_ms,
             roots=self._roots,
             certificates=settings.certificates,
             authority=settings.authority,

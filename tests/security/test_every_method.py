@@ -109,6 +109,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Output/Emit": ("worker", {"items": [TASK]}),
     "coord.v1.Cluster/Status": (KNOWN, {}),
     "coord.v1.Cluster/NodeStatus": (KNOWN, {}),
+    "coord.v1.Cluster/Diagnose": ("reader", {}),
     "coord.v1.Cluster/NodeDigest": ("reader", {}),
     "coord.v1.Cluster/TransferLeader": ("operator", {"target": "n1"}),
     "coord.v1.Cluster/ListMembers": ("reader", {}),

@@ -577,6 +577,11 @@ async def _(face: Face, _: Cluster) -> None:
     assert (await face.call("cluster.quota")).limit_bytes == 1 << 30
 
 
+@sample("cluster.diagnose")
+async def _(face: Face, _: Cluster) -> None:
+    assert len(await face.call("cluster.diagnose")) == 3
+
+
 @sample("cluster.digests")
 async def _(face: Face, _: Cluster) -> None:
     assert len(await face.call("cluster.digests")) == 3

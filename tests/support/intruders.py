@@ -244,6 +244,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Workflows/Fork", {**run, "node": "second"}),
         ("Workflows/ListApprovals", {"name": "pay"}),
         ("Workflows/Upgrade", {**run, "definition": "pay"}),
+        ("Cluster/Diagnose", {}),
         ("Cluster/NodeDigest", {}),
         ("Cluster/TransferLeader", {"target": "n1"}),
         ("Cluster/ListMembers", {}),

@@ -31,7 +31,7 @@ async def _fetch_status(cli: Remote) -> ClusterStatus:
             if error.reason not in SLOW or cli.timeout_is_given:
                 raise
             status = await client.cluster.status(timeout_ms=PATIENCE_MS)
-        return await _with_true_versions(client, status)
+        return await with_true_versions(client, status)
 
 
 async def show_status(cli: Remote) -> None:
@@ -125,7 +125,7 @@ async def show_status(cli: Remote) -> None:
             cli.out.line(f"{member.id}: {member.note}")
 
 
-async def _with_true_versions(client: Client, status: ClusterStatus) -> ClusterStatus:
+async def with_true_versions(client: Client, status: ClusterStatus) -> ClusterStatus:
     """Release 0.2.0 calls itself 0.1.0, which had no feature levels. Newer nodes correct that in
     their answers. If an older one has answered, its leader may know the members' levels."""
     if not status.leader or not any(m.version.startswith("0.1.0") for m in status.members):

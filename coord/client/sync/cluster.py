@@ -12,6 +12,7 @@ from coord.client.cluster_types import (
     LeaderTransfer,
     Member,
     NamespaceQuota,
+    NodeDiagnosis,
     NodeDigest,
     NodeStatus,
     Quota,
@@ -41,6 +42,12 @@ class Cluster:
         """Return each member's state digest, taken after the member has applied everything
         committed at the time of the call. The result for an unreachable member has `error` set."""
         return self._loop.run(self._inner.digests(timeout_ms=timeout_ms))
+
+    def diagnose(self, *, timeout_ms: int | None = None) -> list[NodeDiagnosis]:
+        """Measure each member's disk, clock and network delay, as `coord doctor` does. The node
+        that responded comes first; members that are unreachable or run an older release are
+        omitted. Works without a leader."""
+        return self._loop.run(self._inner.diagnose(timeout_ms=timeout_ms))
 
     def transfer_leader(self, target: str = "", *, timeout_ms: int | None = None) -> LeaderTransfer:
         """Transfer leadership to the node with the ID `target`, by default the most up-to-date

@@ -34,6 +34,7 @@ def status_of(
         members=replica.electorate.membership.members,
         peers=_progress(replica, transport, now),
         checked_index=replica.state_check.checked_index,
+        connected=tuple(replica.context.connected),
         one_way=transport.one_way if transport is not None else (),
         alarms=alarms_of(replica),
     )

@@ -177,7 +177,7 @@ class PeerTransport:
         self._running = False
         server, self._server = self._server, None
         if server is not None:
-            await _stop_listening(server)
+            await stop_listening(server)
         if self._tls_acceptor is not None:
             self._tls_acceptor.stop()
         tasks = [peer.dialling for peer in self._peers.values()] + [self._watching]
@@ -536,7 +536,7 @@ class PeerTransport:
         return True
 
 
-async def _stop_listening(server: asyncio.Server) -> None:
+async def stop_listening(server: asyncio.Server) -> None:
     """Close a server. asyncio takes up a socket a turn after it has accepted it, and never closes
     it if the server was closed in between. So this first stops accepting, for one turn."""
     try:

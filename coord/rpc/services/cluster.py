@@ -29,6 +29,7 @@ _PATH = "/coord.v1.Cluster/"
 _READS = reads(Thing.CLUSTER)
 _MANAGES = manages(Thing.CLUSTER)
 _ASK_TIMEOUT_S = 0.5
+_MAX_ASK_TIMEOUT_S = 3.0
 # The version also tells whether a node runs the compiled core.
 _VERSION = version("coord-store") + ("+compiled" if COMPILED else "")
 _MAX_DIGEST_WAIT_MS = 60_000
@@ -64,7 +65,9 @@ class ClusterService:
         own = self._own_status()
         replica = self._backend.replicator.status()
         members = replica.members
-        answers = await asyncio.gather(*(self._ask(member, own) for member in members))
+        answers = await asyncio.gather(
+            *(self._ask(one, own, one.node_id in replica.connected) for one in members)
+        )
         known = [answer for answer in answers if answer is not None]
         # The newest term decides who leads; a node that was cut off may have an outdated view.
         leader, term = "", 0
@@ -90,13 +93,14 @@ class ClusterService:
         ).SerializeToString()
 
     async def _ask(
-        self, member: Member, own: pb.NodeStatusResponse
+        self, member: Member, own: pb.NodeStatusResponse, is_connected: bool
     ) -> pb.NodeStatusResponse | None:
         if member.node_id == self._backend.node_id:
             return own
-        raw = await self._forwarder.ask(
-            member.client_address, f"{_PATH}NodeStatus", b"", _ASK_TIMEOUT_S
-        )
+        # On a slow network, connecting to a healthy member takes longer than the usual timeout.
+        patient_s = self._backend.election_timeout_ms / 2000 if is_connected else 0
+        timeout_s = min(max(_ASK_TIMEOUT_S, patient_s), _MAX_ASK_TIMEOUT_S)
+        raw = await self._forwarder.ask(member.client_address, f"{_PATH}NodeStatus", b"", timeout_s)
         if raw is None:
             return None
         answer = pb.NodeStatusResponse.FromString(raw)
@@ -136,6 +140,7 @@ class ClusterService:
             revision=backend.state.revision,
             write_block_reason=status.write_block_reason or "",
             cluster_time_ms=backend.clock.now_ms(),
+            wall_unix_ms=backend.clock.wall_ms(),
             snapshot_index=status.snapshot_index,
             log_first_index=status.first_log_index,
             log_last_index=status.last_log_index,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -30,6 +30,7 @@ from coord.core.batch import Command, Reply
 from coord.core.domains import REGISTRY, cost_us
 from coord.core.state import State
 from coord.core.workflows.queries.lookahead import opened_by
+from coord.pb.cluster_pb2 import NodeDiagnosis
 from coord.replication.port import Replicator
 from coord.rpc.access import Rules
 from coord.rpc.call import AGE_KEY, APPLIED_KEY, UNKNOWN_AGE, Call
@@ -95,6 +96,8 @@ class Backend:
     certificates: PortCertificates | None = INSECURE  # of the port for clients
     authority: NodeAuthority | None = None
     hold_back_ms: int = 250
+    election_timeout_ms: int = 600
+    inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
     logins: Logins = field(default_factory=Logins)
     _parked: Shares = field(default_factory=lambda: Shares(MAX_PARKED))
 

@@ -1,0 +1,119 @@
+"""`coord doctor`: collects what the cluster reports, and prints the findings."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Awaitable
+from dataclasses import asdict
+from typing import Annotated, Final, TypeVar
+
+import typer
+
+from coord.cli.cluster.doctor_checks import Evidence, Finding, Missing, Status, examine
+from coord.cli.cluster.status import with_true_versions
+from coord.cli.exits import REFUSED, UNREACHABLE, CommandError
+from coord.cli.output import Output
+from coord.cli.remote import Remote, no_node_text, remote
+from coord.client import Client
+from coord.client.transport.errors import (
+    CoordError,
+    PermissionDeniedError,
+    UnavailableError,
+    UnimplementedError,
+)
+from coord.terminal.text import counted
+
+T = TypeVar("T")
+
+_NO_LEADER: Final = Missing("the cluster has no leader", "Run this again once it has one.")
+
+
+def register(app: typer.Typer) -> None:
+    remote(app, "doctor")(doctor)
+
+
+async def doctor(
+    cli: Remote,
+    strict: Annotated[
+        bool, typer.Option("--strict", help="Also exit with 1 on warnings and skipped checks.")
+    ] = False,
+) -> None:
+    """Check the cluster's health, and suggest a remedy for each finding.
+
+    Checks quorum, alarms, disks, clocks, network delay, versions, certificates, quotas and backups.
+    Works without a leader. Exits with 1 if it finds a problem, and with 3 if no node responds."""
+    try:
+        async with cli.client() as client:
+            evidence = await _collect(client, cli)
+    except UnavailableError as error:
+        raise CommandError(
+            f"{no_node_text(cli, error)}; check --endpoints, and that the nodes are running",
+            UNREACHABLE,
+        ) from error
+    findings = examine(evidence)
+    tolerated = {Status.OK} if strict else {Status.OK, Status.WARNING, Status.SKIPPED}
+    passed = all(one.status in tolerated for one in findings)
+    if cli.out.is_json:
+        cli.out.json(
+            {
+                "cluster_id": evidence.status.cluster_id,
+                "passed": passed,
+                "findings": [asdict(one) for one in findings],
+            }
+        )
+    else:
+        _print(cli.out, findings)
+    if not passed:
+        raise typer.Exit(REFUSED)
+
+
+async def _collect(client: Client, cli: Remote) -> Evidence:
+    status = await with_true_versions(client, await client.cluster.status())
+    credentials = cli.origin.read()
+    diagnosing = asyncio.ensure_future(_or_missing(client.cluster.diagnose()))
+    evidence = Evidence(status, int(time.time() * 1000), _expiry_ms(credentials.certificate))
+    if evidence.has_leader:
+        evidence.level, evidence.queues, evidence.namespace = await asyncio.gather(
+            _or_missing(client.cluster.level()),
+            _or_missing(client.queues.list()),
+            _or_missing(client.cluster.namespace_quota(credentials.namespace)),
+        )
+    else:
+        evidence.level = evidence.queues = evidence.namespace = _NO_LEADER
+    evidence.nodes = await diagnosing
+    return evidence
+
+
+async def _or_missing(call: Awaitable[T]) -> T | Missing:
+    try:
+        return await call
+    except PermissionDeniedError:
+        return Missing("permission denied", "Run this as a user with the role `reader`.")
+    except UnimplementedError:
+        return Missing("the nodes run an older release", "Upgrade the nodes.")
+    except CoordError as error:
+        return Missing(str(error), "Run this again, with a longer --timeout-ms if necessary.")
+
+
+def _expiry_ms(certificate: bytes) -> int:
+    if not certificate:
+        return 0
+    from cryptography import x509
+
+    return int(x509.load_pem_x509_certificate(certificate).not_valid_after_utc.timestamp() * 1000)
+
+
+def _print(out: Output, findings: list[Finding]) -> None:
+    width = max(len(one.check) for one in findings)
+    for one in findings:
+        where = f"{one.node}: " if one.node else ""
+        out.line(f"{one.status:<7}  {one.check:<{width}}  {where}{one.message}")
+        if one.advice:
+            out.line(f"{'':<{width + 11}}{one.advice}")
+    count = Counter(one.status for one in findings)
+    out.line(
+        f"{counted(count[Status.PROBLEM], 'problem')}, "
+        f"{counted(count[Status.WARNING], 'warning')}, {count[Status.SKIPPED]} skipped"
+    )

@@ -1,0 +1,402 @@
+"""The checks of `coord doctor`: pure functions from what a cluster reports to findings."""
+
+from __future__ import annotations
+
+import ipaddress
+import statistics
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final, NamedTuple
+
+from coord.cli.output import byte_count, duration
+from coord.client.cluster_types import (
+    ClusterStatus,
+    FeatureLevel,
+    MemberStatus,
+    NamespaceQuota,
+    NodeDiagnosis,
+)
+from coord.client.types import QueueInfo, RetentionPolicy
+from coord.terminal.text import counted
+
+DAY_MS: Final = 86_400_000
+MIB: Final = 1024 * 1024
+SLOW_SYNC_MS: Final = 10
+MIN_FREE_BYTES: Final = 256 * MIB  # the log that accumulates between two snapshots, by default
+MAX_SKEW_MS: Final = 1_000
+SEVERE_SKEW_MS: Final = 60_000
+MAX_LAG_ENTRIES: Final = 10_000
+ROUND_TRIPS_PER_TIMEOUT: Final = 10
+NEARLY_FULL: Final = 0.8
+_MAX_QUEUES_SHOWN: Final = 10
+
+_ALARM_ADVICE: Final = {
+    "DISK_FULL": "Free disk space. The node resumes automatically.",
+    "SNAPSHOT_FAILED": "Look for replica_snapshot_failed in the node's log.",
+    "LOG_TOO_LARGE": "Wait for a snapshot, or fix what prevents it; see the node's log.",
+}
+
+
+class Status(StrEnum):
+    OK = "ok"
+    WARNING = "warning"
+    PROBLEM = "problem"
+    SKIPPED = "skipped"
+
+
+@dataclass(frozen=True, slots=True)
+class Missing:
+    """Why the cluster did not report something, and how to get it."""
+
+    reason: str
+    advice: str
+
+
+_NOT_ASKED: Final = Missing("not requested", "")
+
+
+@dataclass(slots=True)
+class Evidence:
+    """What a cluster reported. `now_ms` is this machine's Unix time, and
+    `own_certificate_expires_ms` is 0 if the caller has no client certificate."""
+
+    status: ClusterStatus
+    now_ms: int
+    own_certificate_expires_ms: int = 0
+    nodes: Sequence[NodeDiagnosis] | Missing = _NOT_ASKED
+    level: FeatureLevel | Missing = _NOT_ASKED
+    queues: Sequence[QueueInfo] | Missing = _NOT_ASKED
+    namespace: NamespaceQuota | Missing = _NOT_ASKED
+
+    @property
+    def reachable(self) -> list[MemberStatus]:
+        return [one for one in self.status.members if one.reachable]
+
+    @property
+    def measured(self) -> Sequence[NodeDiagnosis]:
+        return () if isinstance(self.nodes, Missing) else self.nodes
+
+    @property
+    def has_leader(self) -> bool:
+        """Followers may still name a leader that has just failed."""
+        return any(one.id == self.status.leader and one.role == "leader" for one in self.reachable)
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One result of a check. `node` is empty if it concerns the whole cluster."""
+
+    check: str
+    status: Status
+    message: str
+    advice: str
+    node: str
+
+
+class Result(NamedTuple):
+    """A finding without the name of its check. A check may end with a summary whose status is OK,
+    which is shown only if the check found no warning or problem."""
+
+    status: Status
+    message: str
+    advice: str = ""
+    node: str = ""
+
+
+def examine(evidence: Evidence) -> list[Finding]:
+    """Run all checks."""
+    findings: list[Finding] = []
+    for name, check in CHECKS.items():
+        results = list(check(evidence))
+        failed = any(one.status in (Status.WARNING, Status.PROBLEM) for one in results)
+        findings += [
+            Finding(name, *one) for one in results if not failed or one.status is not Status.OK
+        ]
+    return findings
+
+
+def _grade(problem: bool) -> Status:
+    return Status.PROBLEM if problem else Status.WARNING
+
+
+def _skipped(what: str, missing: Missing) -> Result:
+    return Result(Status.SKIPPED, f"{what} not checked: {missing.reason}", missing.advice)
+
+
+def _unmeasured(evidence: Evidence, what: str) -> Iterator[Result]:
+    """Report running nodes without a diagnosis. The quorum check reports those that are down."""
+    if isinstance(evidence.nodes, Missing):
+        yield _skipped(what, evidence.nodes)
+        return
+    measured = {one.id for one in evidence.nodes}
+    if silent := [one.id for one in evidence.reachable if one.id not in measured]:
+        why = f"no measurements from {', '.join(silent)}"
+        yield _skipped(what, Missing(why, "Upgrade nodes that run an older release."))
+
+
+def _quorum(evidence: Evidence) -> Iterator[Result]:
+    status, up = evidence.status, evidence.reachable
+    summary = f"{len(up)} of {counted(len(status.members), 'member')} reachable"
+    if not evidence.has_leader:
+        yield Result(
+            Status.PROBLEM,
+            f"no leader; {summary}",
+            "Start a majority of the nodes, and check that they can reach each other. If most of "
+            "them have lost their data, see `coord recover --help`.",
+        )
+    committed = max((one.commit_index for one in up), default=0)
+    for one in status.members:
+        if not one.reachable:
+            yield Result(
+                Status.PROBLEM,
+                one.note or f"no response at {one.address}",
+                "Start the node or check its network. If it is gone, run `coord member replace`.",
+                one.id,
+            )
+        elif one.role == "learner":
+            yield Result(
+                Status.WARNING,
+                "is a learner and does not vote",
+                f"If it is new, run `coord member promote {one.id}`. A rebuilt node votes again "
+                "once it has caught up.",
+                one.id,
+            )
+        elif committed - one.applied_index > MAX_LAG_ENTRIES:
+            yield Result(
+                Status.WARNING,
+                f"is {committed - one.applied_index:,} log entries behind",
+                "If it does not catch up, check its disk, CPU and network.",
+                one.id,
+            )
+    tolerated = counted((len(up) - 1) // 2, "failure")
+    yield Result(Status.OK, f"{status.leader} leads; {summary}; tolerates {tolerated}")
+
+
+def _alarms(evidence: Evidence) -> Iterator[Result]:
+    for one in evidence.reachable:
+        for alarm in one.alarms:
+            advice = _ALARM_ADVICE.get(alarm, "See the node's log.")
+            yield Result(Status.PROBLEM, alarm, advice, one.id)
+    yield Result(Status.OK, "none")
+
+
+def _disk_sync(evidence: Evidence) -> Iterator[Result]:
+    for one in evidence.measured:
+        if one.disk_error:
+            advice = "Check the disk, its free space and the permissions of the data directory."
+            yield Result(Status.PROBLEM, f"a test write failed: {one.disk_error}", advice, one.id)
+        elif not one.disk_total_bytes:
+            advice = "Set data_dir instead of in_memory to keep data across restarts."
+            yield Result(Status.WARNING, "stores nothing on disk", advice, one.id)
+        elif one.sync_median_us > SLOW_SYNC_MS * 1_000:
+            yield Result(
+                _grade(one.sync_median_us * 4 > one.election_timeout_ms * 1_000),
+                f"a sync takes {one.sync_median_us / 1_000:.0f} ms",
+                "Every write waits for a sync. Move the data directory to an SSD that no other "
+                "busy program uses.",
+                one.id,
+            )
+    if times := [one.sync_median_us for one in evidence.measured]:
+        yield Result(Status.OK, f"{max(times) / 1_000:.1f} ms on the slowest node")
+    yield from _unmeasured(evidence, "sync time")
+
+
+def _disk_space(evidence: Evidence) -> Iterator[Result]:
+    disks = [one for one in evidence.measured if one.disk_total_bytes]
+    needed = MIN_FREE_BYTES + evidence.status.state_bytes
+    for one in disks:
+        free, total = one.disk_free_bytes, one.disk_total_bytes
+        if free < max(2 * needed, total // 10):
+            yield Result(
+                _grade(free < needed),
+                f"{byte_count(free)} of {byte_count(total)} free",
+                f"Free space or enlarge the volume. The log and the next snapshot need about "
+                f"{byte_count(needed)}.",
+                one.id,
+            )
+    if disks:
+        least = min(one.disk_free_bytes for one in disks)
+        yield Result(Status.OK, f"at least {byte_count(least)} free on each node")
+    yield from _unmeasured(evidence, "free space")
+
+
+def _clocks(evidence: Evidence) -> Iterator[Result]:
+    nodes = evidence.measured
+    if nodes:
+        # Comparing with the median blames the odd clock, even if that node took the measurements.
+        median = statistics.median_low(one.clock_offset_ms for one in nodes)
+        reference = next(one for one in nodes if one.clock_offset_ms == median)
+        for one in nodes:
+            skew = one.clock_offset_ms - median
+            uncertainty = (one.round_trip_us + reference.round_trip_us) // 2_000
+            if abs(skew) - uncertainty > MAX_SKEW_MS:
+                yield Result(
+                    _grade(abs(skew) > SEVERE_SKEW_MS),
+                    f"its clock is {duration(abs(skew))} {'ahead of' if skew > 0 else 'behind'} "
+                    f"{reference.id}'s",
+                    "Synchronize the clocks with NTP. Leases are unaffected, but certificates, "
+                    "JWTs, timestamps and restores depend on the time of day.",
+                    one.id,
+                )
+        offsets = [one.clock_offset_ms for one in nodes]
+        yield Result(Status.OK, f"within {duration(max(offsets) - min(offsets))} of each other")
+    yield from _unmeasured(evidence, "clock skew")
+
+
+def _network(evidence: Evidence) -> Iterator[Result]:
+    if nodes := evidence.measured:
+        slowest = max(nodes, key=lambda one: one.round_trip_us)
+        trip_ms = slowest.round_trip_us // 1_000
+        timeout_ms = min(one.election_timeout_ms for one in nodes)
+        if timeout_ms and trip_ms * ROUND_TRIPS_PER_TIMEOUT > timeout_ms:
+            yield Result(
+                Status.WARNING,
+                f"a round trip from {nodes[0].id} takes {trip_ms} ms, and election_timeout_ms is "
+                f"only {timeout_ms}",
+                f"Set election_timeout_ms to at least {trip_ms * ROUND_TRIPS_PER_TIMEOUT} on all "
+                "nodes; see docs/operations/slow-networks.md.",
+                slowest.id,
+            )
+        yield Result(Status.OK, f"round trips take up to {slowest.round_trip_us / 1_000:.1f} ms")
+    yield from _unmeasured(evidence, "network delay")
+
+
+def _versions(evidence: Evidence) -> Iterator[Result]:
+    versions = {one.id: one.version.partition("+")[0] for one in evidence.reachable}
+    level = evidence.level
+    if len(set(versions.values())) > 1:
+        listed = ", ".join(f"{node} runs {version}" for node, version in versions.items())
+        yield Result(Status.WARNING, listed, "Finish the upgrade, one node at a time.")
+    elif isinstance(level, FeatureLevel):
+        supported = min((one or 0 for one in level.members.values()), default=0)
+        if supported > level.level:
+            yield Result(
+                Status.WARNING,
+                f"the feature level is {level.level}, but all nodes support {supported}",
+                "Run `coord cluster level raise` once you no longer need to roll back.",
+            )
+    yield Result(Status.OK, ", ".join(sorted(set(versions.values()))))
+    if isinstance(level, Missing):
+        yield _skipped("feature level", level)
+
+
+def _is_loopback(address: str) -> bool:
+    host = address.rpartition(":")[0].strip("[]")
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def _expiry(what: str, left_ms: int, warn_ms: int, advice: str, node: str = "") -> Iterator[Result]:
+    if left_ms <= 0:
+        yield Result(Status.PROBLEM, f"{what} expired {duration(-left_ms)} ago", advice, node)
+    elif left_ms < warn_ms:
+        message = f"{what} expires in {duration(left_ms)}"
+        yield Result(_grade(left_ms < warn_ms // 4), message, advice, node)
+
+
+def _certificates(evidence: Evidence) -> Iterator[Result]:
+    now_ms, month_ms = evidence.now_ms, 30 * DAY_MS
+    secured = [one for one in evidence.reachable if one.secured]
+    if not secured:
+        if not all(_is_loopback(one.address) for one in evidence.reachable):
+            advice = "Anyone who can connect has full access. Enable TLS with `coord init`."
+            yield Result(Status.WARNING, "the cluster does not use TLS", advice)
+        yield Result(Status.OK, "no TLS; all members have loopback addresses")
+        return
+    begins = {one.id: one.certificate_begins_unix_ms for one in evidence.measured}
+    for one in secured:
+        expires_ms = one.certificate_expires_unix_ms
+        # Short-lived certificates are normally renewed when a third of their lifetime is left.
+        warn_ms = min(month_ms, (expires_ms - begins.get(one.id, 0)) // 4)
+        advice = "Run `coord init --renew` and copy the node's tls directory, or check your issuer."
+        yield from _expiry("its certificate", expires_ms - now_ms, warn_ms, advice, one.id)
+    if ca_ms := min((one.ca_expires_unix_ms for one in evidence.measured), default=0):
+        advice = "Replace it with `coord init --new-authority`, or through your issuer."
+        yield from _expiry("the CA", ca_ms - now_ms, 3 * month_ms, advice)
+    if own_ms := evidence.own_certificate_expires_ms:
+        advice = "Run `coord init --renew`, or request a new one from your issuer."
+        yield from _expiry("your client certificate", own_ms - now_ms, month_ms, advice)
+    first_ms = min(one.certificate_expires_unix_ms for one in secured)
+    yield Result(Status.OK, f"the first node certificate expires in {duration(first_ms - now_ms)}")
+    yield from _unmeasured(evidence, "CA expiry")
+
+
+def _share(*uses: tuple[int, int]) -> float:
+    """Return the largest share of a limit that is used. A limit of 0 is none."""
+    return max((used / limit for used, limit in uses if limit), default=0.0)
+
+
+def _state_quota(evidence: Evidence) -> Iterator[Result]:
+    status = evidence.status
+    if not status.quota_bytes:
+        missing = Missing("no leader reports it", "Run this again with a current, running leader.")
+        yield _skipped("state quota", missing)
+        return
+    message = f"the state uses {byte_count(status.state_bytes)} of {byte_count(status.quota_bytes)}"
+    if status.quota_alarm or status.state_bytes >= NEARLY_FULL * status.quota_bytes:
+        yield Result(
+            _grade(status.quota_alarm),
+            message + ("; new tasks and keys are rejected" if status.quota_alarm else ""),
+            "Delete data, shorten retention, or raise the limit with `coord quota set`.",
+        )
+    for one in evidence.measured:
+        if 0 < one.memory_bytes < 2 * status.quota_bytes:
+            yield Result(
+                Status.WARNING,
+                f"has {byte_count(one.memory_bytes)} of memory for a state quota of "
+                f"{byte_count(status.quota_bytes)}",
+                "A node that catches up holds two copies of the state. Add memory, or lower the "
+                "limit with `coord quota set`.",
+                one.id,
+            )
+    yield Result(Status.OK, message)
+
+
+def _quotas(evidence: Evidence) -> Iterator[Result]:
+    yield from _state_quota(evidence)
+    namespace, queues = evidence.namespace, evidence.queues
+    if isinstance(namespace, Missing):
+        yield _skipped("namespace quota", namespace)
+    else:
+        used = _share(
+            (namespace.tasks, namespace.limit_tasks), (namespace.bytes, namespace.limit_bytes)
+        )
+        if used >= NEARLY_FULL:
+            advice = "Delete tasks, or raise the limit with `coord quota namespace`."
+            yield Result(_grade(used >= 1), f"the namespace uses {used:.0%} of its quota", advice)
+    if isinstance(queues, Missing):
+        yield _skipped("queue quotas", queues)
+    else:
+        yield from _queue_quotas(queues)
+
+
+def _queue_quotas(queues: Sequence[QueueInfo]) -> Iterator[Result]:
+    full = []
+    for one in queues:
+        # A queue that drops old results is meant to stay at its quota, until none are left to drop.
+        unfinished = one.ready + one.scheduled + one.claimed
+        share = 1.0 if one.policy is RetentionPolicy.REFUSE else _share((unfinished, one.kept))
+        used = share * _share((one.kept, one.quota_tasks), (one.size_bytes, one.quota_bytes))
+        if used >= NEARLY_FULL:
+            full.append((used, one.queue))
+    advice = "Add workers, shorten retention, or raise the quota with `coord queue set`."
+    for used, name in sorted(full, reverse=True)[:_MAX_QUEUES_SHOWN]:
+        yield Result(_grade(used >= 1), f"queue {name} uses {used:.0%} of its quota", advice)
+    if (more := len(full) - _MAX_QUEUES_SHOWN) > 0:
+        yield Result(Status.WARNING, f"nearly full as well: {counted(more, 'queue')}", advice)
+
+
+CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
+    "quorum": _quorum,
+    "alarms": _alarms,
+    "disk-sync": _disk_sync,
+    "disk-space": _disk_space,
+    "clocks": _clocks,
+    "network": _network,
+    "versions": _versions,
+    "certificates": _certificates,
+    "quotas": _quotas,
+}

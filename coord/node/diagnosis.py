@@ -1,0 +1,99 @@
+"""What a node measures on its own machine for `coord doctor`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+import statistics
+import time
+from concurrent.futures import Future
+from threading import Thread
+from typing import Final
+
+from coord.node.config import ServerConfig
+from coord.node.security import NodeSecurity
+from coord.pb import cluster_pb2 as pb
+from coord.runtime.machine_memory import usable_memory_bytes
+from coord.security.bundle import ends_at, read_bundle
+from coord.wal.filesystem import FileSystem
+
+PROBE_FILE: Final = "sync-probe"
+PROBE_TIMEOUT_S: Final = 2.0
+_PROBE_BYTES: Final = 4_096
+_PROBE_SYNCS: Final = 15
+_PROBE_BUDGET_S: Final = 0.3
+_REUSE_S: Final = 2.0  # so that callers cannot keep the disk busy with probes
+
+
+def measure_disk(fs: FileSystem, directory: str) -> pb.DiskDiagnosis:
+    """Return the free space of a directory, and time a few small synced writes in it. Blocking."""
+    disk, path = pb.DiskDiagnosis(), f"{directory}/{PROBE_FILE}"
+    try:
+        disk.total_bytes, _, disk.free_bytes = shutil.disk_usage(directory)
+        times = _time_syncs(fs, path)
+        disk.sync_median_us = max(1, int(statistics.median(times) * 1e6))
+    except OSError as error:
+        disk.error = error.strerror or str(error)
+    finally:
+        with contextlib.suppress(OSError):
+            fs.remove(path)
+    return disk
+
+
+def _time_syncs(fs: FileSystem, path: str) -> list[float]:
+    times: list[float] = []
+    with contextlib.closing(fs.open_append(path, create=True)) as file:
+        with contextlib.suppress(OSError):  # the log is preallocated too, where that is possible
+            file.reserve(_PROBE_BYTES * _PROBE_SYNCS)
+        while len(times) < _PROBE_SYNCS and sum(times) < _PROBE_BUDGET_S:
+            file.write(os.urandom(_PROBE_BYTES))
+            began = time.perf_counter()
+            file.fdatasync()
+            times.append(time.perf_counter() - began)
+    return times
+
+
+class MachineInspector:
+    """Reports a node's disk, memory, certificates and timeouts. At most one disk probe runs at a
+    time, even if the disk hangs."""
+
+    def __init__(self, config: ServerConfig, fs: FileSystem, security: NodeSecurity | None) -> None:
+        self._config = config
+        self._fs = fs
+        self._security = security
+        self._memory_bytes = usable_memory_bytes()
+        self._probe: Future[pb.DiskDiagnosis] | None = None
+        self._probed_at = 0.0
+
+    async def __call__(self) -> pb.NodeDiagnosis:
+        """Return the fields of a diagnosis that describe the machine."""
+        config = self._config
+        found = pb.NodeDiagnosis(
+            memory_bytes=self._memory_bytes, election_timeout_ms=config.election_timeout_ms
+        )
+        if self._security is not None:
+            files = self._security.certificates.files
+            found.certificate_begins_unix_ms = int(files.begins_at.timestamp() * 1000)
+            last = max(map(ends_at, read_bundle(files.roots)))
+            found.ca_expires_unix_ms = int(last.timestamp() * 1000)
+        if not config.in_memory:
+            found.disk.CopyFrom(await self._disk())
+        return found
+
+    async def _disk(self) -> pb.DiskDiagnosis:
+        probe, now = self._probe, time.monotonic()
+        if probe is None or (probe.done() and now - self._probed_at > _REUSE_S):
+            probe = self._probe = Future()
+            self._probed_at = now
+            probe.set_running_or_notify_cancel()  # a caller that gives up does not cancel it
+            # A daemon thread, because a hanging disk must not keep the process from exiting.
+            Thread(target=self._run, args=(probe,), name="coord-disk-probe", daemon=True).start()
+        try:
+            return await asyncio.wait_for(asyncio.wrap_future(probe), PROBE_TIMEOUT_S)
+        except TimeoutError:
+            return pb.DiskDiagnosis(error=f"no response within {PROBE_TIMEOUT_S:g} s")
+
+    def _run(self, probe: Future[pb.DiskDiagnosis]) -> None:
+        probe.set_result(measure_disk(self._fs, str(self._config.data_dir)))

@@ -1,0 +1,181 @@
+"""Each check of `coord doctor` fires on the fault that it is for, and only then."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from coord.cli.cluster.doctor_checks import CHECKS, DAY_MS, MIB, Evidence, Missing, Status, examine
+from coord.client.cluster_types import ClusterStatus, FeatureLevel, NamespaceQuota, NodeDiagnosis
+from coord.client.transport.errors import UnimplementedError
+from coord.client.types import QueueInfo, RetentionPolicy
+from tests.support.cli import Cli, make_member
+from tests.support.pages import Page
+
+NOW = 1_800_000_000_000
+GIB = 1024 * MIB
+WARNING, PROBLEM = Status.WARNING, Status.PROBLEM
+Changes = dict[str, Any]
+
+
+def in_days(days: float) -> int:
+    return NOW + int(days * DAY_MS)
+
+
+def queue(name: str = "q", **changes: Any) -> QueueInfo:
+    return replace(QueueInfo(name, False, *[0] * 11), **changes)
+
+
+def evidence(
+    member: Changes | None = None,
+    node: Changes | None = None,
+    status: Changes | None = None,
+    **changes: Any,
+) -> Evidence:
+    """A healthy cluster led by n1. `member` and `node` change what n3 reports."""
+    secured = {"secured": True, "certificate_expires_unix_ms": in_days(300)}
+    members = (
+        make_member(1, role="leader", commit_index=20_000, applied_index=20_000, **secured),
+        make_member(2, applied_index=20_000, **secured),
+        make_member(3, **{"applied_index": 19_990, **secured, **(member or {})}),
+    )
+    one = NodeDiagnosis(
+        "n1", 50 * GIB, 100 * GIB, 900, "", 8 * GIB, 0, 500, 600, in_days(-97), in_days(3_000)
+    )
+    healthy = Evidence(
+        replace(ClusterStatus("c", "n1", 3, 7, members, "n1", GIB, 2 * GIB), **(status or {})),
+        NOW,
+        nodes=[one, replace(one, id="n2"), replace(one, id="n3", **(node or {}))],
+        level=FeatureLevel(8, 8, {"n1": 8, "n2": 8, "n3": 8}),
+        queues=[queue()],
+        namespace=NamespaceQuota(5, 0, 500, 0),
+    )
+    return replace(healthy, **changes)
+
+
+def expires(days: float) -> Changes:
+    return {"certificate_expires_unix_ms": in_days(days)}
+
+
+DROPS = RetentionPolicy.DROP_RESULTS_OLDEST
+PLAIN = (make_member(1, role="leader"),)
+FAULTS = [
+    ("quorum", PROBLEM, "no leader; 3 of 3", evidence(status={"leader": ""})),
+    ("quorum", PROBLEM, "no leader", evidence(status={"leader": "n2"})),
+    ("quorum", PROBLEM, "n3: no response at h:3", evidence({"reachable": False})),
+    ("quorum", WARNING, "n3: is a learner", evidence({"role": "learner"})),
+    ("quorum", WARNING, "n3: is 19,000 log entries behind", evidence({"applied_index": 1_000})),
+    ("alarms", PROBLEM, "n3: DISK_FULL", evidence({"alarms": ("DISK_FULL",)})),
+    ("alarms", PROBLEM, "n3: OF_A_LATER_RELEASE", evidence({"alarms": ("OF_A_LATER_RELEASE",)})),
+    ("disk-sync", WARNING, "n3: a sync takes 30 ms", evidence(node={"sync_median_us": 30_000})),
+    ("disk-sync", PROBLEM, "200 ms", evidence(node={"sync_median_us": 200_000})),
+    ("disk-sync", PROBLEM, "failed: I/O error", evidence(node={"disk_error": "I/O error"})),
+    ("disk-sync", WARNING, "nothing on disk", evidence(node={"disk_total_bytes": 0})),
+    ("disk-space", WARNING, "n3: 9 GiB of 100 GiB", evidence(node={"disk_free_bytes": 9 * GIB})),
+    ("disk-space", PROBLEM, "n3: 1 GiB of", evidence(node={"disk_free_bytes": GIB})),
+    ("clocks", WARNING, "n3: its clock is 5.0 s ahead", evidence(node={"clock_offset_ms": 5_000})),
+    ("clocks", PROBLEM, "2 min 0 s behind", evidence(node={"clock_offset_ms": -120_000})),
+    ("network", WARNING, "n3: a round trip from n1", evidence(node={"round_trip_us": 100_000})),
+    ("versions", WARNING, "n3 runs 0.2.0", evidence({"version": "0.2.0"})),
+    ("versions", WARNING, "level is 7", evidence(level=FeatureLevel(7, 8, {"n1": 8, "n2": 8}))),
+    ("certificates", WARNING, "n3: its certificate expires in 20 d", evidence(expires(20))),
+    ("certificates", PROBLEM, "expires in 2 d", evidence(expires(2))),
+    ("certificates", PROBLEM, "expired 1 d 0 h ago", evidence(expires(-1))),
+    ("certificates", WARNING, "the CA", evidence(node={"ca_expires_unix_ms": in_days(60)})),
+    ("certificates", WARNING, "your client", evidence(own_certificate_expires_ms=in_days(20))),
+    ("certificates", WARNING, "does not use TLS", evidence(status={"members": PLAIN})),
+    ("quotas", WARNING, "uses 1.7 GiB of 2 GiB", evidence(status={"state_bytes": 1_740 * MIB})),
+    ("quotas", PROBLEM, "are rejected", evidence(status={"quota_alarm": True})),
+    ("quotas", WARNING, "n3: has 3 GiB of memory", evidence(node={"memory_bytes": 3 * GIB})),
+    ("quotas", WARNING, "namespace uses 90%", evidence(namespace=NamespaceQuota(9, 10, 0, 0))),
+    ("quotas", PROBLEM, "q uses 100%", evidence(queues=[queue(kept=5, quota_tasks=5)])),
+    ("quotas", WARNING, "q uses 80%", evidence(queues=[queue(size_bytes=8, quota_bytes=10)])),
+    (
+        "quotas",
+        PROBLEM,
+        "q uses 100%",
+        evidence(queues=[queue(kept=5, ready=5, quota_tasks=5, policy=DROPS)]),
+    ),
+]
+HARMLESS = {
+    "healthy": evidence(),
+    "a compiled core": evidence({"version": "0.3.0+compiled"}),
+    "a member of unknown level": evidence(level=FeatureLevel(7, 8, {"n1": 8, "n2": None})),
+    "a one-day certificate": evidence(expires(0.5), {"certificate_begins_unix_ms": in_days(-0.5)}),
+    "a queue that drops results": evidence(queues=[queue(kept=5, quota_tasks=5, policy=DROPS)]),
+}
+
+
+@pytest.mark.parametrize(("check", "status", "words", "faulty"), FAULTS, ids=[f[2] for f in FAULTS])
+def test_a_fault_gives_one_finding_with_advice(
+    check: str, status: Status, words: str, faulty: Evidence
+) -> None:
+    findings = examine(faulty)
+    (found,) = [one for one in findings if one.status is not Status.OK]
+    assert (found.check, found.status) == (check, status)
+    assert words in f"{found.node}: {found.message}"
+    assert found.advice
+    assert [one.check for one in findings] == list(CHECKS), "the fault replaces the summary"
+
+
+@pytest.mark.parametrize("name", HARMLESS)
+def test_no_false_alarm(name: str) -> None:
+    assert [one.status for one in examine(HARMLESS[name])] == [Status.OK] * len(CHECKS)
+
+
+def test_every_check_is_tested_and_documented() -> None:
+    assert {fault[0] for fault in FAULTS} == set(CHECKS)
+    page = Page("operations/doctor.md").text
+    assert [name for name in CHECKS if f"| `{name}` |" not in page] == []
+
+
+def test_a_clock_offset_within_the_measuring_error_is_not_reported() -> None:
+    slow = evidence(node={"clock_offset_ms": 1_200, "round_trip_us": 900_000})
+    assert [one.status for one in examine(slow) if one.check == "clocks"] == [Status.OK]
+
+
+def test_many_full_queues_are_summarized() -> None:
+    queues = [queue(f"q{n}", kept=9, quota_tasks=10) for n in range(500)]
+    found = [one for one in examine(evidence(queues=queues)) if one.check == "quotas"]
+    assert len(found) == 11
+    assert "490 queues" in found[-1].message
+
+
+def test_what_was_not_measured_is_never_reported_as_ok() -> None:
+    findings = examine(evidence(nodes=Missing("permission denied", "Ask.")))
+    for check in ("disk-sync", "disk-space", "clocks", "network"):
+        assert [one.status for one in findings if one.check == check] == [Status.SKIPPED]
+
+
+def answering(cli: Cli, given: Evidence) -> None:
+    members = [replace(one, certificate_expires_unix_ms=1 << 45) for one in given.status.members]
+    cli.client.replies |= {
+        "cluster.status": replace(given.status, members=tuple(members)),
+        "cluster.diagnose": [replace(one, ca_expires_unix_ms=1 << 45) for one in given.measured],
+        "cluster.level": given.level,
+        "cluster.namespace_quota": given.namespace,
+        "queues.list": given.queues,
+    }
+
+
+def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
+    cli = Cli(monkeypatch, capsys)
+    assert cli("doctor").code == 3
+
+    answering(cli, evidence())
+    assert cli("doctor", "--strict").code == 0
+    cli.client.replies["cluster.diagnose"] = UnimplementedError("no such method", "UNIMPLEMENTED")
+    assert "clock skew not checked: the nodes run an older release" in cli("doctor").out
+    assert (cli("doctor").code, cli("doctor", "--strict").code) == (0, 1)
+
+    answering(cli, evidence({"role": "learner"}))
+    assert (cli("doctor").code, cli("doctor", "--strict").code) == (0, 1)
+
+    answering(cli, evidence({"alarms": ("DISK_FULL\x1b[2J",)}))
+    shown, as_json = cli("doctor"), cli("doctor", "-o", "json")
+    assert (shown.code, as_json.code, as_json.json["passed"]) == (1, 1, False)
+    assert "\x1b" not in shown.out
+    assert shown.out.endswith("1 problem, 0 warnings, 0 skipped\n")
+    assert list(as_json.json["findings"][0]) == ["check", "status", "message", "advice", "node"]
