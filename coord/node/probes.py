@@ -49,7 +49,8 @@ class ProbeServer:
                 self._accept, host, port, limit=_MAX_REQUEST_BYTES
             )
         except OSError as error:
-            why = os.strerror(error.errno).lower() if (error.errno or 0) > 0 else str(error)
+            number = error.errno or 0  # negative if the host name is unknown
+            why = os.strerror(number).lower() if number > 0 else str(error)
             raise OSError(f"cannot listen for HTTP on {address}: {why}") from error
 
     async def stop(self) -> None:

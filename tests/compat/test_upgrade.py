@@ -26,6 +26,7 @@ from coord.security.credentials import load_credentials
 from tests.compat.agent_tool import registry
 from tests.support.acknowledged_load import AcknowledgedLoad, losses
 from tests.support.any_agent import agent_of, lines_of, reaches, submit_order
+from tests.support.doctor import findings_of, has
 from tests.support.faults import acknowledged_more, endpoints, equal_digests, lead
 from tests.support.mixed_cluster import Churn, MixedCluster
 from tests.support.old_build import NEW, OLD_COMMITS, Build
@@ -200,6 +201,9 @@ async def versions(address: str) -> list[str]:
 async def roll(nodes: MixedCluster, old: Build, release: str, load: Load) -> None:
     """Replace one node after the other. On the way, each build leads the other."""
     cluster = nodes.cluster
+    found = await findings_of(endpoints(cluster))
+    assert has(found, f"ok versions : {release}"), found
+    assert has(found, "skipped clocks : clock skew not checked: the nodes run an older"), found
     await asyncio.to_thread(nodes.change, "n1", NEW)
     await lead(cluster, "n1")
     await works(*load)
@@ -209,6 +213,9 @@ async def roll(nodes: MixedCluster, old: Build, release: str, load: Load) -> Non
     await raise_refused(cluster, "n3", old)
     await lead(cluster, "n3")
     await works(*load)
+    found = await findings_of(cluster.endpoints[2])
+    assert has(found, "warning versions"), found
+    assert has(found, "skipped clocks : clock skew not checked: no measurements from n3"), found
     await asyncio.to_thread(nodes.change, "n3", NEW)
 
 
