@@ -72,6 +72,7 @@ nav:
       - operations/access-control.md
       - operations/quotas.md
       - operations/performance.md
+      - operations/slow-networks.md
       - operations/upgrading.md
       - operations/doctor.md
       - operations/troubleshooting.md
