@@ -100,6 +100,7 @@ from coord.client.transport.errors import (
     UnauthenticatedError,
     UnavailableError,
     UnimplementedError,
+    ValueLostError,
     WorkflowFailedError,
 )
 from coord.client.transport.stale import Stale
@@ -267,6 +268,7 @@ __all__ = [
     "UnimplementedError",
     "UpgradeResult",
     "User",
+    "ValueLostError",
     "Work",
     "WorkerExplanation",
     "WorkerInfo",

@@ -35,3 +35,12 @@ class SnapshotDamagedError(CodecError):
 
 class ValueDamagedError(CodecError):
     """A stored form does not hold the bytes that its reference describes."""
+
+
+class UnreadableValueError(CodecError):
+    """A `Read` cannot get the bytes of a value. With `lost`, no node has them. Otherwise a later
+    attempt may succeed."""
+
+    def __init__(self, message: str, *, lost: bool) -> None:
+        super().__init__(message)
+        self.lost = lost

@@ -14,6 +14,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.batch import Command
 from coord.core.children.jobs import CHILDREN
 from coord.core.cluster.commands import CLUSTER
+from coord.core.conversion.domain import conversion_of
 from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
 from coord.core.journal.commands import JOURNAL
@@ -27,7 +28,7 @@ from coord.core.tasks.domain import TASKS
 from coord.core.waits.commands import WAITS
 from coord.core.workflows.domain import WORKFLOWS
 
-DOMAINS: Final[tuple[Domain, ...]] = (
+_WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     CLUSTER,
     SESSIONS,
     LOCKS,
@@ -41,6 +42,8 @@ DOMAINS: Final[tuple[Domain, ...]] = (
     CHILDREN,
     DEPLOYMENTS,
 )
+
+DOMAINS: Final[tuple[Domain, ...]] = (*_WITH_COMMANDS, conversion_of(_WITH_COMMANDS))
 
 REGISTRY: Final = Registry(DOMAINS)
 

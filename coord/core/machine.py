@@ -56,6 +56,7 @@ class Machine:
     def apply(self, batch: Batch) -> Applied:
         """Apply one log entry. Return one reply for each request, and the events, both in order."""
         ctx, bound = self.state.ctx, self._bound
+        level = ctx.level
         ctx.start_batch(batch.now_ms, batch.wall_ms)
         _expire_due(ctx, bound)
         if _has_chores(bound):
@@ -66,6 +67,10 @@ class Machine:
             self._handle_guarded(request) if identity.guarded else handle(request)
             for request in batch.requests
         ]
+        if ctx.level != level:
+            for domain in self._registry.domains:
+                if domain.level_raised is not None:
+                    domain.level_raised(ctx, self.state.parts[domain.name], level)
         return Applied(replies, ctx.events, ctx.revision, ctx.refs.take_new())
 
     @property

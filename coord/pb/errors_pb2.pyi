@@ -53,6 +53,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_WRITES_BLOCKED: _ClassVar[Reason]
     REASON_TOO_STALE: _ClassVar[Reason]
     REASON_OUTCOME_UNKNOWN: _ClassVar[Reason]
+    REASON_VALUE_LOST: _ClassVar[Reason]
     REASON_DEADLINE: _ClassVar[Reason]
     REASON_DEADLINE_TOO_SHORT: _ClassVar[Reason]
     REASON_INTERNAL: _ClassVar[Reason]
@@ -125,6 +126,7 @@ REASON_SHUTTING_DOWN: Reason
 REASON_WRITES_BLOCKED: Reason
 REASON_TOO_STALE: Reason
 REASON_OUTCOME_UNKNOWN: Reason
+REASON_VALUE_LOST: Reason
 REASON_DEADLINE: Reason
 REASON_DEADLINE_TOO_SHORT: Reason
 REASON_INTERNAL: Reason

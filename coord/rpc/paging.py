@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from google.protobuf.message import Message
 
 from coord.core.base.paging import Step
+from coord.rpc.value_reads import ValueReader
 
 # The size at which a page ends and reports that there are more items. A larger item gets a page of
 # its own.
@@ -23,27 +24,46 @@ class Page(NamedTuple):
     more: bool
 
 
+class _Slice(NamedTuple):
+    step: Step
+    items: list[Any]
+    page_bytes: int
+    is_full: bool
+
+
 async def page_of(
     step: Callable[[int, Any], Step],
     show: Callable[[Any], Message],
     limit: int,
     after: Any,
+    reader: ValueReader | None = None,
 ) -> Page:
     """Return the first `limit` items after `after`. `step` finds up to the given number of keys
-    after a key, in the state as it is at that moment. `show` converts one item to a message."""
+    after a key, in the state as it is at that moment. `show` converts one item to a message. If it
+    reads values, it does so with `reader`."""
     items: list[Any] = []
     size = 0
-    while True:
+
+    def next_slice() -> _Slice:
         found = step(min(limit + 1 - len(items), _ITEMS_AT_A_TIME), after)
+        shown: list[Any] = []
+        total = size
         for key in found.found:
-            if len(items) == limit:
-                return Page(items, True)
+            if len(items) + len(shown) == limit:
+                return _Slice(found, shown, total, True)
             item = show(key)
-            size += item.ByteSize()
-            if size > MAX_PAGE_BYTES and items:
-                return Page(items, True)
-            items.append(item)
-        if found.done:
-            return Page(items, False)
+            total += item.ByteSize()
+            if total > MAX_PAGE_BYTES and (items or shown):
+                return _Slice(found, shown, total, True)
+            shown.append(item)
+        return _Slice(found, shown, total, False)
+
+    while True:
+        found, shown, size, is_full = (
+            next_slice() if reader is None else await reader.build(next_slice)
+        )
+        items += shown
+        if is_full or found.done:
+            return Page(items, is_full)
         after = found.after
         await asyncio.sleep(0)

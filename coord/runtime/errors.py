@@ -57,6 +57,7 @@ class ServiceReason(StrEnum):
     MEMBERS_BEHIND = "MEMBERS_BEHIND"  # metadata: level
     UNKNOWN_FORWARDER = "UNKNOWN_FORWARDER"
     NO_AUTHORITY = "NO_AUTHORITY"
+    VALUE_LOST = "VALUE_LOST"
     INTERNAL = "INTERNAL"
 
 
@@ -219,6 +220,11 @@ def unknown_forwarder(node_id: str) -> CallError:
 def outcome_unknown(message: str) -> CallError:
     """The error if the operation may have happened, or may still happen."""
     return CallError(Code.UNAVAILABLE, ServiceReason.OUTCOME_UNKNOWN, message, definite=False)
+
+
+def value_lost(message: str, *, definite: bool) -> CallError:
+    """The error if a response needs a stored value of which no node has an intact copy."""
+    return CallError(Code.DATA_LOSS, ServiceReason.VALUE_LOST, message, definite=definite)
 
 
 def deadline_passed() -> CallError:

@@ -103,6 +103,8 @@ class ReplicatedStateMachine:
         damaged entry, or a broken invariant."""
         batch = to_batch(data, self._cache, self._decode)
         applied = self.machine.apply(batch)
+        for ref, stored in applied.values:
+            self.values.put(ref.key, stored)
         self._clock.on_applied(self.machine.now_ms)
         for callback in self._on_applied:
             callback(applied.events)

@@ -350,11 +350,11 @@ def steps_are_not_kept(patch: pytest.MonkeyPatch) -> None:
     """Now and then, a step is acknowledged and not recorded."""
     add = journal.add_entry
 
-    def forgetful(tables: JournalTables, task: Any, entry: Entry) -> int:
+    def forgetful(ctx: Any, tables: JournalTables, task: Any, entry: Entry) -> int:
         if entry.state == EntryState.STEP and task.mod_revision % 5 == 0:
             index = tables.journals.get(task.serial)
             return 1 if index is None else index.last + 1
-        return add(tables, task, entry)
+        return add(ctx, tables, task, entry)
 
     patch.setattr(journal, "add_entry", forgetful)
 
@@ -362,8 +362,9 @@ def steps_are_not_kept(patch: pytest.MonkeyPatch) -> None:
 def signals_are_taken_again(patch: pytest.MonkeyPatch) -> None:
     """A signal that has ended a wait stays for the next one."""
 
-    def look(tables: JournalTables, task: Any, index: Journal, number: int) -> bytes:
-        return tables.entries[task.serial, number].outcome
+    def look(ctx: Any, tables: JournalTables, task: Any, index: Journal, number: int) -> Any:
+        entry = tables.entries[task.serial, number]
+        return entry.signal, entry.outcome
 
     patch.setattr(waits, "_take", look)
 

@@ -14,7 +14,6 @@ from coord.core.batch import Batch, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.invariants import check_state
 from coord.core.journal.queries import journal_of
-from coord.core.journal.state import signal_in
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.claim import ClaimTasks
@@ -159,7 +158,7 @@ class World:
         journal = tables.journals.get(self.task.serial)
         waits = {} if journal is None else journal.waits
         found = {
-            key: signal_in(entry.outcome) if entry.outcome else None
+            key: (entry.signal, entry.outcome) if entry.signal else None
             for key, number in waits.items()
             for entry in [tables.entries[self.task.serial, number]]
         }

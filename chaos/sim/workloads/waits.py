@@ -19,8 +19,9 @@ from chaos.sim.workloads.sizes import Sizes
 from coord.codec.kinds import KIND_LEVEL
 from coord.codec.tasks.waits import WaitKind
 from coord.core.base.limits import LIMITS
+from coord.core.base.values import crc_of
 from coord.core.journal.queries import journal_of
-from coord.core.journal.state import EntryState, signal_in
+from coord.core.journal.state import EntryState
 from coord.core.state import State
 from coord.core.tasks.records import serial_of
 from coord.pb import wait_pb2 as pb
@@ -53,13 +54,13 @@ class Signals:
 
     def _check_waits(self, state: State, task_id: str) -> None:
         serial, tables = serial_of(task_id), journal_of(state)
-        taken, ended = Counter[bytes](), Counter[bytes]()
+        taken, ended = Counter[int](), Counter[int]()
         for at in tables.entries.keys_between((serial, 0), (serial + 1, 0)):
             entry = tables.entries[at]
             if entry.state == EntryState.TAKEN:
-                taken[self.sent[task_id, entry.key]] += 1
+                taken[crc_of(self.sent[task_id, entry.key])] += 1
             elif entry.state == EntryState.WAITED:
-                ended[signal_in(entry.outcome)[1]] += 1
+                ended[crc_of(entry.outcome)] += 1
         if taken != ended:
             raise Violation(f"the signals that {task_id} has taken did not end one wait each")
 

@@ -178,6 +178,11 @@ class DeadlineError(IndefiniteError):
     """The timeout expired while the request was in flight."""
 
 
+class ValueLostError(IndefiniteError):
+    """The response needs a stored value, such as a payload or a result, of which no node has an
+    intact copy. Restore a backup, or delete what the value belongs to."""
+
+
 class InternalError(IndefiniteError):
     """The node encountered an unexpected error. See its log for details."""
 
@@ -194,6 +199,7 @@ _KINDS: dict[int, type[CoordError]] = {
     errors_pb2.REASON_NO_LEADER: NoLeaderError,
     errors_pb2.REASON_NOT_LEADER: NoLeaderError,
     errors_pb2.REASON_TOO_STALE: TooStaleError,
+    errors_pb2.REASON_VALUE_LOST: ValueLostError,
     errors_pb2.REASON_INTERNAL: InternalError,
 }
 _DEFINITE_KINDS: dict[grpc.StatusCode, type[CoordError]] = {

@@ -20,6 +20,7 @@ from coord.core.base.access import ANONYMOUS, Principal
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done, RequestId
+from coord.core.base.values import Read
 from coord.core.domains import shown_metadata, text_of
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import MAX_SPEEDS
@@ -250,7 +251,7 @@ class ClaimResponse:
             task_id=task_id,
             queue=task.queue[1],
             type=task.type,
-            payload=task.payload,
+            payload=lookup.read(task.payload),
             fencing_token=token,
             attempt=attempt,
             max_attempts=lookup.attempts_allowed(task),
@@ -265,10 +266,12 @@ class ClaimResponse:
         if task.options.payload_form:
             claimed.payload_form = task.options.payload_form  # type: ignore[assignment]
         if _has_more(task):
-            _show_more(task, claimed)
+            _show_more(task, claimed, lookup.read)
         last = task.last_attempt
         if last is not None:
-            claimed.handover.CopyFrom(handover_message(lookup.state, task, last, self._room))
+            claimed.handover.CopyFrom(
+                handover_message(lookup.state, task, last, self._room, lookup.read)
+            )
             self._room -= claimed.handover.ByteSize()
         return work
 
@@ -287,9 +290,9 @@ def _has_more(task: Task) -> bool:
     )
 
 
-def _show_more(task: Task, claimed: task_pb2.ClaimedTask) -> None:
+def _show_more(task: Task, claimed: task_pb2.ClaimedTask, read: Read) -> None:
     claimed.priority = task.priority
-    claimed.checkpoint = task.checkpoint
+    claimed.checkpoint = read(task.checkpoint)
     claimed.lost_leases = task.lost_leases
     claimed.attempt_timeout_ms = task.options.attempt_timeout_ms
     claimed.progress_timeout_ms = task.options.progress_timeout_ms

@@ -6,12 +6,14 @@ from typing import Final
 
 from google.protobuf.message import Message
 
+from coord.codec.errors import UnreadableValueError
 from coord.codec.lookup import Lookup
 from coord.codec.row import Counted, Kind, row_of
 from coord.codec.scheduling import charges_in
 from coord.codec.tasks.commands import item_error
 from coord.codec.tasks.journal_entries import entry_message
 from coord.core.base.limits import LIMITS
+from coord.core.base.values import size_of
 from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.journal.queries import entry_of
@@ -61,9 +63,13 @@ def _written(command: WriteJournal, reply: JournalWritten, lookup: Lookup) -> Me
             if entry is None:  # the request was repeated long after it
                 add(error=item_error(task_not_found(item.task_id)))
                 continue
-            fits = len(entry.outcome) <= room or room == _MAX_OUTCOMES_BYTES
-            add(known=entry_message(number, entry, omit_outcome=not fits))
-            room -= len(entry.outcome) if fits else 0
+            size = size_of(entry.outcome)
+            fits = size <= room or room == _MAX_OUTCOMES_BYTES
+            try:
+                add(known=entry_message(number, entry, lookup.read, omit_outcome=not fits))
+            except UnreadableValueError:  # only this item's writer gets the error, when it reads it
+                add(known=entry_message(number, entry, lookup.read, omit_outcome=True))
+            room -= size if fits else 0
     return message
 
 

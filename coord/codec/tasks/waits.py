@@ -34,7 +34,9 @@ def _wait(m: pb.SuspendRequest) -> WaitTask:
 def _waited(command: WaitTask, reply: Waited, lookup: Lookup) -> Message:
     number = reply.number
     entry = entry_of(lookup.state, serial_of(command.task_id), number) if number else None
-    return pb.SuspendResponse(ended=None if entry is None else entry_message(number, entry))
+    return pb.SuspendResponse(
+        ended=None if entry is None else entry_message(number, entry, lookup.read)
+    )
 
 
 ROWS: Final = (

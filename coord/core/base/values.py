@@ -24,6 +24,9 @@ KEY_BYTES: Final = 32
 REF_BYTES: Final = 200
 """The memory that a `Ref` takes."""
 
+OWNERLESS: Final = "\0"
+"""In place of a namespace, for records whose owner was purged and that await their removal."""
+
 PLAIN: Final = b"\x00"
 """The first byte of a stored form is its encoding. After this one come the plain bytes."""
 
@@ -142,6 +145,16 @@ class References:
         if isinstance(value, Ref):
             self._add(namespace, -1, -value.size)
 
+    def replace(self, namespace: str, old: Value, new: Value) -> Value:
+        """Drop one value and hold another."""
+        self.drop(namespace, old)
+        return self.hold(namespace, new)
+
+    def disown(self, namespace: str, count: int, size: int) -> None:
+        """Move references from a namespace to `OWNERLESS`."""
+        self._add(namespace, -count, -size)
+        self._add(OWNERLESS, count, size)
+
     def restored(self, namespace: str, value: Value) -> None:
         """Count a value of a record that was loaded from a snapshot."""
         if isinstance(value, Ref):
@@ -150,6 +163,10 @@ class References:
     def converted(self, namespace: str, value: Value) -> Value:
         """Return the form in which a record is to hold a value that it already holds."""
         return value if isinstance(value, Ref) else self.hold(namespace, value)
+
+    def converts(self, value: Value) -> bool:
+        """Return whether `converted` would change a value."""
+        return not isinstance(value, Ref) and len(value) >= self.min_bytes
 
     def at_hand(self, value: Value) -> bytes | None:
         """Return the plain bytes of a value if it is inline, or if the current batch has passed

@@ -14,7 +14,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.children.state import ChildTables, check, make_tables, tables_size
 from coord.core.domain import Chore, Domain, Follow
-from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry, signal_outcome
+from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry
 from coord.core.tasks.attempts.suspension import resume
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.family import FamilyJob, JobKind, Link
@@ -130,8 +130,8 @@ def signal_parent(ctx: Context, tables: JournalTables, serial: int, name: str) -
     revision = ctx.next_revision()
     if not parent.finished:  # finished tasks are ordered by the revision of their end
         parent.mod_revision = revision
-    state, outcome = int(EntryState.SIGNAL), signal_outcome(name, b"")
-    add_entry(tables, parent, Entry(f"{name}@{revision}", state, outcome, 0, 0, "", ctx.wall_ms))
+    entry = Entry(f"{name}@{revision}", int(EntryState.SIGNAL), b"", 0, 0, "", ctx.wall_ms, name)
+    add_entry(ctx, tables, parent, entry)
 
 
 def _rebuild(ctx: Context, tables: ChildTables) -> None:

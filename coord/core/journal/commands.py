@@ -25,7 +25,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.domain import Chore, CommandSpec, Domain, Steps, Trim
+from coord.core.domain import Chore, CommandSpec, Domain, Steps, Trim, ValueTable
 from coord.core.journal import legacy
 from coord.core.journal.forking import FORK, SENTENCES
 from coord.core.journal.invariants import check, check_step, mark
@@ -37,15 +37,17 @@ from coord.core.journal.state import (
     JournalTables,
     add_entry,
     check_room,
+    convert,
+    entries_of,
     entry_size,
     has_left_journals,
     make_tables,
     rebuild,
     remove_left_journals,
+    set_outcome,
     tables_size,
 )
 from coord.core.state import State
-from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.attempts.leases import (
     ItemOutcome,
     check_holder,
@@ -175,7 +177,7 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
         refused = check_room(ctx, tables, task, entry_size(item.key, item.outcome))
         if refused is not None:
             return Written(0, False, refused)
-        number = add_entry(tables, task, _entry_by(ctx, task, lease, item))
+        number = add_entry(ctx, tables, task, _entry_by(ctx, task, lease, item))
     elif is_step or not _may_begin_again(tables.entries[task.serial, number], item):
         return Written(number, True)
     else:
@@ -221,9 +223,9 @@ def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Writt
     if task.journal_size + len(item.outcome) > limit:
         return Written(0, False, limit_exceeded("bytes_of_one_journal", limit))
     entry = tables.entries.edit((serial, number))
-    entry.state, entry.outcome, entry.wall_ms = item.state, item.outcome, ctx.wall_ms
+    entry.state, entry.wall_ms = item.state, ctx.wall_ms
     journal.open.remove(number)
-    grow_journal(tables.tasks, task, len(item.outcome))
+    set_outcome(ctx, tables, task, entry, item.outcome)
     ctx.next_revision()
     return Written(number)
 
@@ -268,4 +270,5 @@ JOURNAL: Final = Domain(
     replies={40: ReplyKind(Written), 41: ReplyKind(JournalWritten, _items_size)},
     chore=Chore(3, has_left_journals, remove_left_journals),
     steps=Steps(mark, check_step),
+    value_tables=(ValueTable(entries_of, convert),),
 )

@@ -14,6 +14,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
+from coord.core.base.values import Value
 from coord.core.domain import CommandSpec, always
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import (
@@ -22,7 +23,6 @@ from coord.core.journal.state import (
     EntryState,
     JournalTables,
     add_entry,
-    signal_in,
 )
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
@@ -111,7 +111,7 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
         return submitted
     fork = tables.tasks.tasks.edit(submitted.tasks[0][1])
     for entry in _copied(entries, command.after):
-        add_entry(tables, fork, entry)
+        add_entry(ctx, tables, fork, entry)
     if fork.journal_size:  # its first worker gets the journal like one that takes over a task
         fork.token = token
         fork.last_attempt = LastAttempt("", 0, ctx.wall_ms, f"forked from {command.task_id}")
@@ -169,12 +169,12 @@ def _copied(entries: list[Entry], after: int) -> Iterator[Entry]:
     """Yield the journal of a fork. A signal whose wait is not copied is unread again. Signals that
     report the end of a child are copied from the whole journal, because a call that began before
     the fork point would otherwise wait forever."""
-    waits: dict[str, deque[tuple[int, bytes]]] = {}
+    waits: dict[str, deque[tuple[int, Value]]] = {}
     for number, entry in enumerate(entries, 1):
         if entry.state == _WAITED:
-            waits.setdefault(signal_in(entry.outcome)[0], deque()).append((number, entry.outcome))
+            waits.setdefault(entry.signal, deque()).append((number, entry.outcome))
     for number, entry in enumerate(entries, 1):
-        name = signal_in(entry.outcome)[0] if entry.state in {_SIGNAL, _TAKEN} else ""
+        name = entry.signal if entry.state in {_SIGNAL, _TAKEN} else ""
         copy = replace(entry)
         if entry.state == _TAKEN and waits.get(name):
             taken_at, outcome = waits[name].popleft()

@@ -6,6 +6,7 @@ from typing import Final
 from zlib import crc32
 
 from coord.core.base.invariants import invariant
+from coord.core.base.values import Ref, crc_of
 from coord.core.journal.state import (
     Entry,
     EntryId,
@@ -13,7 +14,6 @@ from coord.core.journal.state import (
     Journal,
     JournalTables,
     Signals,
-    entry_size,
 )
 from coord.core.state import State
 
@@ -26,13 +26,16 @@ def check(state: State) -> None:
         found.setdefault(serial, []).append((number, entry))
     left = 0
     for serial, entries in found.items():
-        size = sum(entry_size(entry.key, entry.outcome) for _, entry in entries)
+        size = sum(entry.size for _, entry in entries)
         task = state.tasks.get(serial)
         if task is None:
             left += size
             invariant(serial in state.task_tables.left_journals, "a journal has its task", serial)
             continue
         invariant(task.journal_size == size, "bytes of a journal", (task.task_id, size))
+        sizes = [entry.outcome.size for _, entry in entries if isinstance(entry.outcome, Ref)]
+        counted = task.journal_refs == (len(sizes), sum(sizes))
+        invariant(counted, "references of a journal", (task.task_id, task.journal_refs))
         newest = max(entry.token for _, entry in entries)
         invariant(newest <= task.token, "entries are those of past holders", task.task_id)
         _check_index(tables.journals[serial], entries)
@@ -69,7 +72,10 @@ Marks = dict[EntryId, tuple[int, str, int]]
 def mark(state: State) -> Marks:
     """Return the marks of a state."""
     tables: JournalTables = state.parts["journal"]
-    return {at: (one.state, one.key, crc32(one.outcome)) for at, one in tables.entries.items()}
+    return {
+        at: (one.state, one.key, crc_of(one.outcome, crc32(one.signal.encode())))
+        for at, one in tables.entries.items()
+    }
 
 
 def check_step(before: Marks, after: Marks) -> None:

@@ -8,7 +8,7 @@ from coord.core.base.context import Caller
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import Step
 from coord.core.base.refusal import Rejected, stale_token
-from coord.core.journal.state import Entry, JournalTables
+from coord.core.journal.state import ENTRY_BYTES, Entry, JournalTables
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import check_holder
 from coord.core.tasks.causes import error_text
@@ -58,7 +58,7 @@ def _newest(
     entries, found = journal_of(state).entries, []
     for number in numbers:
         entry = entries[serial, number]
-        max_bytes -= _ENTRY_BYTES + len(entry.key) + len(entry.outcome)
+        max_bytes -= _ENTRY_BYTES + entry.size - ENTRY_BYTES
         if max_bytes < 0:
             break
         found.append(number)

@@ -14,6 +14,7 @@ from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.table import GivenRow, Row, Table
+from coord.core.base.values import OWNERLESS, Ref, Value, size_of
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
@@ -42,6 +43,7 @@ _BEGUN: Final = int(EntryState.BEGUN)
 _SIGNAL: Final = int(EntryState.SIGNAL)
 _EFFECTS: Final = frozenset({_BEGUN, int(EntryState.DONE), int(EntryState.NOT_DONE)})
 _SIGNALS: Final = frozenset({_SIGNAL, int(EntryState.TAKEN)})
+_WITH_SIGNAL: Final = frozenset({_SIGNAL, int(EntryState.TAKEN), int(EntryState.WAITED)})
 
 EntryId = tuple[int, int]
 """The serial of the task, and the number of the entry in its journal, from 1."""
@@ -53,11 +55,17 @@ class Entry:
 
     key: str
     state: int  # an `EntryState`
-    outcome: bytes
+    outcome: Value
     token: int
     attempt: int
     worker: str
     wall_ms: int
+    signal: str = ""  # the name of a signal, whose value is the outcome
+
+    @property
+    def size(self) -> int:
+        """The bytes that it counts for."""
+        return entry_size(self.key, self.outcome, self.signal)
 
 
 class Signals:
@@ -97,37 +105,28 @@ class Journal:
             signals = self.signals = self.signals or Signals()
             signals.by_id[entry.key] = number
             if state == _SIGNAL:
-                signals.unread.setdefault(signal_in(entry.outcome)[0], deque()).append(number)
+                signals.unread.setdefault(entry.signal, deque()).append(number)
         else:
             self.waits[entry.key] = number
 
 
-def signal_outcome(name: str, value: bytes) -> bytes:
-    """Return the outcome of an entry that holds a signal: names have no zero bytes."""
-    return name.encode() + b"\0" + value
-
-
-def signal_in(outcome: bytes) -> tuple[str, bytes]:
-    """Return the name and the value of the signal in an outcome."""
-    name, _, value = outcome.partition(b"\0")
-    return name.decode(), value
-
-
 def _encode_entry(at: EntryId, entry: Entry) -> Row:
-    return (
-        *at,
-        entry.key,
-        entry.state,
-        entry.outcome,
-        entry.token,
-        entry.attempt,
-        entry.worker,
-        entry.wall_ms,
-    )
+    """The name of a signal precedes its value and a zero byte, or follows the row if the value is a
+    reference."""
+    outcome, rest = entry.outcome, (entry.token, entry.attempt, entry.worker, entry.wall_ms)
+    if not entry.signal:
+        return (*at, entry.key, entry.state, outcome, *rest)
+    if isinstance(outcome, Ref):
+        return (*at, entry.key, entry.state, outcome, *rest, entry.signal)
+    return (*at, entry.key, entry.state, entry.signal.encode() + b"\0" + outcome, *rest)
 
 
 def _decode_entry(row: GivenRow) -> tuple[EntryId, Entry]:
-    return (row[0], row[1]), Entry(*row[2:])
+    entry = Entry(*row[2:])
+    if entry.state in _WITH_SIGNAL and not isinstance(entry.outcome, Ref):
+        name, _, entry.outcome = entry.outcome.partition(b"\0")
+        entry.signal = name.decode()
+    return (row[0], row[1]), entry
 
 
 class JournalTables:
@@ -159,9 +158,10 @@ def tables_size(tables: JournalTables) -> int:
     return tables.tasks.left_journals_size
 
 
-def entry_size(key: str, outcome: bytes) -> int:
+def entry_size(key: str, outcome: Value, signal: str = "") -> int:
     """Return the size of one entry."""
-    return ENTRY_BYTES + len(key) + len(outcome)
+    size = ENTRY_BYTES + len(key) + size_of(outcome)
+    return size + len(signal.encode()) + 1 if signal else size
 
 
 def check_room(ctx: Context, tables: JournalTables, task: Task, size: int) -> Rejected | None:
@@ -174,7 +174,7 @@ def check_room(ctx: Context, tables: JournalTables, task: Task, size: int) -> Re
     return None
 
 
-def add_entry(tables: JournalTables, task: Task, entry: Entry) -> int:
+def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> int:
     """Add an entry to the journal of a task, and return its number."""
     journal = tables.journals.get(task.serial)
     if journal is None:
@@ -182,9 +182,40 @@ def add_entry(tables: JournalTables, task: Task, entry: Entry) -> int:
         tables.journals.put(task.serial, journal)
     number = journal.last + 1
     journal.note(number, entry)
+    entry.outcome = ctx.refs.hold(task.queue[0], entry.outcome)
+    _count(task, entry.outcome, 1)
     tables.entries.insert((task.serial, number), entry)
-    grow_journal(tables.tasks, task, entry_size(entry.key, entry.outcome))
+    grow_journal(tables.tasks, task, entry.size)
     return number
+
+
+def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, new: Value) -> None:
+    """Replace the outcome of an entry, which must come from `edit`."""
+    old = entry.outcome
+    entry.outcome = ctx.refs.replace(task.queue[0], old, new)
+    _count(task, old, -1)
+    _count(task, entry.outcome, 1)
+    grow_journal(tables.tasks, task, size_of(new) - size_of(old))
+
+
+def _count(task: Task, outcome: Value, times: int) -> None:
+    if isinstance(outcome, Ref):
+        count, size = task.journal_refs
+        task.journal_refs = (count + times, size + times * outcome.size)
+
+
+def entries_of(tables: JournalTables) -> Table[EntryId, Entry]:
+    """Return the table of entries."""
+    return tables.entries
+
+
+def convert(ctx: Context, tables: JournalTables, at: EntryId) -> None:
+    """Replace a large outcome by a reference, unless it is about to be removed."""
+    if ctx.refs.converts(tables.entries[at].outcome):
+        task = tables.tasks.tasks.get(at[0])
+        if task is not None:
+            entry = tables.entries.edit(at)
+            set_outcome(ctx, tables, task, entry, entry.outcome)
 
 
 def has_left_journals(tables: JournalTables) -> bool:
@@ -200,7 +231,8 @@ def remove_left_journals(ctx: Context, tables: JournalTables, max_steps: int) ->
         ids = list(islice(tables.entries.keys_between((serial, 0), (serial + 1, 0)), left))
         for at in ids:
             entry = tables.entries.remove(at)
-            tasks.left_journals_size -= entry_size(entry.key, entry.outcome)
+            tasks.left_journals_size -= entry.size
+            ctx.refs.drop(OWNERLESS, entry.outcome)
         if len(ids) < left:
             tasks.left_journals.pop_first()
             tables.journals.discard(serial)
@@ -216,8 +248,13 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
         if journal is None:
             journal = Journal()
             tables.journals.put(serial, journal)
-        sizes[serial] += entry_size(entry.key, entry.outcome)
+        sizes[serial] += entry.size
         journal.note(number, entry)
+        if isinstance(entry.outcome, Ref):
+            owner = tasks.tasks.get(serial)
+            ctx.refs.restored(OWNERLESS if owner is None else owner.queue[0], entry.outcome)
+            if owner is not None:
+                _count(owner, entry.outcome, 1)
     for serial, size in sizes.items():
         task = tasks.tasks.get(serial)
         if task is None:

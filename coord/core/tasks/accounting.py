@@ -1,17 +1,20 @@
 """The memory that tasks and queues take (`coord.core.base.sizes`), and its running totals.
 
-The journal of a task (`coord.core.journal`) counts towards the task and its queue."""
+The journal of a task (`coord.core.journal`) counts towards the task and its queue. A value
+counts with its full size, also if the task holds only a reference (`coord.core.base.values`)."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from coord.core.base.context import Context
 from coord.core.base.sizes import labels_size
+from coord.core.base.values import size_of
 from coord.core.cluster.state import level_1_since
 from coord.core.scheduling.state import needs_size
 from coord.core.tasks.attempts.spending import spending_size
 from coord.core.tasks.queues.records import Queue, Tombstone
-from coord.core.tasks.records import Task
+from coord.core.tasks.records import FlowPlace, Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
@@ -34,9 +37,9 @@ def task_size(task: Task, *, compact: bool) -> int:
     """Return the bytes of a task. For `compact`, see `is_compact`."""
     size = (
         (_COMPLETED_TASK_BYTES if compact else TASK_BYTES)
-        + len(task.payload)
-        + len(task.result)
-        + len(task.checkpoint)
+        + size_of(task.payload)
+        + size_of(task.result)
+        + size_of(task.checkpoint)
         + len(task.last_error)
         + task.journal_size
     )
@@ -51,7 +54,7 @@ def task_size(task: Task, *, compact: bool) -> int:
 
 def spec_size(spec: TaskSpec) -> int:
     """Return the bytes of a task that is about to be submitted."""
-    size = TASK_BYTES + len(spec.payload)
+    size = TASK_BYTES + size_of(spec.payload)
     if spec.idempotency_key:
         size += _NAMED_BYTES + len(spec.idempotency_key)
     if spec.needs is not None:
@@ -83,8 +86,20 @@ def add_size(tables: TaskTables, queue: Queue, size: int) -> None:
         queue.use.add(0, size)
 
 
-def take_off(tables: TaskTables, queue: Queue, task: Task) -> None:
+def holds_references(flow: FlowPlace | None) -> bool:
+    """Return whether the payload and the result of a task with this place may be references."""
+    return flow is None
+
+
+def take_off(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
     """Subtract a purged task from the totals."""
+    refs, namespace = ctx.refs, task.queue[0]
+    if refs.count:
+        refs.drop(namespace, task.payload)
+        refs.drop(namespace, task.checkpoint)
+        refs.drop(namespace, task.result)
+        if task.journal_refs[0]:
+            refs.disown(namespace, *task.journal_refs)
     queue.size -= task.size
     tables.tasks_size -= task.size
     if queue.use is not None:

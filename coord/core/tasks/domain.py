@@ -5,19 +5,21 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from coord.core.base.context import Context
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.domain import Chore, Domain, Holding, Retention, Steps
-from coord.core.tasks.accounting import tables_size
+from coord.core.base.table import Table
+from coord.core.domain import Chore, Domain, Holding, Retention, Steps, ValueTable
+from coord.core.tasks.accounting import holds_references, tables_size
 from coord.core.tasks.attempts.leases import ItemOutcome, expire_task, lose_held
 from coord.core.tasks.commands import claim, limits, match, queues, reports, submit
 from coord.core.tasks.errors import EARLIER, SENTENCES
 from coord.core.tasks.invariants import check, check_step, mark
 from coord.core.tasks.queues.chores import go_on, has_chores
 from coord.core.tasks.rebuilding import rebuild
-from coord.core.tasks.records import TASK, TASK_TIMER
+from coord.core.tasks.records import TASK, TASK_TIMER, Task
 from coord.core.tasks.retention import forget_due, retention_timers
-from coord.core.tasks.tables import make_tables
+from coord.core.tasks.tables import TaskTables, make_tables
 
 
 # A reply is kept for every request, so the frequent ones are measured without a traversal.
@@ -38,6 +40,20 @@ def _has_tasks(reply: claim.Claimed) -> bool:
 def _is_taken(reply: limits.LimitTaken) -> bool:
     """As with an empty claim, the caller keeps waiting and proposes the command again."""
     return reply.taken
+
+
+def _tasks(tables: TaskTables) -> Table[int, Task]:
+    return tables.tasks
+
+
+def _convert(ctx: Context, tables: TaskTables, serial: int) -> None:
+    refs, task = ctx.refs, tables.tasks[serial]
+    if refs.converts(task.payload) or refs.converts(task.checkpoint) or refs.converts(task.result):
+        task, namespace = tables.tasks.edit(serial), task.queue[0]
+        task.checkpoint = refs.converted(namespace, task.checkpoint)
+        if holds_references(task.flow):
+            task.payload = refs.converted(namespace, task.payload)
+            task.result = refs.converted(namespace, task.result)
 
 
 _REPLIES: Final[Mapping[int, ReplyKind]] = {
@@ -74,4 +90,5 @@ TASKS: Final = Domain(
     holdings={TASK: Holding(lose_held, by_key=False)},
     chore=Chore(2, has_chores, go_on),
     retention=Retention(retention_timers, forget_due),
+    value_tables=(ValueTable(_tasks, _convert),),
 )

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from coord.core.base.invariants import invariant
 from coord.core.base.names import DEFAULT_NAMESPACE, Name
+from coord.core.base.values import Value, same_content
 from coord.core.scheduling.backlog import PLAIN_LANE, Backlog
 from coord.core.scheduling.lanes import MAJOR_SHIFT, SchedulingClass
 from coord.core.sessions.state import held_by
@@ -354,7 +355,7 @@ def _check_namespaces(state: State, sizes: dict[Name, int]) -> None:
 class Marks(NamedTuple):
     """What `check_step` needs to remember of an earlier state."""
 
-    tasks: dict[int, tuple[TaskState, int, int, bytes]]
+    tasks: dict[int, tuple[TaskState, int, int, Value]]
     queues: dict[int, Name]  # of the tasks
     totals: dict[Name, tuple[int, ...]]
     kept: frozenset[int]  # for their parents
@@ -384,7 +385,7 @@ def check_step(before: Marks, after: Marks) -> None:
         invariant(possible, "a task takes the ways there are", where)
         if was is TaskState.COMPLETED:
             released = serial in before.kept and serial not in after.kept  # takes a revision
-            same = now_result == result and (now_mod == mod or released)
+            same = same_content(now_result, result) and (now_mod == mod or released)
             invariant(same, "a completed task does not change", where)
     lasting = {before.queues[serial] for serial in before.tasks.keys() & after.tasks.keys()}
     for name, totals in before.totals.items():

@@ -59,7 +59,7 @@ def _held(crc: int, task_id: str, token: int) -> int:
 def _spec(crc: int, m: TaskSpec) -> int:
     queue, payload = m.queue.encode(), m.payload
     rest = _rest_of(m)
-    crc = crc32(payload, crc32(queue, crc ^ len(queue)) ^ len(payload))
+    crc = mix_bytes(crc32(queue, crc ^ len(queue)), payload)
     return crc32(rest, crc) if rest else crc
 
 

@@ -12,6 +12,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE, Name, end_of
 from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.values import Value
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
 from coord.core.tasks.attempts.leases import check_holder, not_held
@@ -45,9 +46,9 @@ class TaskInfo(NamedTuple):
     worker: str
     lease_ttl_ms: int
     lease_remaining_ms: int
-    checkpoint: bytes
+    checkpoint: Value
     progress_permille: int
-    result: bytes
+    result: Value
     last_error: str
     ready_in_ms: int
     submitted_unix_ms: int

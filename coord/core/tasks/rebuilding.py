@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
+from coord.core.base.values import Ref
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import pins_of, tenants_of
 from coord.core.scheduling.lanes import Gate
@@ -39,6 +40,7 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
         queue = tables.queues[task.queue]
         task.queue = queue.name
         task.type = tables.share(task.type)
+        _count_references(ctx, task)
         if task.labels:
             task.labels = tables.share(task.labels)
         if task.needs is not None:
@@ -65,6 +67,12 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
                 key = key_for(tables.scheduling, limit, task)
                 if key is not None:
                     hold_restored(tables.scheduling, key, cost)
+
+
+def _count_references(ctx: Context, task: Task) -> None:
+    if type(task.payload) is Ref or type(task.checkpoint) is Ref or type(task.result) is Ref:
+        for value in (task.payload, task.checkpoint, task.result):
+            ctx.refs.restored(task.queue[0], value)
 
 
 def _load_orders(tables: TaskTables) -> None:

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from coord.core.base.names import Name, name_in_row, name_row
 from coord.core.base.request import Labels, labels_in_row
 from coord.core.base.table import GivenRow, Row
+from coord.core.base.values import Value
 from coord.core.scheduling.lanes import MAJOR_SHIFT
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import Needs, decode_needs, encode_needs
@@ -135,7 +136,7 @@ class Lease:
 class Task:
     serial: int  # the revision that created it; its id is "t" + serial
     queue: Name
-    payload: bytes
+    payload: Value
     priority: int
     type: str
     idempotency_key: str
@@ -152,9 +153,9 @@ class Task:
     token: int = 0  # of the last lease; 0: never claimed
     lease: Lease | None = None  # exactly while CLAIMED
     lost_leases: int = 0
-    checkpoint: bytes = b""
+    checkpoint: Value = b""
     progress_permille: int = 0
-    result: bytes = b""
+    result: Value = b""
     last_error: str = ""
     finished_wall_ms: int = 0
     # Who gave it back with a reason last, the reason, and when (wall); until it is claimed.
@@ -175,6 +176,7 @@ class Task:
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     journal_size: int = 0  # a part of `size`
+    journal_refs: tuple[int, int] = (0, 0)  # the references in its journal, and their bytes
     size: int = 0  # as counted for its queue: see `coord.core.tasks.accounting`
 
     @property

@@ -70,6 +70,8 @@ def keep_for_flow(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
     """Keep a task that has just ended until its workflow purges it."""
     is_completed = task.state is COMPLETED
     if is_completed:
+        ctx.refs.drop(task.queue[0], task.payload)
+        ctx.refs.drop(task.queue[0], task.checkpoint)
         task.payload = b""
         task.checkpoint = b""
         task.last_attempt = None
@@ -87,10 +89,13 @@ def keep_for_parent(ctx: Context, tables: TaskTables, queue: Queue, task: Task) 
 
 
 def _compact(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
-    task.checkpoint = b""
+    if task.checkpoint:
+        ctx.refs.drop(task.queue[0], task.checkpoint)
+        task.checkpoint = b""
     if task.journal_size and ctx.level >= _FORK_LEVEL:
         task.last_attempt = UNKNOWN_ATTEMPT  # see `has_payload`
     else:
+        ctx.refs.drop(task.queue[0], task.payload)
         task.payload, task.last_attempt = b"", None
     resize(tables, queue, task, task_size(task, compact=True))
     ctx.timers.disarm(TASK_TIMER, task.serial)
@@ -155,13 +160,19 @@ def _forget_due_of(
         if task.since_ms + kept_ms(task) > now_ms:
             break
         # Only the default keeps keys for longer than results.
-        forget_first(tables, queue, line, leave_stone=not retention_ms, early=False)
+        forget_first(ctx, tables, queue, line, leave_stone=not retention_ms, early=False)
         done += 1
     return done
 
 
 def forget_first(
-    tables: TaskTables, queue: Queue, line: Retained, *, leave_stone: bool, early: bool
+    ctx: Context,
+    tables: TaskTables,
+    queue: Queue,
+    line: Retained,
+    *,
+    leave_stone: bool,
+    early: bool,
 ) -> None:
     """Purge the first completed task of a line. With `leave_stone`, its idempotency key gets a
     tombstone. This takes no revision, because no client can wait for it. The caller arms the
@@ -171,7 +182,7 @@ def forget_first(
     invariant(task.state is COMPLETED, "what is retained is completed", serial)
     queue.completed.remove(serial)
     queue.completed_size -= task.size
-    take_off(tables, queue, task)
+    take_off(ctx, tables, queue, task)
     leave_journal(tables, task)
     tables.family.remove(serial)
     if early:
@@ -220,6 +231,6 @@ def drop_early(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
                 oldest, oldest_end = retention_ms, ended
     if oldest < 0:
         return False
-    forget_first(tables, queue, queue.retained[oldest], leave_stone=True, early=True)
+    forget_first(ctx, tables, queue, queue.retained[oldest], leave_stone=True, early=True)
     arm_line(ctx, tables, queue, oldest)
     return True

@@ -199,7 +199,7 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     leave(ctx, tables, queue, task)
     if blocks_key(task):
         leave_line(ctx, tables, queue, task)
-    take_off(tables, queue, task)
+    take_off(ctx, tables, queue, task)
     leave_journal(tables, task)
     if task.idempotency_key:
         queue.known_keys.pop(task.idempotency_key)

@@ -32,6 +32,7 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
+from coord.core.base.values import Value
 from coord.core.domain import CommandSpec, Domain, always
 from coord.core.journal.state import (
     Entry,
@@ -42,11 +43,9 @@ from coord.core.journal.state import (
     add_entry,
     check_room,
     entry_size,
-    signal_in,
-    signal_outcome,
+    set_outcome,
 )
 from coord.core.state import State
-from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, settle_task
 from coord.core.tasks.attempts.suspension import resume, suspend
 from coord.core.tasks.commands.shared import HOLDS, SUBMITS, task_id_in
@@ -171,10 +170,10 @@ def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Wai
     is_over = _has_timed_out(ctx, task, command.key)
     signal = None if is_over else _first(journal, command.names)
     if signal is not None:
-        outcome = _take(journals, task, journal, signal)
-        return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, outcome))
+        name, value = _take(ctx, journals, task, journal, signal)
+        return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, name, value))
     if is_over or command.timeout_ms == 0:
-        return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, None))
+        return _end(ctx, journals, task, _entry_by(ctx, task, lease, command.key, "", b""))
     return _suspend(ctx, journals, task, lease, command)
 
 
@@ -199,30 +198,31 @@ def _first(journal: Journal, names: tuple[str, ...]) -> int | None:
     return min([unread[name][0] for name in names if name in unread], default=None)
 
 
-def _take(tables: JournalTables, task: Task, journal: Journal, number: int) -> bytes:
-    """Take a signal, and return its outcome. Its name and its id stay."""
+def _take(
+    ctx: Context, tables: JournalTables, task: Task, journal: Journal, number: int
+) -> tuple[str, Value]:
+    """Take a signal, and return its name and its value. Its name and its id stay."""
     entry = tables.entries.edit((task.serial, number))
-    outcome, signals = entry.outcome, journal.signals
-    name = signal_in(outcome)[0]
-    entry.state, entry.outcome = _TAKEN, signal_outcome(name, b"")
-    grow_journal(tables.tasks, task, len(entry.outcome) - len(outcome))
+    name, value, signals = entry.signal, entry.outcome, journal.signals
+    entry.state = _TAKEN
+    set_outcome(ctx, tables, task, entry, b"")
     assert signals is not None
     signals.unread[name].popleft()
     if not signals.unread[name]:
         del signals.unread[name]
-    return outcome
+    return name, value
 
 
-def _entry_by(ctx: Context, task: Task, lease: Lease, key: str, outcome: bytes | None) -> Entry:
+def _entry_by(ctx: Context, task: Task, lease: Lease, key: str, signal: str, value: Value) -> Entry:
     """Return the entry for the end of a wait: with a signal, or by its timeout."""
-    state = _TIMED_OUT if outcome is None else _WAITED
-    return Entry(key, state, outcome or b"", task.token, task.attempt, lease.worker, ctx.wall_ms)
+    state = _WAITED if signal else _TIMED_OUT
+    return Entry(key, state, value, task.token, task.attempt, lease.worker, ctx.wall_ms, signal)
 
 
 def _end(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> Waited:
     task.wait = None
     task.mod_revision = ctx.next_revision()
-    return Waited(add_entry(tables, task, entry))
+    return Waited(add_entry(ctx, tables, task, entry))
 
 
 WAIT: Final = CommandSpec(
@@ -277,23 +277,23 @@ def _signal(ctx: Context, tables: WaitTables, command: SignalTask) -> Rejected |
         return Signalled(known=True, woken=False)
     if task.finished:
         return task_finished(task)
-    outcome = signal_outcome(command.name, command.value)
     refused = _check_unread(ctx, signals) or check_room(
-        ctx, journals, task, 2 * entry_size(command.signal_id, outcome)
+        ctx, journals, task, 2 * entry_size(command.signal_id, command.value, command.name)
     )
     if refused is not None:
         return refused
     task = journals.tasks.tasks.edit(task.serial)
     wait = task.wait if task.state is SUSPENDED and not task.parked else None
     if wait is not None and wait.key and command.name in wait.names:
-        _wake(ctx, journals, task, wait, command, outcome)
+        _wake(ctx, journals, task, wait, command)
         return Signalled(known=False, woken=True)
     wakes = wait is not None and not wait.key
     if wakes:
         resume(ctx, journals.tasks, journals.tasks.queues.edit(task.queue), task)
         task.wait = None
     task.mod_revision = ctx.next_revision()
-    add_entry(journals, task, Entry(command.signal_id, _SIGNAL, outcome, 0, 0, "", ctx.wall_ms))
+    entry = Entry(command.signal_id, _SIGNAL, command.value, 0, 0, "", ctx.wall_ms, command.name)
+    add_entry(ctx, journals, task, entry)
     return Signalled(known=False, woken=wakes)
 
 
@@ -305,24 +305,17 @@ def _check_unread(ctx: Context, signals: Signals | None) -> Rejected | None:
     return limit_exceeded("unread_signals_of_one_task", limit) if unread >= limit else None
 
 
-def _wake(
-    ctx: Context,
-    tables: JournalTables,
-    task: Task,
-    wait: Wait,
-    command: SignalTask,
-    outcome: bytes,
-) -> None:
+def _wake(ctx: Context, tables: JournalTables, task: Task, wait: Wait, command: SignalTask) -> None:
     """End the wait of a suspended task with the signal that has just come."""
     tasks, wall_ms = tables.tasks, ctx.wall_ms
     resume(ctx, tasks, tasks.queues.edit(task.queue), task)
     task.wait = None
-    name = signal_outcome(command.name, b"")
-    add_entry(tables, task, Entry(command.signal_id, _TAKEN, name, 0, 0, "", wall_ms))
+    name, value = command.name, command.value
+    add_entry(ctx, tables, task, Entry(command.signal_id, _TAKEN, b"", 0, 0, "", wall_ms, name))
     last = task.last_attempt
     worker = "" if last is None else last.worker
-    ended = Entry(wait.key, _WAITED, outcome, task.token, task.attempt + 1, worker, wall_ms)
-    add_entry(tables, task, ended)
+    ended = Entry(wait.key, _WAITED, value, task.token, task.attempt + 1, worker, wall_ms, name)
+    add_entry(ctx, tables, task, ended)
 
 
 SIGNAL: Final = CommandSpec(

@@ -26,6 +26,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
+from coord.core.base.values import Read, inline_only
 from coord.core.batch import Command, Reply
 from coord.core.domains import REGISTRY, cost_us
 from coord.core.state import State
@@ -37,6 +38,7 @@ from coord.rpc.call import AGE_KEY, APPLIED_KEY, UNKNOWN_AGE, Call
 from coord.rpc.forwarding import Forwarder
 from coord.rpc.services.logins import Logins
 from coord.rpc.status import etcd_refusal, refusal
+from coord.rpc.value_reads import ValueReader
 from coord.runtime import errors
 from coord.runtime.claim_queue import ClaimQueue, Expected
 from coord.runtime.cluster_clock import ClusterClock
@@ -210,13 +212,34 @@ class Backend:
         """Submit a call to the log and return the response. A refusal is raised as CallError."""
         command, request_id = self.decode(kind, call)
         reply = accepted(await self.submit(kind, call, command, request_id))
-        return self.respond(call, kind, command, reply)
+        return await self.respond_with_values(call, kind, command, reply)
 
-    def respond(self, call: Call, kind: Kind, command: Command, reply: Reply) -> bytes:
-        """Return the response to a command that was applied."""
+    async def respond_with_values(
+        self, call: Call, kind: Kind, command: Command, reply: Reply
+    ) -> bytes:
+        """Return the response to a command that was applied, with the values that it contains."""
+        if not self.state_machine.machine.state.ctx.refs.count:
+            return self.respond(call, kind, command, reply)
+        return await self.with_values(
+            call, partial(self.respond, call, kind, command, reply), applied=True
+        )
+
+    async def with_values(
+        self, call: Call, build: Callable[[Read], T], *, applied: bool = False
+    ) -> T:
+        """Return what `build` makes of stored values. It may run several times, and must bound the
+        bytes that it reads: see `coord.rpc.value_reads`. Raises CallError."""
+        reader = ValueReader(self.values, call, applied=applied)
+        return await reader.build(partial(build, reader.read))
+
+    def respond(
+        self, call: Call, kind: Kind, command: Command, reply: Reply, read: Read = inline_only
+    ) -> bytes:
+        """Return the response to a command that was applied. One that contains values needs
+        `respond_with_values`."""
         state, encoder = self.state_machine.machine.state, self.encoder
         encoder.at(self.leadership.term, state.revision)
-        lookup = StateLookup(state, self.clock.now_ms(), call.namespace)
+        lookup = StateLookup(state, self.clock.now_ms(), call.namespace, read)
         if call.message is None:
             return encoder.encode(kind, command, reply, lookup)
         call.response = encoder.message(kind, command, reply, lookup)

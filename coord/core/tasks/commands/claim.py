@@ -11,6 +11,7 @@ from coord.core.base.bounds import check_queues, check_range, check_ttl, invalid
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, session_required
+from coord.core.base.values import size_of
 from coord.core.domain import CommandSpec
 from coord.core.scheduling.lanes import NO_RANK
 from coord.core.scheduling.picking import Picker
@@ -142,7 +143,7 @@ def end_overdue(ctx: Context, tables: TaskTables, task: Task) -> bool:
 
 def claim_size(level: int, tables: TaskTables, task: Task) -> int:
     """Return the approximate bytes that a task takes in the reply to a claim."""
-    size = len(task.payload) + len(task.checkpoint)
+    size = size_of(task.payload) + size_of(task.checkpoint)
     if task.flow is not None:
         size += tables.flows.input_size(level, task)
     return size

@@ -346,7 +346,7 @@ def _forget_completed(ctx: Context, tables: TaskTables, queue: Queue, at_most: i
     for retention_ms in sorted(queue.retained):  # a restored node has them in another order
         line = queue.retained[retention_ms]
         while line.rows and done < at_most:
-            forget_first(tables, queue, line, leave_stone=False, early=False)
+            forget_first(ctx, tables, queue, line, leave_stone=False, early=False)
             done += 1
         while line.stones and done < at_most:
             drop_first_stone(tables, queue, line)

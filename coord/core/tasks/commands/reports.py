@@ -26,7 +26,7 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
 from coord.core.state import State
 from coord.core.tasks import legacy
-from coord.core.tasks.accounting import resize, task_size
+from coord.core.tasks.accounting import holds_references, resize, task_size
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, note_progress, settle_task
 from coord.core.tasks.attempts.reservations import waive_estimates
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, end_failed_attempt
@@ -105,7 +105,7 @@ def _heartbeat_item(ctx: Context, tables: TaskTables, item: HeartbeatItem) -> It
     task, lease = held
     lease.expires_at_ms = ctx.now_ms + lease.ttl_ms
     if item.checkpoint is not None:
-        task.checkpoint = item.checkpoint
+        task.checkpoint = ctx.refs.replace(task.queue[0], task.checkpoint, item.checkpoint)
         size = task_size(task, compact=False)
         resize(tables, tables.queues[task.queue], task, size)
     if item.progress_permille is not None:
@@ -180,7 +180,9 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
         tables.flows.commit(ctx, task, lease, item.commit)
     elif item.commit is not None:
         return ItemOutcome(int(task.state), task.mod_revision, not_in_workflow(task))
-    task.result = item.result
+    task.result = (
+        ctx.refs.hold(task.queue[0], item.result) if holds_references(task.flow) else item.result
+    )
     lease.result, lease.charges = Result.SUCCESS, item.charges
     finish(ctx, tables, tables.queues.edit(task.queue), task, COMPLETED)
     return _done(task)

@@ -20,6 +20,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from coord.core.base.values import size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task, serial_of
 from coord.core.workflows.data.conditions import fact_of
@@ -269,7 +270,7 @@ def input_size(tables: FlowTables, task: Task, level: int) -> int:
         if node.results is not None:
             return results_size(node.results)
         before = tables.tasks.tasks.get(node.task)
-        return 0 if before is None else len(before.result)
+        return 0 if before is None else size_of(before.result)
     if unit >= 0 and spec.input and not _is_value(tables, workflow, spec.input):
         size = _most_in_parts(tables, workflow, place, unit)
         node = tables.nodes[serial, place]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.core.base.values import inline_only
 from coord.core.tasks.flows import CommittedItem
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.definitions.graph import NO_NODE
@@ -35,7 +36,7 @@ Result = tuple[int, bytes | None]
 def result_of_task(tables: FlowTables, serial: int) -> bytes | None:
     """Return the result of a task; None if it has none, or its queue was deleted."""
     task = tables.tasks.tasks.get(serial)
-    return task.result if task is not None and task.state is COMPLETED else None
+    return inline_only(task.result) if task is not None and task.state is COMPLETED else None
 
 
 def has_list(tables: FlowTables, workflow: Workflow, place: int) -> bool:

@@ -9,10 +9,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 
+from coord.codec.errors import UnreadableValueError
 from coord.codec.lookup import StateLookup
 from coord.codec.tasks.commands import ClaimResponse, TaskKind
 from coord.core.base.refusal import session_not_found, session_required
 from coord.core.base.request import RequestId
+from coord.core.base.values import size_of
 from coord.core.batch import Reply
 from coord.core.tasks.commands.claim import Claimed, ClaimTasks, HandedOut
 from coord.core.tasks.records import serial_of
@@ -22,6 +24,7 @@ from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, accepted
 from coord.rpc.services.tasks.old_workers import OldWorkers
 from coord.rpc.status import refusal
+from coord.rpc.value_reads import ValueReader
 from coord.runtime.claim_queue import Claimant
 from coord.runtime.errors import CallError
 from coord.runtime.matches import ClaimRequest
@@ -32,6 +35,9 @@ KIND = TaskKind.CLAIM_TASKS
 # gRPC clients take 4 MiB by default; one task (payload and checkpoint) always fits.
 MAX_RESPONSE_BYTES = 3 * 1024 * 1024
 MAX_READ_A_TURN = 2_000  # results that tasks of workflows work on, some 4 ms
+UNREADABLE_DELAY_MS = 5_000
+
+_Unreadable = dict[HandedOut, UnreadableValueError]
 
 
 class Claiming:
@@ -129,28 +135,76 @@ class Claiming:
             items = [pb.ReleaseItem(task_id=one[0], fencing_token=one[1]) for one in rest]
             await self._give_back(call, request_id, items)
         await call.room(size, applied=True)
-        return await self._show(call, reply.tasks[:kept])
+        return await self._show(call, request_id, reply.tasks[:kept])
 
-    async def _show(self, call: Call, tasks: Sequence[HandedOut]) -> bytes:
-        """Return the response with these tasks. Those of workflows may work on thousands of
-        results, so they are read in several turns of the event loop."""
+    async def _show(self, call: Call, request_id: RequestId, tasks: Sequence[HandedOut]) -> bytes:
+        """Return the response with those of the tasks whose values can be read.
+
+        A held task's values do not change unless its holder changes them, so this ends."""
+        reader = ValueReader(self._backend.values, call, applied=True)
+        while True:
+            message, unreadable = await self._message(call, tasks, reader)
+            if not unreadable and not reader.has_missed:
+                call.response = message
+                return self._backend.show(message)
+            del message
+            if unreadable:
+                await self._withdraw(call, request_id, unreadable)
+                tasks = [one for one in tasks if one not in unreadable]
+            if reader.has_missed:
+                await reader.load()
+
+    async def _message(
+        self, call: Call, tasks: Sequence[HandedOut], reader: ValueReader
+    ) -> tuple[pb.ClaimResponse, _Unreadable]:
+        """Build the response. Tasks of workflows may work on thousands of results, so they are read
+        in several turns of the event loop."""
         backend = self._backend
-        lookup = StateLookup(backend.state, backend.clock.now_ms(), call.namespace)
+        lookup = StateLookup(backend.state, backend.clock.now_ms(), call.namespace, reader.read)
         response = ClaimResponse(lookup)
+        unreadable: _Unreadable = {}
         for handed_out in tasks:
             if self._reading.is_spent:
                 await self._reading.room()
-            if work := response.add(handed_out):
-                self._reading.spend(work)
-        call.response = response.message
-        return backend.show(response.message)
+            try:
+                if work := response.add(handed_out):
+                    self._reading.spend(work)
+            except UnreadableValueError as error:
+                unreadable[handed_out] = error
+            except Exception:
+                if not reader.has_missed:  # otherwise a placeholder may be the cause
+                    raise
+        return response.message, unreadable
+
+    async def _withdraw(self, call: Call, request_id: RequestId, tasks: _Unreadable) -> None:
+        """Take tasks out of the way of the others. One whose value is lost is dead. One whose value
+        may come back is tried again later, which does not count as an attempt."""
+        failed, released = [], []
+        for (task_id, token, _, _), error in tasks.items():
+            why = f"cannot read the task's data: {error}"
+            if error.lost:
+                failed.append(pb.FailItem(task_id=task_id, fencing_token=token, error=why))
+            else:
+                released.append(
+                    pb.ReleaseItem(
+                        task_id=task_id,
+                        fencing_token=token,
+                        delay_ms=UNREADABLE_DELAY_MS,
+                        reason=why,
+                    )
+                )
+        if failed:
+            request = pb.FailRequest(header={"session_id": request_id.session_id}, items=failed)
+            await self._end_leases(call, TaskKind.FAIL_TASKS, request)
+        if released:
+            await self._give_back(call, request_id, released)
 
     def _fitting(self, reply: Claimed) -> tuple[int, int]:
         """Return how many of the tasks fit, and the bytes that they take."""
         state, size = self._backend.state, 0
         for number, handed_out in enumerate(reply.tasks):
             task = state.tasks.get(serial_of(handed_out[0]))
-            added = 0 if task is None else len(task.payload) + len(task.checkpoint) + 256
+            added = 0 if task is None else size_of(task.payload) + size_of(task.checkpoint) + 256
             if task is not None and task.flow is not None:
                 added += state.task_tables.flows.input_size(state.level, task)
             if size + added > MAX_RESPONSE_BYTES and number:
@@ -162,11 +216,15 @@ class Claiming:
         self, call: Call, request_id: RequestId, items: Sequence[pb.ReleaseItem]
     ) -> None:
         request = pb.ReleaseRequest(header={"session_id": request_id.session_id}, items=items)
-        kind = TaskKind.RELEASE_TASKS
-        released = call.with_request(request)
-        command, identity = self._backend.decode(kind, released)
+        await self._end_leases(call, TaskKind.RELEASE_TASKS, request)
+
+    async def _end_leases(
+        self, call: Call, kind: TaskKind, request: pb.ReleaseRequest | pb.FailRequest
+    ) -> None:
+        ending = call.with_request(request)
+        command, identity = self._backend.decode(kind, ending)
         try:
-            await self._backend.submit(kind, released, command, identity)
+            await self._backend.submit(kind, ending, command, identity)
         except (CallError, ReplicationError):
             # Then their leases run out: the claimer does not know of them either way.
             return

@@ -18,6 +18,7 @@ from coord.rpc.needs import queues_of, reads
 from coord.rpc.paging import MAX_PAGE_BYTES, page_of
 from coord.rpc.services.context import Backend, accepted, checked
 from coord.rpc.status import refusal
+from coord.rpc.value_reads import ValueReader
 
 _PATH = "/coord.v1.Journal/"
 _KIND = JournalKind.WRITE_JOURNAL
@@ -51,7 +52,7 @@ class JournalService:
         assert isinstance(reply, JournalWritten)
         if any(item.known for item in reply.items):
             await call.room(MAX_PAGE_BYTES, applied=True)
-        return backend.respond(call, _KIND, command, reply)
+        return await backend.respond_with_values(call, _KIND, command, reply)
 
     async def _refuse_foreign_effects(self, call: Call, command: WriteJournal) -> None:
         """Raise CallError if a request ends an effect of another user. Below `RIGHTS_LEVEL` the
@@ -85,14 +86,18 @@ class JournalService:
             )
         ).serial
 
+        reader = ValueReader(backend.values, call)
+        reader.task_id = request.task_id
+
         def show(number: int) -> pb.JournalEntry:
             entry = journal_of(backend.state).entries[serial, number]
-            return entry_message(number, entry, omit_outcome=request.omit_outcomes)
+            return entry_message(number, entry, reader.read, omit_outcome=request.omit_outcomes)
 
         page = await page_of(
             lambda count, behind: entry_step(backend.state, serial, count, behind),
             show,
             page_limit(state.limits, request.limit),
             request.after_number,
+            reader,
         )
         return backend.show(pb.ReadJournalResponse(entries=page.items, more=page.more))

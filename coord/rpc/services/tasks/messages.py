@@ -14,6 +14,7 @@ from coord.core.tasks.queries import QueueInfo, TaskInfo
 from coord.core.tasks.records import serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.pb import task_pb2 as pb
+from coord.rpc.value_reads import ValueReader
 
 # The fields of a task have the same names in the core as in the messages.
 _SHOWN: Final = tuple(one.name for one in pb.TaskSpec.DESCRIPTOR.fields if one.name != "payload")
@@ -23,12 +24,13 @@ _shown_of: Final = attrgetter(*_SHOWN)
 MAX_TASK_BYTES: Final = 3 * LIMITS.max_payload_bytes + 512 * 1024
 
 
-def task_info(info: TaskInfo, *, omit_payload: bool) -> pb.TaskInfo:
+def task_info(info: TaskInfo, reader: ValueReader, *, omit_payload: bool) -> pb.TaskInfo:
     """Return a task as a message, with `omit_payload` without its payload and checkpoint."""
     state: Any = int(info.state)
+    reader.task_id, read = info.task_id, reader.read
     shown = pb.TaskInfo(
         task_id=info.task_id,
-        spec=_spec(info.spec, omit_payload=omit_payload),
+        spec=_spec(info.spec, b"" if omit_payload else read(info.spec.payload)),
         state=state,
         attempt=info.attempt,
         create_revision=info.create_revision,
@@ -37,9 +39,9 @@ def task_info(info: TaskInfo, *, omit_payload: bool) -> pb.TaskInfo:
         session_id=info.session_id,
         worker=info.worker,
         lease_remaining_ms=info.lease_remaining_ms,
-        checkpoint=b"" if omit_payload else info.checkpoint,
+        checkpoint=b"" if omit_payload else read(info.checkpoint),
         progress_permille=info.progress_permille,
-        result=info.result,
+        result=read(info.result),
         last_error=info.last_error,
         ready_in_ms=info.ready_in_ms,
         submitted_unix_ms=info.submitted_unix_ms,
@@ -64,11 +66,11 @@ def show_relatives(found: Relatives, shown: pb.TaskInfo | pb.ExplainTaskResponse
             shown.relatives.children.add(**child._asdict())
 
 
-def _spec(spec: TaskSpec, *, omit_payload: bool) -> pb.TaskSpec:
+def _spec(spec: TaskSpec, payload: bytes) -> pb.TaskSpec:
     shown: Any = dict(zip(_SHOWN, _shown_of(spec), strict=True))
     if spec.needs is not None:
         shown["needs"] = needs_message(spec.needs)
-    return pb.TaskSpec(payload=b"" if omit_payload else spec.payload, **shown)
+    return pb.TaskSpec(payload=payload, **shown)
 
 
 def queue_info(info: QueueInfo) -> pb.QueueInfo:

@@ -12,8 +12,10 @@ from coord.codec.workflows.inputs import input_shown
 from coord.core.base.access import Spans, Thing
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
+from coord.core.base.values import size_of
 from coord.core.children.queries import relatives_of
 from coord.core.tasks import queries
+from coord.core.tasks.commands.claim import claim_size
 from coord.core.tasks.commands.reports import HeartbeatTasks
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.explain.task import explain_task
@@ -29,6 +31,7 @@ from coord.rpc.services.scheduling_messages import blockers
 from coord.rpc.services.tasks.claims import Claiming
 from coord.rpc.services.tasks.messages import MAX_TASK_BYTES, queue_info, show_relatives, task_info
 from coord.rpc.services.tasks.waits import TaskWaits
+from coord.rpc.value_reads import ValueReader
 from coord.runtime import errors
 
 _PATH = "/coord.v1.Tasks/"
@@ -108,20 +111,32 @@ class TaskService:
     async def get(self, call: Call) -> bytes:
         """Return one task."""
         request = call.parse(pb.GetTaskRequest)
-        state = await self._backend.read(call)
-        info = checked(
-            queries.get_task(state, request.task_id, self._backend.clock.now_ms(), call.namespace)
-        )
-        relatives = relatives_of(state, info.create_revision, self._backend.rules.caller(call))
-        given = b""
-        if info.place is not None and not request.omit_payload:
-            given = input_shown(state, state.tasks[info.create_revision])
-        size = len(info.spec.payload) + len(info.checkpoint) + len(info.result)
-        await call.room(size + len(given))
-        shown = task_info(info, omit_payload=request.omit_payload)
-        shown.input = given
-        show_relatives(relatives, shown)
-        return self._backend.show(pb.GetTaskResponse(task=shown))
+        backend = self._backend
+        await backend.read(call)
+        await call.room(self._size_shown(call, request))
+        reader = ValueReader(backend.values, call)
+
+        def show() -> bytes:
+            state, now_ms = backend.state, backend.clock.now_ms()
+            info = checked(queries.get_task(state, request.task_id, now_ms, call.namespace))
+            shown = task_info(info, reader, omit_payload=request.omit_payload)
+            if info.place is not None and not request.omit_payload:
+                shown.input = input_shown(state, state.tasks[info.create_revision])
+            show_relatives(
+                relatives_of(state, info.create_revision, backend.rules.caller(call)), shown
+            )
+            return backend.show(pb.GetTaskResponse(task=shown))
+
+        return await reader.build(show)
+
+    def _size_shown(self, call: Call, request: pb.GetTaskRequest) -> int:
+        """Return roughly how many bytes of values the response to a `get` has."""
+        state = self._backend.state
+        task = state.tasks.get(serial_of(request.task_id))
+        if task is None or task.queue[0] != call.namespace:
+            return 0
+        given = 0 if request.omit_payload else claim_size(state.level, state.task_tables, task)
+        return min(given + size_of(task.result), MAX_TASK_BYTES)
 
     async def list_tasks(self, call: Call) -> bytes:
         """Tasks in order of submission, a page at a time."""
@@ -136,11 +151,13 @@ class TaskService:
             queries.task_page_start(state, request.queue, request.after_task_id, namespace)
         )
 
+        reader = ValueReader(backend.values, call)
+
         def show(serial: int) -> pb.TaskInfo:
             info = queries.task_info(
                 backend.state, backend.state.tasks[serial], backend.clock.now_ms()
             )
-            return task_info(info, omit_payload=request.omit_payload)
+            return task_info(info, reader, omit_payload=request.omit_payload)
 
         page = await page_of(
             lambda count, behind: task_step(
@@ -149,6 +166,7 @@ class TaskService:
             show,
             page_limit(state.limits, request.limit),
             after,
+            reader,
         )
         return backend.show(pb.ListTasksResponse(tasks=page.items, more=page.more))
 

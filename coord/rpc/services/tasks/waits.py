@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from coord.core.base.limits import LIMITS
@@ -21,6 +22,7 @@ from coord.pb import task_pb2 as pb
 from coord.rpc.call import Call, Handler
 from coord.rpc.services.context import Backend
 from coord.rpc.services.tasks.messages import task_info
+from coord.rpc.value_reads import ValueReader
 from coord.runtime import errors
 from coord.runtime.watches import Subject, Watch, subject
 
@@ -47,9 +49,12 @@ class TaskWaits:
                 left = self._unfinished(task_ids, call.namespace)
                 in_time = await self._until_gone(call, left, most_left, watch, until)
                 await call.room(_MAX_BYTES)
-                # None may have been redriven meanwhile.
-                if not in_time or self._has_ended(call, task_ids, most_left):
-                    return self._show(call, task_ids, request)
+                reader = ValueReader(backend.values, call)
+                response = await reader.build(
+                    partial(self._show, call, task_ids, request, reader, in_time)
+                )
+                if response is not None:
+                    return response
 
     async def relay(self, call: Call, forward: Handler) -> bytes:
         """Do the same as `wait` on a follower, which asks the leader with `forward`."""
@@ -74,9 +79,6 @@ class TaskWaits:
                 call.settle()
                 await self._until_gone(call, left, most_left, watch, until)
 
-    def _has_ended(self, call: Call, task_ids: list[str], most_left: int) -> bool:
-        return len(self._unfinished(task_ids, call.namespace)) <= most_left
-
     async def _until_gone(
         self, call: Call, left: set[str], most_left: int, watch: Watch, until: float
     ) -> bool:
@@ -96,10 +98,20 @@ class TaskWaits:
         state = self._backend.state
         return {one for one in task_ids if is_finished(state, one, namespace) is False}
 
-    def _show(self, call: Call, task_ids: list[str], request: pb.WaitTasksRequest) -> bytes:
+    def _show(
+        self,
+        call: Call,
+        task_ids: list[str],
+        request: pb.WaitTasksRequest,
+        reader: ValueReader,
+        in_time: bool,
+    ) -> bytes | None:
+        """Return the response, or None if tasks were redriven meanwhile and the wait continues."""
         state, now_ms = self._backend.state, self._backend.clock.now_ms()
         namespace = call.namespace
         unfinished = self._unfinished(task_ids, namespace)
+        if in_time and len(unfinished) > _most_left(request, task_ids):
+            return None
         response = pb.WaitTasksResponse(all_done=not unfinished)
         size = 0
         for task_id in task_ids:
@@ -109,7 +121,7 @@ class TaskWaits:
             if not isinstance(info, TaskInfo):
                 response.unknown_task_ids.append(task_id)
                 continue
-            task = task_info(info, omit_payload=request.omit_payload)
+            task = task_info(info, reader, omit_payload=request.omit_payload)
             size += task.ByteSize()
             if size > _MAX_BYTES:
                 if request.until_any and response.tasks:

@@ -1,0 +1,1 @@
+"""The conversion of large inline values to references."""
