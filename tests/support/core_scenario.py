@@ -338,7 +338,8 @@ def _show_use(s: CoreScenario, a: Args) -> list[str]:
 def _show_journal(s: CoreScenario, a: Args) -> list[str]:
     """The entries of all journals, also of those that are being removed."""
     return [
-        f"t{serial} {number} {EntryState(one.state).name} {one.key} {one.outcome!r} "
+        f"t{serial} {number} {EntryState(one.state).name} {one.key} "
+        f"{one.signal.encode() + bytes(1) + one.outcome if one.signal else one.outcome!r} "
         f"token={one.token} attempt={one.attempt} worker={one.worker}"
         for (serial, number), one in journal_of(s.machine.state).entries.items()
     ] or ["none"]
