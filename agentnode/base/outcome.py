@@ -10,6 +10,7 @@ from pathlib import Path
 
 import coord.client
 from agentnode.base.prerequisites import NOTHING, Prerequisites
+from agentnode.base.quota import is_cluster_full
 from agentnode.errors import (
     MAX_RETRY_MS,
     Overloaded,
@@ -68,7 +69,7 @@ class Stopped:
 @dataclass(frozen=True, slots=True)
 class Unhandled:
     """A task that this worker cannot handle, although another one may. It has no handler for it,
-    or the payload does not fit the code whose fingerprint is `rejected_by`."""
+    the payload does not fit the code whose fingerprint is `rejected_by`, or the cluster is full."""
 
     reason: str
     rejected_by: str = ""
@@ -83,6 +84,8 @@ class Suspended:
 
 Outcome = Done | Failed | Stopped | Unhandled | Suspended
 
+CLUSTER_FULL = Unhandled("the cluster is full: see `coord status`")
+
 
 def give_up_locks(locks: Sequence[coord.client.LockGrant]) -> None:
     """Let the handler's client forget locks, and release those that no commit has released."""
@@ -96,6 +99,8 @@ def from_exception(error: BaseException, permanent: tuple[type[BaseException], .
     This function never raises, although the exception may be of any class, and its methods may
     raise too."""
     try:
+        if all(map(is_cluster_full, members_of(error))):
+            return CLUSTER_FULL
         return _meaning(error, permanent)
     except BaseException as second:
         return Failed(

@@ -20,6 +20,7 @@ from typing import Any, Final, Generic, TypeVar
 
 import structlog
 
+from agentnode.base.quota import when_room
 from agentnode.base.services import confirm
 from agentnode.errors import PermanentError, WaitTimeoutError
 from agentnode.handler.child_kinds import FAILURES, ChildKind
@@ -215,7 +216,8 @@ class ChildCall(Generic[R]):
     async def _submit(self, *, copy: bool = False) -> str:
         parent = Parent(*self._run.held.key, called=True, hedged=self.kind.hedge_after_ms > 0)
         token = f"{self._token}-copy" if copy else self._token
-        request = self._run.journal.start(self.kind.submit(self._client, token, parent, copy=copy))
+        submit = partial(self.kind.submit, self._client, token, parent, copy=copy)
+        request = self._run.journal.start(when_room(self._run.held, submit))
         request.add_done_callback(lambda done: done.cancelled() or done.exception())
         self._submitting.append(request)
         return await asyncio.shield(request)

@@ -10,9 +10,11 @@ from collections.abc import Awaitable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from agentnode.base.held import HeldTask
+from agentnode.base.quota import when_room
 from agentnode.handler.context import ContextServices
 from coord.client import CoordError, Parent
 
@@ -84,7 +86,7 @@ async def submit_as_child(submit: _Submit[_T], *, keyed: bool) -> _T:
     if attempt is None or attempt.held.claim.feature_level < CHILDREN_LEVEL:
         return await submit(parent=None)
     try:
-        return await submit(parent=Parent(*attempt.held.key))
+        return await when_room(attempt.held, partial(submit, parent=Parent(*attempt.held.key)))
     except CoordError as error:
         if error.reason not in _PARENT_REFUSED:
             raise

@@ -18,6 +18,7 @@ from agentnode.base.ports import (
     JournalWrite,
     is_worth_repeating,
 )
+from agentnode.base.quota import is_cluster_full, pause_for_room
 from agentnode.errors import PermanentError, TaskCancelledError
 from agentnode.replay.slots import Recorded
 from coord.client.journal_types import split_key
@@ -206,8 +207,9 @@ def _is_noted_end(items: Sequence[JournalWrite]) -> bool:
 
 
 async def insist(held: HeldTask, call: Callable[[], Awaitable[_T]], *, late_s: float = 0.0) -> _T:
-    """Repeat a call until the cluster answers, or until `late_s` after the lease is lost. Raises
-    TaskCancelledError if another worker has the task, and PermanentError if the journal is full."""
+    """Repeat a call until the cluster has room and answers, or until `late_s` after the lease is
+    lost. Raises TaskCancelledError if another worker has the task, and PermanentError if the
+    journal is full."""
     while True:
         try:
             return await call()
@@ -215,7 +217,12 @@ async def insist(held: HeldTask, call: Callable[[], Awaitable[_T]], *, late_s: f
             meaning = _meaning(error)
             if meaning is not error:
                 raise meaning from None
+            if is_cluster_full(error) and not held.is_cancelled:
+                await pause_for_room(held, error)
+                continue
             if not is_worth_repeating(error) or (held.lost and late_s <= 0):
+                if is_cluster_full(error):
+                    raise held.cancellation() from error
                 raise
         await asyncio.sleep(_AGAIN_S)
         if held.lost:

@@ -14,7 +14,15 @@ import structlog
 
 from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.limits import note_step
-from agentnode.base.outcome import Done, Failed, Outcome, Suspended, from_exception, give_up_locks
+from agentnode.base.outcome import (
+    CLUSTER_FULL,
+    Done,
+    Failed,
+    Outcome,
+    Suspended,
+    from_exception,
+    give_up_locks,
+)
 from agentnode.base.ports import JournalState, JournalWrite
 from agentnode.base.services import ContextServices, Observation
 from agentnode.errors import (
@@ -145,7 +153,8 @@ class Run:
                 return from_exception(broken, ())
             reason = self.held.cancel_reason
             self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
-            if self.history.failures and (has_failed or reason is CancelReason.TIMEOUT):
+            is_retried = has_failed or reason is CancelReason.TIMEOUT or outcome is CLUSTER_FULL
+            if self.history.failures and is_retried:
                 await self._drop_failures()
             return outcome
         finally:

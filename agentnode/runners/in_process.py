@@ -18,6 +18,7 @@ from typing import Any, Protocol
 
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import (
+    CLUSTER_FULL,
     Done,
     Failed,
     Outcome,
@@ -88,7 +89,7 @@ class RegistryRunner:
             return Unhandled(f"no handler for type {held.claim.type!r}")
         run = _run_coroutine if handler.is_async else _run_in_thread
         outcome = await run(handler, held, services)
-        if isinstance(outcome, Unhandled):
+        if isinstance(outcome, Unhandled) and outcome is not CLUSTER_FULL:
             return Unhandled(outcome.reason, _fingerprint(self._registry))
         return outcome
 

@@ -36,6 +36,7 @@ from agentnode.base.ports import (
     is_worth_repeating,
 )
 from agentnode.base.prerequisites import Client, with_prerequisites
+from agentnode.base.quota import is_cluster_full
 from agentnode.worker.heartbeat import Heartbeats
 
 _BACKOFF_FIRST_S = 0.05
@@ -100,8 +101,9 @@ class Settlement:
         return _refused(refusal) or Ending("task given back")
 
     async def _pass_on(self, held: HeldTask, outcome: Unhandled) -> Ending:
-        """Release the task, because another worker may be able to handle it. The delay grows each
-        time the task comes back. The attempt does not count."""
+        """Release the task, because another worker, or a later try, may be able to handle it. The
+        delay grows each time the task comes back. The attempt does not count."""
+        await self._store_last_checkpoint(held)
         delay_ms = self._returns.next_delay_ms(held.claim.task_id)
         refusal = await _deliver(
             held, lambda: self._tasks.release(held.claim, delay_ms=delay_ms, reason=outcome.reason)
@@ -211,7 +213,7 @@ async def _deliver(held: HeldTask, call: Callable[[], Awaitable[object]]) -> Coo
             if unsure and error.reason == "TASK_FINISHED":
                 # That was this worker's earlier call, whose answer was lost.
                 return None
-            if held.lost or not is_worth_repeating(error):
+            if held.lost or not (is_worth_repeating(error) or is_cluster_full(error)):
                 return error
             unsure = unsure or isinstance(error, IndefiniteError)
         else:

@@ -40,6 +40,7 @@ from coord.client.cluster_types import (
     NodeDigest,
     NodeStatus,
     Quota,
+    ResourceUsage,
 )
 from coord.client.deployment_types import AppVersion, Deployment, UpgradeResult
 from coord.client.family_types import Child, Parent, Relatives
@@ -241,6 +242,7 @@ __all__ = [
     "Relatives",
     "ResourceExhaustedError",
     "ResourceInfo",
+    "ResourceUsage",
     "RetentionPolicy",
     "RevisionError",
     "Role",

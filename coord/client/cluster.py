@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 
 from coord.client.cluster_types import (
     ClusterStatus,
@@ -17,6 +17,7 @@ from coord.client.cluster_types import (
     NodeDigest,
     NodeStatus,
     Quota,
+    ResourceUsage,
 )
 from coord.client.context import ClientContext
 from coord.client.transport.channel import ClientMethod
@@ -48,6 +49,9 @@ RAISE_LEVEL = ClientMethod(
 )
 GET_QUOTA = ClientMethod(_SERVICE + "GetQuota", pb.GetQuotaRequest, pb.QuotaResponse, alone=True)
 SET_QUOTA = ClientMethod(_SERVICE + "SetQuota", pb.SetQuotaRequest, pb.QuotaResponse, alone=True)
+SET_DISK_QUOTA = ClientMethod(
+    _SERVICE + "SetDiskQuota", pb.SetDiskQuotaRequest, pb.QuotaResponse, alone=True
+)
 GET_NAMESPACE_QUOTA = ClientMethod(
     _SERVICE + "GetNamespaceQuota",
     pb.GetNamespaceQuotaRequest,
@@ -97,6 +101,7 @@ class Cluster:
             state_bytes=reply.state_bytes,
             quota_bytes=reply.quota_bytes,
             quota_alarm=reply.quota_alarm,
+            usage=_usage(reply.usage),
         )
 
     async def node_status(self, address: str, *, timeout_ms: int | None = None) -> NodeStatus:
@@ -114,6 +119,7 @@ class Cluster:
             snapshot_index=reply.snapshot_index,
             log_first_index=reply.log_first_index,
             log_last_index=reply.log_last_index,
+            usage=_usage(reply.usage),
         )
 
     async def digests(self, *, timeout_ms: int | None = None) -> list[NodeDigest]:
@@ -225,6 +231,13 @@ class Cluster:
         deadline = self._core.deadline(timeout_ms)
         return _quota(await self._core.caller.call(SET_QUOTA, request, deadline))
 
+    async def set_disk_quota(self, limit_bytes: int, *, timeout_ms: int | None = None) -> Quota:
+        """Set the maximum size of the values on disk. With 0, only the free disk space limits
+        it. The call is idempotent."""
+        request = pb.SetDiskQuotaRequest(limit_bytes=limit_bytes)
+        deadline = self._core.deadline(timeout_ms)
+        return _quota(await self._core.caller.call(SET_DISK_QUOTA, request, deadline))
+
     async def namespace_quota(
         self, namespace: str, *, timeout_ms: int | None = None
     ) -> NamespaceQuota:
@@ -276,7 +289,23 @@ class Cluster:
 
 
 def _quota(reply: pb.QuotaResponse) -> Quota:
-    return Quota(reply.bytes, reply.limit_bytes, reply.alarm, reply.automatic)
+    return Quota(reply.bytes, reply.limit_bytes, reply.alarm, reply.automatic, _usage(reply.usage))
+
+
+def _usage(messages: Iterable[pb.ResourceUsage]) -> tuple[ResourceUsage, ...]:
+    return tuple(
+        ResourceUsage(
+            resource=one.resource,
+            bytes=one.bytes,
+            limit_bytes=one.limit_bytes,
+            automatic=one.automatic,
+            alarm=one.alarm,
+            exhausted=one.exhausted,
+            used_by=tuple(sorted(one.used_by.items(), key=lambda part: (-part[1], part[0]))),
+            remedy=one.remedy,
+        )
+        for one in messages
+    )
 
 
 def _diagnoses(reply: pb.DiagnoseResponse) -> list[NodeDiagnosis]:

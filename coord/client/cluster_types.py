@@ -35,6 +35,25 @@ class MemberStatus:
 
 
 @dataclass(frozen=True, slots=True)
+class ResourceUsage:
+    """The use of one `resource`, "memory" or "disk", and its quota. A limit of 0 means unlimited.
+    An `automatic` limit is derived from the machine's memory or free disk space."""
+
+    resource: str
+    bytes: int
+    limit_bytes: int
+    automatic: bool
+    alarm: bool
+    """True while the cluster rejects new work because of this resource."""
+    exhausted: bool = False
+    """True if the reserve above the limit is used up too, so that running tasks wait."""
+    used_by: tuple[tuple[str, int], ...] = ()
+    """Kinds of data, such as "tasks" or "keys", with their bytes; the largest comes first."""
+    remedy: str = ""
+    """During an alarm, what an operator can do."""
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterStatus:
     """The status of the cluster. `leader` is empty if there is no leader. `node_id` is the node
     that responded."""
@@ -50,6 +69,8 @@ class ClusterStatus:
     quota_bytes: int = 0
     quota_alarm: bool = False
     """True while the cluster rejects new tasks and keys (QUOTA_EXCEEDED)."""
+    usage: tuple[ResourceUsage, ...] = ()
+    """Memory and disk as measured by the leader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +87,8 @@ class NodeStatus:
     snapshot_index: int
     log_first_index: int
     log_last_index: int
+    usage: tuple[ResourceUsage, ...] = ()
+    """Memory and disk, with the limits that this node would enforce as the leader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +152,8 @@ class Quota:
     limit_bytes: int
     alarm: bool
     automatic: bool
+    usage: tuple[ResourceUsage, ...] = ()
+    """Memory and disk. `alarm` is set if either has one; the other fields describe memory."""
 
 
 @dataclass(frozen=True, slots=True)

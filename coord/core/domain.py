@@ -54,6 +54,10 @@ Grows = Callable[[Any], bool]
 Such commands are the first to be refused when the state is too large. Commands that finish work or
 free room are still accepted."""
 
+Continues = Callable[[State, str, Any], bool]
+"""A function that returns whether a command in a namespace belongs to work that is already under
+way. A full cluster accepts such commands for as long as its reserve lasts."""
+
 
 class Trim(NamedTuple):
     """How a command is cut down to what builds know that are below a level: `take_out` removes the
@@ -130,8 +134,7 @@ class CommandSpec(NamedTuple):
     settle: Settle | None = None
     cost: Cost | None = None
     grows: Grows | None = None
-    # The command takes space but has no payload, and clients need it in order to free space.
-    refused_last: bool = False
+    continues: Continues | None = None
     # Only for commands and fields that older feature levels know, or must not see.
     legacy_digest: Mix | None = None
     trims: tuple[Trim, ...] = ()
@@ -171,4 +174,9 @@ class Domain:
 
 def always(command: Any) -> bool:
     """Return True: every command of this kind grows the state. A `Grows`."""
+    return True
+
+
+def under_way(state: State, namespace: str, command: Any) -> bool:
+    """Return True: no command of this kind starts new work. A `Continues`."""
     return True

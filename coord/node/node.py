@@ -41,6 +41,7 @@ from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.gc import ScheduledGc
 from coord.runtime.logs import set_up_logs
 from coord.runtime.proposer import ProposerLimits
+from coord.runtime.state_quota import DiskSpace
 from coord.security.node_files import CertificateError
 from coord.wal.errors import StorageError
 from coord.wal.filesystem import FileSystem, OsFileSystem
@@ -177,6 +178,7 @@ class Node:
 
     def _settings(self) -> ServerSettings:
         config = self.config
+        folder = None if config.in_memory else config.data_dir
         return ServerSettings(
             cluster_id=config.cluster_id,
             node_id=config.node_id,
@@ -195,6 +197,7 @@ class Node:
             admin_token_hash=bytes.fromhex(config.admin_token_hash),
             reflection=config.reflection,
             max_calls_per_second=config.max_calls_per_second,
+            free_disk_bytes=None if folder is None else DiskSpace(folder).free_bytes,
             proposer=ProposerLimits(
                 max_waiting=config.max_waiting_requests,
                 max_waiting_bytes=config.max_waiting_bytes,

@@ -42,7 +42,7 @@ class MemberStatus(_message.Message):
     def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., reachable: bool = ..., version: _Optional[str] = ..., peer_address: _Optional[str] = ..., checked_index: _Optional[int] = ..., alarms: _Optional[_Iterable[str]] = ..., note: _Optional[str] = ..., secured: bool = ..., certificate_expires_unix_ms: _Optional[int] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "leader", "term", "revision", "members", "node_id", "state_bytes", "quota_bytes", "quota_alarm")
+    __slots__ = ("cluster_id", "leader", "term", "revision", "members", "node_id", "state_bytes", "quota_bytes", "quota_alarm", "usage")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -52,6 +52,7 @@ class StatusResponse(_message.Message):
     STATE_BYTES_FIELD_NUMBER: _ClassVar[int]
     QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
     QUOTA_ALARM_FIELD_NUMBER: _ClassVar[int]
+    USAGE_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     leader: str
     term: int
@@ -61,14 +62,15 @@ class StatusResponse(_message.Message):
     state_bytes: int
     quota_bytes: int
     quota_alarm: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ...) -> None: ...
+    usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
+    def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ...) -> None: ...
 
 class NodeStatusRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class NodeStatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm")
+    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -82,6 +84,7 @@ class NodeStatusResponse(_message.Message):
     STATE_BYTES_FIELD_NUMBER: _ClassVar[int]
     QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
     QUOTA_ALARM_FIELD_NUMBER: _ClassVar[int]
+    USAGE_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     member: MemberStatus
     leader: str
@@ -95,7 +98,8 @@ class NodeStatusResponse(_message.Message):
     state_bytes: int
     quota_bytes: int
     quota_alarm: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ...) -> None: ...
+    usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
+    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ...) -> None: ...
 
 class NodeDigestRequest(_message.Message):
     __slots__ = ("min_applied_index", "wait_ms")
@@ -253,17 +257,52 @@ class SetQuotaRequest(_message.Message):
     limit_bytes: int
     def __init__(self, limit_bytes: _Optional[int] = ...) -> None: ...
 
+class SetDiskQuotaRequest(_message.Message):
+    __slots__ = ("limit_bytes",)
+    LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    limit_bytes: int
+    def __init__(self, limit_bytes: _Optional[int] = ...) -> None: ...
+
+class ResourceUsage(_message.Message):
+    __slots__ = ("resource", "bytes", "limit_bytes", "automatic", "alarm", "exhausted", "used_by", "remedy")
+    class UsedByEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    RESOURCE_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
+    AUTOMATIC_FIELD_NUMBER: _ClassVar[int]
+    ALARM_FIELD_NUMBER: _ClassVar[int]
+    EXHAUSTED_FIELD_NUMBER: _ClassVar[int]
+    USED_BY_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    resource: str
+    bytes: int
+    limit_bytes: int
+    automatic: bool
+    alarm: bool
+    exhausted: bool
+    used_by: _containers.ScalarMap[str, int]
+    remedy: str
+    def __init__(self, resource: _Optional[str] = ..., bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., automatic: bool = ..., alarm: bool = ..., exhausted: bool = ..., used_by: _Optional[_Mapping[str, int]] = ..., remedy: _Optional[str] = ...) -> None: ...
+
 class QuotaResponse(_message.Message):
-    __slots__ = ("bytes", "limit_bytes", "alarm", "automatic")
+    __slots__ = ("bytes", "limit_bytes", "alarm", "automatic", "usage")
     BYTES_FIELD_NUMBER: _ClassVar[int]
     LIMIT_BYTES_FIELD_NUMBER: _ClassVar[int]
     ALARM_FIELD_NUMBER: _ClassVar[int]
     AUTOMATIC_FIELD_NUMBER: _ClassVar[int]
+    USAGE_FIELD_NUMBER: _ClassVar[int]
     bytes: int
     limit_bytes: int
     alarm: bool
     automatic: bool
-    def __init__(self, bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., alarm: bool = ..., automatic: bool = ...) -> None: ...
+    usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
+    def __init__(self, bytes: _Optional[int] = ..., limit_bytes: _Optional[int] = ..., alarm: bool = ..., automatic: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ...) -> None: ...
 
 class GetNamespaceQuotaRequest(_message.Message):
     __slots__ = ("namespace",)

@@ -99,6 +99,11 @@ class ClusterStub(object):
                 request_serializer=coord_dot_v1_dot_cluster__pb2.SetQuotaRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_cluster__pb2.QuotaResponse.FromString,
                 _registered_method=True)
+        self.SetDiskQuota = channel.unary_unary(
+                '/coord.v1.Cluster/SetDiskQuota',
+                request_serializer=coord_dot_v1_dot_cluster__pb2.SetDiskQuotaRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_cluster__pb2.QuotaResponse.FromString,
+                _registered_method=True)
         self.GetNamespaceQuota = channel.unary_unary(
                 '/coord.v1.Cluster/GetNamespaceQuota',
                 request_serializer=coord_dot_v1_dot_cluster__pb2.GetNamespaceQuotaRequest.SerializeToString,
@@ -207,6 +212,13 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetDiskQuota(self, request, context):
+        """Limits the size of the values on disk. Idempotent.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetNamespaceQuota(self, request, context):
         """Returns a namespace's task usage and quota.
         """
@@ -286,6 +298,11 @@ def add_ClusterServicer_to_server(servicer, server):
             'SetQuota': grpc.unary_unary_rpc_method_handler(
                     servicer.SetQuota,
                     request_deserializer=coord_dot_v1_dot_cluster__pb2.SetQuotaRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_cluster__pb2.QuotaResponse.SerializeToString,
+            ),
+            'SetDiskQuota': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetDiskQuota,
+                    request_deserializer=coord_dot_v1_dot_cluster__pb2.SetDiskQuotaRequest.FromString,
                     response_serializer=coord_dot_v1_dot_cluster__pb2.QuotaResponse.SerializeToString,
             ),
             'GetNamespaceQuota': grpc.unary_unary_rpc_method_handler(
@@ -649,6 +666,33 @@ class Cluster(object):
             target,
             '/coord.v1.Cluster/SetQuota',
             coord_dot_v1_dot_cluster__pb2.SetQuotaRequest.SerializeToString,
+            coord_dot_v1_dot_cluster__pb2.QuotaResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetDiskQuota(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Cluster/SetDiskQuota',
+            coord_dot_v1_dot_cluster__pb2.SetDiskQuotaRequest.SerializeToString,
             coord_dot_v1_dot_cluster__pb2.QuotaResponse.FromString,
             options,
             channel_credentials,

@@ -117,6 +117,7 @@ class ServerSettings:
     debug: bool = False
     inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
     memory_bytes: int = 0  # for all nodes on this machine; 0: as the machine says
+    free_disk_bytes: Callable[[], int] | None = None  # likewise; None: the node has no disk
     proposer: ProposerLimits = field(default_factory=ProposerLimits)
     certificates: PortCertificates | None = INSECURE  # of its port
     security: NodeChannels | None = INSECURE  # of its connections to other nodes
@@ -300,7 +301,11 @@ class RpcServer:
             levels=self.levels,
             forwarder=self._forwarder,
             encoder=ReplyEncoder(*ids, numeric_id(ids[0]), numeric_id(ids[1])),
-            quota=StateQuota(settings.node_id, settings.memory_bytes or usable_memory_bytes()),
+            quota=StateQuota(
+                settings.node_id,
+                settings.memory_bytes or usable_memory_bytes(),
+                settings.free_disk_bytes,
+            ),
             rules=self._rules,
             inspect=settings.inspect,
             election_timeout_ms=settings.election_timeout_ms,

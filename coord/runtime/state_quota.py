@@ -1,102 +1,214 @@
-"""The quota on the size of the state, and the commands that are refused when it is reached.
+"""The cluster's quotas on memory and on disk, and the commands that they refuse.
 
-All nodes compute the same size (`state_size`). The limit is a setting of the cluster or, if
-it is not set, a share of this machine's memory. Only the leader compares the two, before it
-proposes a command: what is in the log is applied, whatever its size. If the nodes differ in memory,
-the operator must set the limit to what the smallest node can hold.
+All nodes compute the same usage: `state_size` for memory, and the size of its references for disk.
+A limit is a setting of the cluster, or is derived from this machine. Only the leader compares the
+two, before it proposes a command: what is in the log is applied, whatever its size.
 
-At the limit, new tasks and keys are refused. Reads, deletes, results, heartbeats, releases and
-compactions continue, because they free room or end something. At a tenth above the limit, new
-sessions, locks, steps and effects are refused too. The alarm ends when a tenth of the limit is free
-again."""
+At a limit the alarm is raised, and new work is refused until a tenth of the limit is free again.
+Work that is already under way continues in a reserve above the limit. Commands that end work or
+free space are never refused."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import Final
+import shutil
+import time
+from collections.abc import Callable, Collection
+from enum import StrEnum
+from pathlib import Path
+from typing import Final, NamedTuple
 
+from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.batch import Command
-from coord.core.cluster.state import quota_bytes
+from coord.core.cluster.state import disk_quota_bytes, quota_bytes
 from coord.core.domains import REGISTRY, state_size
 from coord.core.state import State
 from coord.replication.port import Member
 
+MIN_RESERVE_BYTES: Final = 64 * 1024 * 1024
 # A node that receives a snapshot holds two states for a while, and the log needs room too.
 _SHARE_OF_MEMORY: Final = 3
+# Of the disk space that values use or could use. The rest is for the log and for snapshots.
+_DISK_LIMIT_PERCENT: Final = 75
+_DISK_CEILING_PERCENT: Final = 90
+_MEASURE_EVERY_S: Final = 0.05
 # No request makes the state grow by more than this, and at most _MAX_UNSEEN requests are accepted
 # between two checks of the size.
 _LARGEST_STEP_BYTES: Final = 32 * 1024 * 1024
 _MAX_UNSEEN: Final = 16
+_UNLIMITED: Final = 1 << 62
+
+
+class Resource(StrEnum):
+    """What a quota limits."""
+
+    MEMORY = "memory"
+    DISK = "disk"
+
+
+class Usage(NamedTuple):
+    """The use of one resource. New work is refused while `alarm` is set, and work that is under way
+    waits from `ceiling_bytes` on. The limit is `automatic` if it is derived from this machine."""
+
+    resource: Resource
+    used_bytes: int
+    limit_bytes: int
+    ceiling_bytes: int
+    automatic: bool
+    alarm: bool = False
+
+    @property
+    def exhausted(self) -> bool:
+        """True if the reserve above the limit is used up too."""
+        return self.used_bytes >= self.ceiling_bytes
+
+
+class DiskSpace:
+    """The free space of a data directory. The file system answers from counters in memory, so
+    measuring does not wait for the disk."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._free_bytes = _UNLIMITED
+        self._stale_at = 0.0
+
+    def free_bytes(self) -> int:
+        """Return a recent measurement, or the last one if the directory cannot be examined."""
+        now = time.monotonic()
+        if now >= self._stale_at:
+            self._stale_at = now + _MEASURE_EVERY_S
+            try:
+                self._free_bytes = shutil.disk_usage(self._folder).free
+            except OSError:
+                return self._free_bytes
+        return self._free_bytes
 
 
 class StateQuota:
-    """The quota as this node enforces it. `memory_bytes` is the machine's memory for all nodes on
-    it."""
+    """The quotas as this node enforces them. `memory_bytes` and `free_disk_bytes` are what the
+    machine has for all nodes on it; a node without a disk has no `free_disk_bytes`."""
 
-    def __init__(self, node_id: str, memory_bytes: int) -> None:
+    def __init__(
+        self, node_id: str, memory_bytes: int, free_disk_bytes: Callable[[], int] | None = None
+    ) -> None:
         self._node_id = node_id
         self._memory_bytes = memory_bytes
-        self._alarm = False
+        self._free_disk_bytes = free_disk_bytes
+        self._alarms: set[Resource] = set()
         self._members: tuple[Member, ...] = ()
-        self._own_share = 0  # bytes, with these members
-        self._unseen_left = 0  # requests that cannot reach the limit, whatever they contain
-        self._set_bytes = 0  # the cluster's own limit at the last check
+        self._nodes_here = 1  # of these members
+        self._unseen_left = 0  # requests that cannot reach a limit, whatever they contain
+        self._set_bytes = (0, 0)  # the cluster's own limits at the last check
 
-    def limit_bytes(self, state: State, members: Collection[Member]) -> tuple[int, bool]:
-        """Return the largest allowed size of the state, and whether it is derived from this
-        machine's memory."""
-        limit = quota_bytes(state.settings)
-        if limit:
-            return limit, False
-        # This is called for every write, and the members hardly ever change.
+    def usage(self, state: State, members: Collection[Member]) -> tuple[Usage, Usage]:
+        """Return the use of memory and of disk, and raise or clear their alarms."""
         now = tuple(members)
-        if now != self._members or not self._own_share:
-            self._members = now
-            self._own_share = self._memory_bytes // _SHARE_OF_MEMORY // self._nodes_here(now)
-        return self._own_share, True
+        if now != self._members:
+            self._members, self._nodes_here = now, _nodes_beside(self._node_id, now)
+        memory, disk = self._with_alarm(self._memory(state)), self._with_alarm(self._disk(state))
+        spare = min(memory.limit_bytes - memory.used_bytes, disk.limit_bytes - disk.used_bytes)
+        self._unseen_left = 0 if self._alarms else min(spare // _LARGEST_STEP_BYTES, _MAX_UNSEEN)
+        self._set_bytes = _settings(state)
+        return memory, disk
 
-    def alarm(self, state: State, members: Collection[Member]) -> bool:
-        """Return whether commands that grow the state are refused now."""
-        size, limit = state_size(state), self.limit_bytes(state, members)[0]
-        self._alarm = size >= (limit - limit // 10 if self._alarm else limit)
-        spare = 0 if self._alarm else (limit - size) // _LARGEST_STEP_BYTES
-        self._unseen_left = min(spare, _MAX_UNSEEN)
-        self._set_bytes = quota_bytes(state.settings)
-        return self._alarm
-
-    def check(self, state: State, members: Collection[Member], command: Command) -> Rejected | None:
-        """Return the refusal of a command if the state has no room for it, or None."""
+    def check(
+        self,
+        state: State,
+        members: Collection[Member],
+        command: Command,
+        namespace: str = DEFAULT_NAMESPACE,
+        *,
+        memory_only: bool = False,
+    ) -> Rejected | None:
+        """Return the refusal of a command for which there is no room, or None. With `memory_only`,
+        the command stores no values on disk."""
         spec = REGISTRY.commands[type(command)]
-        if spec.grows is None and not spec.refused_last:
+        if spec.grows is None and spec.continues is None:
             return None
-        if self._unseen_left and quota_bytes(state.settings) == self._set_bytes:
+        if self._unseen_left and _settings(state) == self._set_bytes:
             self._unseen_left -= 1
             return None
-        if not self.alarm(state, members) or (spec.grows is not None and not spec.grows(command)):
+        memory, disk = self.usage(state, members)
+        limited = (memory,) if memory_only or spec.grows is None else (memory, disk)
+        full = [one for one in limited if one.alarm]
+        if not full or (spec.grows is not None and not spec.grows(command)):
             return None
-        size, limit = state_size(state), self.limit_bytes(state, members)[0]
-        if spec.refused_last and size < limit + limit // 10:
-            return None
-        return _exceeded(size, limit)
+        if spec.continues is not None and spec.continues(state, namespace, command):
+            full = [one for one in full if one.exhausted]
+        return _exceeded(full[0]) if full else None
 
-    def _nodes_here(self, members: Collection[Member]) -> int:
-        """Return the number of members on this host, according to their addresses."""
-        own = next((one for one in members if one.node_id == self._node_id), None)
-        if own is None:
-            return 1
-        return sum(1 for one in members if _host(one) == _host(own))
+    def _memory(self, state: State) -> Usage:
+        given = quota_bytes(state.settings)
+        limit = given or self._memory_bytes // _SHARE_OF_MEMORY // self._nodes_here
+        return Usage(Resource.MEMORY, state_size(state), limit, _with_reserve(limit), not given)
+
+    def _disk(self, state: State) -> Usage:
+        """A limit that was set holds only as far as the disk has room for it."""
+        used, given = state.ctx.refs.size, disk_quota_bytes(state.settings)
+        limit = ceiling = _UNLIMITED
+        if self._free_disk_bytes is not None:
+            usable = used + self._free_disk_bytes() // self._nodes_here
+            limit = max(1, usable * _DISK_LIMIT_PERCENT // 100)
+            ceiling = max(1, usable * _DISK_CEILING_PERCENT // 100)
+        if not given or given > limit:
+            return Usage(Resource.DISK, used, limit, ceiling, automatic=True)
+        return Usage(Resource.DISK, used, given, min(ceiling, _with_reserve(given)), False)
+
+    def _with_alarm(self, usage: Usage) -> Usage:
+        limit = usage.limit_bytes
+        if usage.used_bytes < (limit - limit // 10 if usage.resource in self._alarms else limit):
+            self._alarms.discard(usage.resource)
+            return usage
+        self._alarms.add(usage.resource)
+        return usage._replace(alarm=True)
+
+
+def is_limited(usage: Usage) -> bool:
+    """Return whether a resource has a limit. The disk of a node without one has none by default."""
+    return usage.limit_bytes < _UNLIMITED
+
+
+def remedy(usage: Usage) -> str:
+    """Return what an operator can do about a resource that is full."""
+    if usage.resource is Resource.MEMORY:
+        return (
+            "delete keys or queues, compact the key history, wait for finished tasks to expire, or "
+            "raise the limit with `coord quota set`"
+        )
+    more = "add disk space" if usage.automatic else "raise the limit with `coord quota set --disk`"
+    return f"delete queues or blobs, wait for finished tasks and workflows to expire, or {more}"
+
+
+def _settings(state: State) -> tuple[int, int]:
+    return quota_bytes(state.settings), disk_quota_bytes(state.settings)
+
+
+def _with_reserve(limit: int) -> int:
+    return limit + max(limit // 10, MIN_RESERVE_BYTES)
+
+
+def _nodes_beside(node_id: str, members: Collection[Member]) -> int:
+    """Return the number of members on the host of a node, according to their addresses."""
+    own = next((one for one in members if one.node_id == node_id), None)
+    if own is None:
+        return 1
+    return sum(1 for one in members if _host(one) == _host(own))
 
 
 def _host(member: Member) -> str:
     return (member.peer_address or member.client_address).rpartition(":")[0]
 
 
-def _exceeded(size: int, limit: int) -> Rejected:
+def _exceeded(usage: Usage) -> Rejected:
+    used, limit = usage.used_bytes, usage.limit_bytes
     return Rejected(
         Reason.QUOTA_EXCEEDED,
-        f"the cluster's state uses {size} of {limit} bytes, so new data is rejected: delete keys "
-        "or queues, compact the key history, wait for finished tasks to expire, or raise the "
-        "limit with `coord quota set`",
-        (("limit", str(limit)), ("scope", "cluster"), ("used", str(size))),
+        f"the cluster's state uses {used} of {limit} bytes of {usage.resource}, so new data is "
+        f"rejected: {remedy(usage)}",
+        (
+            ("limit", str(limit)),
+            ("resource", usage.resource.value),
+            ("scope", "cluster"),
+            ("used", str(used)),
+        ),
     )

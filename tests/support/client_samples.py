@@ -572,9 +572,11 @@ async def _(face: Face, _: Cluster) -> None:
 
 @sample("cluster.quota")
 @sample("cluster.set_quota")
+@sample("cluster.set_disk_quota")
 async def _(face: Face, _: Cluster) -> None:
     assert (await face.call("cluster.set_quota", 1 << 30)).limit_bytes == 1 << 30
     assert (await face.call("cluster.quota")).limit_bytes == 1 << 30
+    assert (await face.call("cluster.set_disk_quota", 1 << 24)).usage[1].limit_bytes == 1 << 24
 
 
 @sample("cluster.diagnose")

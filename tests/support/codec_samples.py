@@ -15,7 +15,7 @@ from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, Pu
 from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
 from coord.core.batch import Command
-from coord.core.cluster.commands import RaiseLevel, SetQuota
+from coord.core.cluster.commands import RaiseLevel, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
@@ -276,6 +276,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         DeleteQueue("q", True, 7),
     ),
     K.SET_QUOTA: (cluster_pb2.SetQuotaRequest(limit_bytes=1 << 30), SetQuota(1 << 30)),
+    K.SET_DISK_QUOTA: (cluster_pb2.SetDiskQuotaRequest(limit_bytes=1 << 30), SetDiskQuota(1 << 30)),
     K.ACQUIRE_LOCK: (
         lock_pb2.AcquireLockRequest(header=HEADER, name="l", holder="h", ttl_ms=500, wait_ms=7),
         AcquireLock("l", "h", 500, 7),

@@ -336,10 +336,13 @@ def _state_quota(evidence: Evidence) -> Iterator[Result]:
         yield _skipped("state quota", missing)
         return
     message = f"the state uses {byte_count(status.state_bytes)} of {byte_count(status.quota_bytes)}"
-    if status.quota_alarm or status.state_bytes >= NEARLY_FULL * status.quota_bytes:
+    alarm = next(
+        (one.alarm for one in status.usage if one.resource == "memory"), status.quota_alarm
+    )
+    if alarm or status.state_bytes >= NEARLY_FULL * status.quota_bytes:
         yield Result(
-            _grade(status.quota_alarm),
-            message + ("; new tasks and keys are rejected" if status.quota_alarm else ""),
+            _grade(alarm),
+            message + ("; new tasks and keys are rejected" if alarm else ""),
             "Delete data, shorten retention, or raise the limit with `coord quota set`.",
         )
     for one in evidence.measured:
@@ -355,7 +358,21 @@ def _state_quota(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, message)
 
 
+def _disk_quota(evidence: Evidence) -> Iterator[Result]:
+    for one in evidence.status.usage:
+        if one.resource == "disk" and (one.alarm or 0 < NEARLY_FULL * one.limit_bytes <= one.bytes):
+            used, limit = byte_count(one.bytes), byte_count(one.limit_bytes)
+            more = "add disk space" if one.automatic else "raise it with `coord quota set --disk`"
+            yield Result(
+                _grade(one.alarm),
+                f"values use {used} of a disk quota of {limit}"
+                + ("; new work is rejected" if one.alarm else ""),
+                f"Delete data, shorten retention, or {more}.",
+            )
+
+
 def _quotas(evidence: Evidence) -> Iterator[Result]:
+    yield from _disk_quota(evidence)
     yield from _state_quota(evidence)
     namespace, queues = evidence.namespace, evidence.queues
     if isinstance(namespace, Missing):

@@ -1,4 +1,4 @@
-"""`coord quota`: the size of the state, and its limit."""
+"""`coord quota`: the use of memory and disk, and their limits."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from coord.cli.cluster.usage import alarm_lines, usage_json, used_by
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import byte_count
 from coord.cli.remote import Remote, group, remote
@@ -29,7 +30,7 @@ def _bytes(text: str) -> int:
 
 @remote(app, "show")
 async def show(cli: Remote) -> None:
-    """Show the memory used by the state, its quota, and whether the alarm is raised."""
+    """Show the memory and disk that the state uses, their quotas, and any alarm."""
     async with cli.client() as client:
         _show(cli, await client.cluster.quota())
 
@@ -42,14 +43,18 @@ async def set_quota(
         typer.Argument(
             metavar="SIZE",
             help="Size such as 4GiB, 512MiB or a number of bytes; 0 derives it from the machines' "
-            "memory.",
+            "memory or free disk space.",
         ),
     ],
+    disk: Annotated[
+        bool, typer.Option("--disk", help="Limit the values on disk instead of memory.")
+    ] = False,
 ) -> None:
-    """Set the maximum size of the state. At the limit, the cluster rejects new tasks and keys."""
+    """Set the memory or disk quota. At the limit, the cluster rejects new work."""
     limit_bytes = _bytes(size)
     async with cli.client() as client:
-        _show(cli, await client.cluster.set_quota(limit_bytes))
+        change = client.cluster.set_disk_quota if disk else client.cluster.set_quota
+        _show(cli, await change(limit_bytes))
 
 
 @remote(app, "namespace")
@@ -67,7 +72,7 @@ async def namespace_quota(
     size: Annotated[
         str | None,
         typer.Option(
-            "--size", help="Maximum memory for the tasks, such as 512MiB; 0 means unlimited."
+            "--size", help="Maximum size of the tasks, such as 512MiB; 0 means unlimited."
         ),
     ] = None,
 ) -> None:
@@ -103,14 +108,25 @@ def _show(cli: Remote, quota: Quota) -> None:
                 "limit_bytes": quota.limit_bytes,
                 "alarm": quota.alarm,
                 "automatic": quota.automatic,
+                "usage": usage_json(quota.usage),
             }
         )
         return
+    facts = {
+        "state": byte_count(quota.bytes),
+        "limit": byte_count(quota.limit_bytes)
+        + (" (a share of the leader's memory)" if quota.automatic else ""),
+    }
+    for one in quota.usage:
+        if one.resource == "disk":
+            facts["disk"] = byte_count(one.bytes)
+            derived = " (from the leader's free space)" if one.automatic else ""
+            facts["disk limit"] = (
+                byte_count(one.limit_bytes) + derived if one.limit_bytes else "none"
+            )
+        facts[f"{one.resource} used by"] = used_by(one)
     cli.out.facts(
-        {
-            "state": byte_count(quota.bytes),
-            "limit": byte_count(quota.limit_bytes)
-            + (" (a share of the leader's memory)" if quota.automatic else ""),
-            "alarm": "on: new tasks and keys are rejected" if quota.alarm else "off",
-        }
+        {**facts, "alarm": "on: new tasks and keys are rejected" if quota.alarm else "off"}
     )
+    for line in alarm_lines(quota.usage):
+        cli.out.line(line)

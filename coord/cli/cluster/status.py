@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import typer
 
+from coord.cli.cluster.usage import alarm_lines, usage_json
 from coord.cli.exits import UNREACHABLE, CommandError
 from coord.cli.output import Column, byte_count
 from coord.cli.remote import LOOK_MS, Remote, no_node_text, remote
@@ -56,6 +57,7 @@ async def show_status(cli: Remote) -> None:
                 "state_bytes": status.state_bytes,
                 "quota_bytes": status.quota_bytes,
                 "quota_alarm": status.quota_alarm,
+                "usage": usage_json(status.usage),
                 "members": [
                     {
                         "id": member.id,
@@ -83,7 +85,9 @@ async def show_status(cli: Remote) -> None:
         f"cluster {status.cluster_id}  leader {leader}  term {status.term}"
         f"  revision {status.revision}"
     )
-    if status.quota_alarm:
+    for line in alarm_lines(status.usage):
+        cli.out.line(line)
+    if status.quota_alarm and not status.usage:  # the leader runs an older version
         cli.out.line(
             f"ALARM: the state uses {byte_count(status.state_bytes)} of "
             f"{byte_count(status.quota_bytes)}; new tasks and keys are rejected (see `coord quota "

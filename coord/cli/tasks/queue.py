@@ -169,7 +169,7 @@ async def set_queue(
         whole(
             "--quota-bytes",
             high=LARGEST_QUOTA,
-            help="Maximum memory for the tasks; 0 means unlimited.",
+            help="Maximum size of the tasks; 0 means unlimited.",
             show_default=False,
         ),
     ] = None,

@@ -103,6 +103,11 @@ class Cluster:
         machine's memory. The call is idempotent."""
         return self._loop.run(self._inner.set_quota(limit_bytes, timeout_ms=timeout_ms))
 
+    def set_disk_quota(self, limit_bytes: int, *, timeout_ms: int | None = None) -> Quota:
+        """Set the maximum size of the values on disk. With 0, only the free disk space limits it.
+        The call is idempotent."""
+        return self._loop.run(self._inner.set_disk_quota(limit_bytes, timeout_ms=timeout_ms))
+
     def namespace_quota(self, namespace: str, *, timeout_ms: int | None = None) -> NamespaceQuota:
         """Return a namespace's task usage and quota. An empty name means the default namespace. The
         read is linearizable."""

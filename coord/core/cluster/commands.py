@@ -1,4 +1,4 @@
-"""The cluster domain and its commands, which set the feature level and the quota."""
+"""The cluster domain and its commands, which set the feature level and the quotas."""
 
 from __future__ import annotations
 
@@ -16,10 +16,12 @@ from coord.core.base.request import Done, EventKind
 from coord.core.base.table import Table
 from coord.core.cluster import legacy
 from coord.core.cluster.state import (
+    disk_quota_bytes,
     level_1_since,
     make_tables,
     note_level_1,
     quota_bytes,
+    set_disk_quota_bytes,
     set_quota_bytes,
     tables_size,
 )
@@ -82,7 +84,14 @@ class SetQuota:
     limit_bytes: int
 
 
-def _validate_quota(command: SetQuota, level: int) -> Rejected | None:
+@dataclass(slots=True)
+class SetDiskQuota:
+    """Limit the size of the values on disk. With 0, only the leader's free space limits it."""
+
+    limit_bytes: int
+
+
+def _validate_quota(command: SetQuota | SetDiskQuota, level: int) -> Rejected | None:
     if 0 < command.limit_bytes < LIMITS.min_quota_bytes:
         return out_of_range(
             "limit_bytes", command.limit_bytes, LIMITS.min_quota_bytes, _MAX_QUOTA, also="0 or "
@@ -106,6 +115,21 @@ SET_QUOTA: Final = CommandSpec(
 )
 
 
+def _set_disk_quota(ctx: Context, tables: Table[str, int], command: SetDiskQuota) -> Done:
+    if command.limit_bytes == disk_quota_bytes(tables):
+        return Done(ctx.revision)
+    set_disk_quota_bytes(tables, command.limit_bytes)
+    return Done(ctx.next_revision())
+
+
+SET_DISK_QUOTA: Final = CommandSpec(
+    SetDiskQuota,
+    _set_disk_quota,
+    access=Access("coord.v1.Cluster/SetDiskQuota", _MANAGES),
+    validate=_validate_quota,
+)
+
+
 def _check(state: State) -> None:
     since = level_1_since(state.settings)
     invariant(state.level < 1 or since is not None, "level 1 was reached at a revision")
@@ -114,7 +138,7 @@ def _check(state: State) -> None:
 CLUSTER: Final = Domain(
     "cluster",
     tables=make_tables,
-    commands=(RAISE_LEVEL, SET_QUOTA),
+    commands=(RAISE_LEVEL, SET_QUOTA, SET_DISK_QUOTA),
     check=_check,
     size=tables_size,
     replies={17: ReplyKind(LevelRaised)},

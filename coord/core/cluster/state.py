@@ -2,6 +2,7 @@
 
 compact_after   the revision at which level 1 was reached, named after its first use
 quota_bytes     the maximum size of the state; if missing, the leader derives it from its memory
+disk_quota      the maximum size of the values on disk; if missing, the free space decides
 guarded         1 once access control is enabled; it cannot be disabled again"""
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from coord.core.base.table import GivenRow, Row, Table
 
 _COMPACT_AFTER: Final = "compact_after"
 _QUOTA_BYTES: Final = "quota_bytes"
+_DISK_QUOTA: Final = "disk_quota"
 _GUARDED: Final = "guarded"
 
 
@@ -57,6 +59,19 @@ def set_quota_bytes(tables: Table[str, int], limit_bytes: int) -> None:
         _put(tables, _QUOTA_BYTES, limit_bytes)
     else:
         tables.remove(_QUOTA_BYTES)
+
+
+def disk_quota_bytes(tables: Table[str, int]) -> int:
+    """Return the maximum size of the values on disk, or 0 if none is set."""
+    return tables.get(_DISK_QUOTA) or 0
+
+
+def set_disk_quota_bytes(tables: Table[str, int], limit_bytes: int) -> None:
+    """Set the disk quota, or remove it if `limit_bytes` is 0."""
+    if limit_bytes:
+        _put(tables, _DISK_QUOTA, limit_bytes)
+    else:
+        tables.remove(_DISK_QUOTA)
 
 
 def is_guarded(tables: Table[str, int]) -> bool:

@@ -25,7 +25,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
-from coord.core.domain import Chore, CommandSpec, Domain, Steps, Trim, ValueTable
+from coord.core.domain import Chore, CommandSpec, Domain, Steps, Trim, ValueTable, under_way
 from coord.core.journal import legacy
 from coord.core.journal.forking import FORK, SENTENCES
 from coord.core.journal.invariants import check, check_step, mark
@@ -254,7 +254,7 @@ WRITE: Final = CommandSpec(
     settle=_settle_held,
     cost=_write_cost,
     grows=_adds,
-    refused_last=True,
+    continues=under_way,
     legacy_digest=legacy.write_digest,
     trims=(Trim(CHARGES_LEVEL, legacy.without_charges),),
 )

@@ -28,7 +28,7 @@ from coord.core.base.refusal import (
 from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done
 from coord.core.base.sentences import Values
-from coord.core.domain import CommandSpec, Domain, Holding, Steps
+from coord.core.domain import CommandSpec, Domain, Holding, Steps, under_way
 from coord.core.locks import legacy
 from coord.core.locks.invariants import check, check_step, mark
 from coord.core.locks.state import (
@@ -177,7 +177,7 @@ ACQUIRE: Final = CommandSpec(
     access=Access("coord.v1.Locks/Acquire", _WRITES, _name),
     validate=_validate_acquire,
     settle=_settle_contender,
-    refused_last=True,
+    continues=under_way,
     legacy_digest=legacy.ACQUIRE_DIGEST,
 )
 

@@ -153,7 +153,6 @@ OPEN: Final = CommandSpec(
     _open,
     access=Access("coord.v1.Sessions/Open", (Need(Verb.WORK, Thing.QUEUE, _served),), _name),
     validate=_validate_open,
-    refused_last=True,
     legacy_digest=legacy.open_digest,
 )
 

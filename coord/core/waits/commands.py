@@ -33,7 +33,7 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.base.values import Value
-from coord.core.domain import CommandSpec, Domain, always
+from coord.core.domain import CommandSpec, Domain, always, under_way
 from coord.core.journal.state import (
     Entry,
     EntryState,
@@ -326,6 +326,7 @@ SIGNAL: Final = CommandSpec(
     settle=_settle,
     cost=_cost,
     grows=always,
+    continues=under_way,
     legacy_digest=legacy.signal_digest,
 )
 

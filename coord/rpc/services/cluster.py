@@ -83,6 +83,7 @@ class ClusterService:
             state_bytes=leading.state_bytes,
             quota_bytes=leading.quota_bytes,
             quota_alarm=leading.quota_alarm,
+            usage=leading.usage,
             revision=max(answer.revision for answer in known) if known else own.revision,
             members=[
                 _unreachable(member, one_way=member.node_id in replica.one_way)
@@ -147,6 +148,7 @@ class ClusterService:
             state_bytes=quota.bytes,
             quota_bytes=quota.limit_bytes,
             quota_alarm=quota.alarm,
+            usage=quota.usage,
         )
 
     async def node_digest(self, call: Call) -> bytes:

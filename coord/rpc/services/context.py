@@ -154,9 +154,12 @@ class Backend:
         self._check_level(kind, call, command)
         if not self.is_repeat(request_id):
             self.authorize(call, command)
-        refused = self.quota.check(self.state, self.leadership.members.values(), command)
-        if refused is not None:
-            raise etcd_refusal(refused) if kind in ETCD_KINDS else refusal(refused)
+            members, is_etcd = self.leadership.members.values(), kind in ETCD_KINDS
+            refused = self.quota.check(
+                self.state, members, command, call.namespace, memory_only=is_etcd
+            )
+            if refused is not None:
+                raise etcd_refusal(refused) if is_etcd else refusal(refused)
         raw, namespace = call.raw, call.namespace
         opened = opened_by(self.state, namespace, command)
         expected = [self.claim_queue.expect(*key, count) for key, count in opened.items()]

@@ -1,20 +1,26 @@
-"""The quota methods of coord.v1.Cluster, for the size of the state. The leader serves them."""
+"""The quota methods of coord.v1.Cluster, for memory and disk. The leader serves them."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
+from functools import partial
 
 from coord.codec.cluster import ClusterKind
 from coord.codec.tasks.commands import TaskKind, namespace_quota_message
 from coord.core.base.access import Thing
-from coord.core.domains import state_size
+from coord.core.domains import DOMAINS
+from coord.core.state import State
 from coord.core.tasks.commands.queues import SetNamespaceQuota
 from coord.pb import cluster_pb2 as pb
 from coord.rpc.call import Call, Method
 from coord.rpc.needs import reads
 from coord.rpc.services.context import Backend, accepted
+from coord.runtime.state_quota import Usage, is_limited, remedy
 
 _PATH = "/coord.v1.Cluster/"
+_SHOWN_AS = {"kv": "keys", "auth": "access control", "children": "tasks", "journal": "tasks"}
+_WITH_VALUES = ("tasks", "workflows", "blobs")
 
 
 class QuotaMethods:
@@ -26,7 +32,11 @@ class QuotaMethods:
     def methods(self) -> Iterable[Method]:
         """Yield these methods for the method table of the service."""
         yield Method(f"{_PATH}GetQuota", self.get, needs=reads(Thing.CLUSTER))
-        yield Method(f"{_PATH}SetQuota", self.set, needs=None, writes=True)
+        for name, kind in (
+            ("Quota", ClusterKind.SET_QUOTA),
+            ("DiskQuota", ClusterKind.SET_DISK_QUOTA),
+        ):
+            yield Method(f"{_PATH}Set{name}", partial(self.set, kind), needs=None, writes=True)
         yield Method(f"{_PATH}GetNamespaceQuota", self.get_namespace, needs=reads(Thing.CLUSTER))
         yield Method(f"{_PATH}SetNamespaceQuota", self.set_namespace, needs=None, writes=True)
 
@@ -36,9 +46,9 @@ class QuotaMethods:
         await self._backend.read(call)
         return self.answer().SerializeToString()
 
-    async def set(self, call: Call) -> bytes:
-        """Set the quota. Repeating this changes nothing."""
-        backend, kind = self._backend, ClusterKind.SET_QUOTA
+    async def set(self, kind: ClusterKind, call: Call) -> bytes:
+        """Set a quota. Repeating this changes nothing."""
+        backend = self._backend
         command, request_id = backend.decode(kind, call)
         accepted(await backend.submit(kind, call, command, request_id))
         return self.answer().SerializeToString()
@@ -60,11 +70,38 @@ class QuotaMethods:
     def answer(self) -> pb.QuotaResponse:
         """Return the quota as this node sees it."""
         backend = self._backend
-        state, members = backend.state, backend.leadership.members.values()
-        limit, automatic = backend.quota.limit_bytes(state, members)
+        state = backend.state
+        memory, disk = backend.quota.usage(state, backend.leadership.members.values())
+        in_memory, on_disk = _used_by(state)
         return pb.QuotaResponse(
-            bytes=state_size(state),
-            limit_bytes=limit,
-            alarm=backend.quota.alarm(state, members),
-            automatic=automatic,
+            bytes=memory.used_bytes,
+            limit_bytes=memory.limit_bytes,
+            alarm=memory.alarm or disk.alarm,
+            automatic=memory.automatic,
+            usage=[_message(memory, in_memory), _message(disk, on_disk)],
         )
+
+
+def _used_by(state: State) -> tuple[Counter[str], Counter[str]]:
+    """Estimate the memory and the disk that each kind of data uses. A domain counts its values in
+    either form, so those on disk are split in proportion to the sizes of the domains."""
+    in_memory: Counter[str] = Counter()
+    for domain in DOMAINS:
+        in_memory[_SHOWN_AS.get(domain.name, domain.name)] += domain.size(state.parts[domain.name])
+    refs, total = state.ctx.refs, sum(in_memory[name] for name in _WITH_VALUES) or 1
+    on_disk = Counter({name: refs.size * in_memory[name] // total for name in _WITH_VALUES})
+    in_memory.subtract({name: refs.saved_bytes * in_memory[name] // total for name in _WITH_VALUES})
+    return in_memory, on_disk
+
+
+def _message(usage: Usage, used_by: Counter[str]) -> pb.ResourceUsage:
+    return pb.ResourceUsage(
+        resource=usage.resource,
+        bytes=usage.used_bytes,
+        limit_bytes=usage.limit_bytes if is_limited(usage) else 0,
+        automatic=usage.automatic,
+        alarm=usage.alarm,
+        exhausted=usage.exhausted,
+        used_by=+used_by,
+        remedy=remedy(usage) if usage.alarm else "",
+    )

@@ -8,7 +8,13 @@ from typing import Any
 import pytest
 
 from coord.cli.cluster.doctor_checks import CHECKS, DAY_MS, MIB, Evidence, Missing, Status, examine
-from coord.client.cluster_types import ClusterStatus, FeatureLevel, NamespaceQuota, NodeDiagnosis
+from coord.client.cluster_types import (
+    ClusterStatus,
+    FeatureLevel,
+    NamespaceQuota,
+    NodeDiagnosis,
+    ResourceUsage,
+)
 from coord.client.transport.errors import UnimplementedError
 from coord.client.types import QueueInfo, RetentionPolicy
 from tests.support.cli import Cli, make_member
@@ -88,6 +94,12 @@ FAULTS = [
     ("certificates", WARNING, "does not use TLS", evidence(status={"members": PLAIN})),
     ("quotas", WARNING, "uses 1.7 GiB of 2 GiB", evidence(status={"state_bytes": 1_740 * MIB})),
     ("quotas", PROBLEM, "are rejected", evidence(status={"quota_alarm": True})),
+    (
+        "quotas",
+        WARNING,
+        "use 9 GiB of a disk quota",
+        evidence(status={"usage": (ResourceUsage("disk", 9 * GIB, 10 * GIB, True, False),)}),
+    ),
     ("quotas", WARNING, "n3: has 3 GiB of memory", evidence(node={"memory_bytes": 3 * GIB})),
     ("quotas", WARNING, "namespace uses 90%", evidence(namespace=NamespaceQuota(9, 10, 0, 0))),
     ("quotas", PROBLEM, "q uses 100%", evidence(queues=[queue(kept=5, quota_tasks=5)])),

@@ -14,6 +14,7 @@ from coord.client import (
     OrderPolicy,
     QueueInfo,
     Quota,
+    ResourceUsage,
     RetentionPolicy,
 )
 from coord.client.transport.errors import FailedPreconditionError
@@ -121,6 +122,7 @@ def test_the_quota_is_shown(cli: Cli) -> None:
         "limit_bytes": 2 << 30,
         "alarm": True,
         "automatic": True,
+        "usage": {},
     }
     shown = cli("quota", "show").out
     assert "1.5 GiB" in shown
@@ -167,6 +169,27 @@ def test_status_shows_the_alarm(cli: Cli) -> None:
     assert "ALARM: the state uses 100 B of 100 B" in cli("status").out
     found = cli("status", "-o", "json").json
     assert (found["state_bytes"], found["quota_bytes"], found["quota_alarm"]) == (100, 100, True)
+
+
+def test_status_says_what_is_full_what_uses_it_and_what_to_do(cli: Cli) -> None:
+    parts = (("tasks", 3 << 30), ("workflows", 1 << 30))
+    usage = (
+        ResourceUsage("memory", 10, 100, True, False),
+        ResourceUsage("disk", 4 << 30, 4 << 30, True, True, False, parts, "add disk space"),
+    )
+    members = (make_member(1, role="leader"),)
+    cli.client.replies["cluster.status"] = ClusterStatus(
+        "c", "n1", 3, 9, members, "n1", 10, 100, True, usage
+    )
+    assert cli("status").out.splitlines()[1:4] == [
+        "ALARM: the disk quota is reached (4 GiB of 4 GiB); new work is rejected, running tasks "
+        "continue",
+        "  used by: tasks 3 GiB, workflows 1 GiB",
+        "  what to do: add disk space",
+    ]
+    assert cli("status", "-o", "json").json["usage"]["disk"]["used_by"] == dict(parts)
+    cli.client.replies["cluster.set_disk_quota"] = Quota(10, 100, True, True, usage)
+    assert "4 GiB (from the leader's free space)" in cli("quota", "set", "--disk", "0").out
 
 
 def test_a_dropped_payload_is_told(cli: Cli) -> None:

@@ -261,6 +261,17 @@ def _admit_versions(ctx: Context, tables: TaskTables, command: SubmitTasks) -> R
     return found if isinstance(found, Rejected) else None
 
 
+def _continues(state: State, namespace: str, command: SubmitTasks) -> bool:
+    """Return whether a running task submits children, or every task is known by its key."""
+    if command.parent is not None:
+        return True
+    for spec in command.tasks:
+        queue = state.queues.get((namespace, spec.queue))
+        if queue is None or not queue.known_keys.get(spec.idempotency_key):
+            return False
+    return True
+
+
 SUBMIT: Final = CommandSpec(
     SubmitTasks,
     submit,
@@ -276,6 +287,7 @@ SUBMIT: Final = CommandSpec(
     settle=_settle_submit,
     cost=_submit_cost,
     grows=always,
+    continues=_continues,
     legacy_digest=legacy.submit_digest,
     trims=legacy.SUBMIT_TRIMS,
 )

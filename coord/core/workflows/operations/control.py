@@ -19,7 +19,7 @@ from coord.core.base.bounds import (
 from coord.core.base.context import Caller, Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.domain import CommandSpec, always
+from coord.core.domain import CommandSpec, always, under_way
 from coord.core.state import State
 from coord.core.tasks.flows import MAP_ITEM_US, CommittedItem
 from coord.core.tasks.states import DEAD
@@ -124,6 +124,7 @@ SIGNAL: Final = CommandSpec(
     validate=_validate_signal,
     settle=settle_workflow,
     grows=always,
+    continues=under_way,
     legacy_digest=legacy.signal_digest,
 )
 

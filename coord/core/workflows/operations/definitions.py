@@ -15,7 +15,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
-from coord.core.domain import CommandSpec, always
+from coord.core.domain import CommandSpec, always, under_way
 from coord.core.state import State
 from coord.core.tasks.commands.shared import limits_in
 from coord.core.workflows import legacy
@@ -126,6 +126,7 @@ PUT_DEFINITION: Final = CommandSpec(
     validate=_validate_put,
     cost=_put_cost,
     grows=always,
+    continues=under_way,
     legacy_digest=legacy.DEFINITION_DIGEST,
     trims=legacy.PUT_TRIMS,
 )

@@ -52,7 +52,13 @@ from coord.core.workflows.operations.common import (
 )
 from coord.core.workflows.state.history import user_of
 from coord.core.workflows.state.records import Facts, Stored, Workflow
-from coord.core.workflows.state.tables import FlowTables, find_definition, flow_tables, graph_of
+from coord.core.workflows.state.tables import (
+    FlowTables,
+    find_definition,
+    find_workflow,
+    flow_tables,
+    graph_of,
+)
 
 _JSON_BYTES_A_US: Final = 40
 
@@ -200,6 +206,12 @@ def _version_of_start(ctx: Context, tables: FlowTables, command: StartWorkflow) 
     return versions.route_like(own) or command.version.name
 
 
+def _continues(state: State, namespace: str, command: StartWorkflow) -> bool:
+    """Return whether a running task starts a child, or the workflow exists already."""
+    known = find_workflow(flow_tables(state), namespace, command.id)
+    return command.parent is not None or known is not None
+
+
 START: Final = CommandSpec(
     StartWorkflow,
     _start,
@@ -208,6 +220,7 @@ START: Final = CommandSpec(
     settle=_settle,
     cost=_cost,
     grows=always,
+    continues=_continues,
     legacy_digest=legacy.start_digest,
     trims=legacy.START_TRIMS,
 )
