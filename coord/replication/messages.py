@@ -27,6 +27,8 @@ behind          the last known run (known), for a node without data that counts 
 introduce       the question who the receiver is and what it knows: nonce
 introduction    nonce, incarnation, virgin, votes, founders, members_index, members
 snapshot_ack    index, snapshot_term, offset (how much the receiver has), done
+values_wanted   the request for the values of some keys: request (its number), keys
+values          the sender's copies of the first of them: request, keys, values (nil: no copy)
 """
 
 from __future__ import annotations
@@ -37,6 +39,7 @@ from typing import Any, Final, NoReturn, TypeGuard
 
 from coord.replication.entry_kinds import MEMBERS
 from coord.replication.membership import decode_members
+from coord.values.search import MAX_KEYS
 
 Message = dict[str, Any]
 
@@ -86,6 +89,18 @@ def _is_entries(value: object) -> bool:
         if not _is_number(item[0]) or not _is_command(item[1]):
             return False
     return True
+
+
+def _is_keys(value: object) -> bool:
+    return (
+        type(value) is list
+        and len(value) <= MAX_KEYS
+        and all(type(key) is bytes and len(key) <= MAX_WORD for key in value)
+    )
+
+
+def _is_values(value: object) -> bool:
+    return type(value) is list and all(item is None or type(item) is bytes for item in value)
 
 
 def _is_founders(value: object) -> bool:
@@ -163,6 +178,8 @@ FIELDS: Mapping[str, Mapping[str, _Check]] = {
         "offset": _is_number,
         "done": _is_flag,
     },
+    "values_wanted": {"request": _is_number, "keys": _is_keys},
+    "values": {"request": _is_number, "keys": _is_keys, "values": _is_values},
     "members": {"index": _is_number, "members": _is_members, "committed": _is_flag},
     "behind": {"known": _is_number},
     "introduce": {"nonce": _is_number},
@@ -227,6 +244,8 @@ def check_message(raw: object) -> Message:
             _refuse(kind, name, raw)
     if kind == "append":
         _check_terms(raw)
+    elif kind == "values" and len(raw["keys"]) != len(raw["values"]):
+        _refuse(kind, "values", raw)
     return raw
 
 

@@ -12,6 +12,10 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol, runtime_checkable
 
+from coord.values.front import Values
+
+OnKey = Callable[[bytes], None]
+
 
 class Role(StrEnum):
     """The Raft role of a node (Raft section 5.1). A learner receives the log and does not vote."""
@@ -133,6 +137,22 @@ class LoadsAside(Protocol):
     def load(self, chunks: Iterable[bytes]) -> Callable[[], None]:
         """Build the state, in any thread, without touching the present one. Return a function that
         puts it in place quickly, to be called on the event loop."""
+        ...
+
+
+@runtime_checkable
+class KeepsValues(Protocol):
+    """A state machine whose state refers to `values` by key. Replication stores them, fetches them
+    and collects the garbage. `on_key` is called for each reference in a snapshot."""
+
+    values: Values
+
+    def begin_snapshot(self, on_key: OnKey | None = None) -> SnapshotSource:
+        """See `StateMachine.begin_snapshot`."""
+        ...
+
+    def load(self, chunks: Iterable[bytes], on_key: OnKey | None = None) -> Callable[[], None]:
+        """See `LoadsAside.load`."""
         ...
 
 

@@ -12,6 +12,7 @@ from typing import Final
 from coord.codec.commands import Decode, decode
 from coord.codec.envelope import BatchCache, to_batch
 from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
+from coord.codec.values import OnRef
 from coord.core.base.request import Event
 from coord.core.base.table import ViewGivenUpError
 from coord.core.batch import Applied
@@ -20,7 +21,7 @@ from coord.core.domain import Domain
 from coord.core.domains import DOMAINS
 from coord.core.machine import Machine
 from coord.core.state import State
-from coord.replication.port import DigestGivenUpError, DigestSource, SnapshotSource
+from coord.replication.port import DigestGivenUpError, DigestSource, OnKey, SnapshotSource
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.gc import building
 from coord.values.front import Values
@@ -57,8 +58,8 @@ class StateDigest:
 
 
 class ReplicatedStateMachine:
-    """An implementation of `coord.replication.port.StateMachine` and `LoadsAside` on top of a
-    `Machine`.
+    """An implementation of `coord.replication.port.StateMachine`, `LoadsAside` and `KeepsValues`
+    on top of a `Machine`.
 
     Only tests pass their own `domains` and `decode_command`."""
 
@@ -105,14 +106,15 @@ class ReplicatedStateMachine:
         applied = self.machine.apply(batch)
         for ref, stored in applied.values:
             self.values.put(ref.key, stored)
+        self.values.note_referenced(self.machine.state.ctx.refs.size)
         self._clock.on_applied(self.machine.now_ms)
         for callback in self._on_applied:
             callback(applied.events)
         return applied
 
-    def begin_snapshot(self) -> SnapshotSource:
+    def begin_snapshot(self, on_key: OnKey | None = None) -> SnapshotSource:
         """See `StateMachine.begin_snapshot`."""
-        return SnapshotEncoder(self.machine.freeze())
+        return SnapshotEncoder(self.machine.freeze(), _on_ref(on_key))
 
     def begin_digest(self) -> DigestSource:
         """See `StateMachine.begin_digest`."""
@@ -122,10 +124,11 @@ class ReplicatedStateMachine:
         """See `StateMachine.restore`. Raises SnapshotDamagedError or SnapshotFormatError."""
         self.load(chunks)()
 
-    def load(self, chunks: Iterable[bytes]) -> Callable[[], None]:
+    def load(self, chunks: Iterable[bytes], on_key: OnKey | None = None) -> Callable[[], None]:
         """See `LoadsAside.load`. Raises SnapshotDamagedError or SnapshotFormatError."""
         with building():
-            machine = Machine.from_rows(decode_snapshot(chunks), domains=self._domains)
+            rows = decode_snapshot(chunks, _on_ref(on_key))
+            machine = Machine.from_rows(rows, domains=self._domains)
 
         def put_in_place() -> None:
             self.machine = machine
@@ -134,3 +137,7 @@ class ReplicatedStateMachine:
                 callback()
 
         return put_in_place
+
+
+def _on_ref(on_key: OnKey | None) -> OnRef | None:
+    return None if on_key is None else lambda ref: on_key(ref.key)

@@ -1,6 +1,13 @@
-"""The errors of reading values."""
+"""The errors of the value store."""
 
 from __future__ import annotations
+
+from coord.wal.errors import StorageError
+
+
+class StoreReplacedError(StorageError):
+    """The store was damaged or deleted, and an empty one has taken its place. The failed change can
+    be repeated. Reads still find whatever is intact in the old one."""
 
 
 class ValueUnavailableError(Exception):

@@ -11,6 +11,7 @@ RESTORING    present only until `coord backup restore` has finished
 RECOVERING   present only while `coord recover` replaces the files
 journal/     the write-ahead log
 snapshots/   snapshots
+values/      the values that the state refers to
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ COPIED_NAME = "copied"
 RESTORING_NAME = "RESTORING"
 RECOVERING_NAME = "RECOVERING"
 _MAX_REASON_BYTES = 4096
-_OWN_NAMES = frozenset({"vote", "journal", "snapshots"})
+_OWN_NAMES = frozenset({"vote", "journal", "snapshots", "values"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +139,10 @@ class DataDirectory:
     @property
     def snapshot_directory(self) -> str:
         return f"{self.path}/snapshots"
+
+    @property
+    def value_directory(self) -> str:
+        return f"{self.path}/values"
 
     @property
     def initialized(self) -> bool:

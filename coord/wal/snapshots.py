@@ -46,15 +46,15 @@ class _NewFile:
     def __init__(self, fs: FileSystem, path: str, suffix: str) -> None:
         self._fs = fs
         self._path = path
-        self._temporary = path + suffix
-        self._file = create_file(fs, self._temporary)
+        self.temporary = path + suffix
+        self._file = create_file(fs, self.temporary)
         self._open = True
 
     def write(self, data: bytes) -> None:
         if not self._open:
             raise ValueError("the snapshot is closed")
         try:
-            write_fully(self._file, self._temporary, data)
+            write_fully(self._file, self.temporary, data)
         except StorageError:
             self.drop()
             raise
@@ -63,8 +63,8 @@ class _NewFile:
         if not self._open:
             raise ValueError("the snapshot is closed")
         try:
-            sync_file(self._file, self._temporary)
-            publish(self._fs, self._temporary, self._path)
+            sync_file(self._file, self.temporary)
+            publish(self._fs, self.temporary, self._path)
         except StorageError:
             self.drop()
             raise
@@ -75,7 +75,7 @@ class _NewFile:
         if self._open:
             self._open = False
             self._file.close()
-            remove_quietly(self._fs, self._temporary)
+            remove_quietly(self._fs, self.temporary)
 
 
 class SnapshotWriter:
@@ -108,6 +108,7 @@ class RawSnapshotWriter:
     order."""
 
     def __init__(self, fs: FileSystem, path: str, meta: SnapshotMeta, size: int) -> None:
+        self._fs = fs
         self._meta = meta
         self._size = size
         self._decoder = SnapshotDecoder()
@@ -130,14 +131,23 @@ class RawSnapshotWriter:
         self._file.write(data)
         self._offset += len(data)
 
+    def read_chunks(self) -> Iterator[bytes]:
+        """Return the chunks of the whole snapshot, before its commit. Raises SnapshotRejectedError
+        if it is incomplete."""
+        self._check_complete()
+        return _read_chunks(self._fs, self._file.temporary, self._meta)
+
     def commit(self) -> None:
         """Make the snapshot durable and the latest one, in one step. Raises SnapshotRejectedError
         if it is incomplete."""
+        self._check_complete()
+        self._file.publish()
+
+    def _check_complete(self) -> None:
         if not self._decoder.complete or self._offset != self._size:
             self._file.drop()
             what = f"{self._offset} of {self._size} bytes"
             raise SnapshotRejectedError(f"rejected the received snapshot: incomplete, {what}")
-        self._file.publish()
 
     def abort(self) -> None:
         """Drop the snapshot. Idempotent; does nothing after `commit`."""
@@ -202,22 +212,7 @@ class SnapshotStore:
 
         Each chunk is verified before it is yielded, but only the end shows whether the snapshot is
         complete. Raises StorageDamagedError."""
-        path = self._path(meta.index, meta.term)
-        decoder = SnapshotDecoder()
-        offset = 0
-        while data := self._read(path, offset):
-            try:
-                chunks = decoder.feed(data)
-            except SnapshotFormatError as error:
-                raise StorageDamagedError(path, offset, str(error)) from error
-            offset += len(data)
-            yield from chunks
-        if not decoder.complete:
-            raise StorageDamagedError(path, offset, "the snapshot is truncated")
-        if decoder.meta != meta:
-            raise StorageDamagedError(
-                path, 0, "the file contains a different snapshot than expected"
-            )
+        return _read_chunks(self._fs, self._path(meta.index, meta.term), meta)
 
     def purge(self, keep: int = 2) -> int:
         """Remove all snapshots except the newest `keep`. Return the number of removed ones. Raises
@@ -238,7 +233,7 @@ class SnapshotStore:
     def _path(self, index: int, term: int) -> str:
         return f"{self._directory}/{index:020d}-{term:020d}.snapshot"
 
-    def _read(self, path: str, offset: int, length: int = READ_BYTES) -> bytes:
+    def _read(self, path: str, offset: int, length: int) -> bytes:
         return read_part(self._fs, path, offset, length)
 
     def _read_meta(self, path: str) -> SnapshotMeta:
@@ -250,3 +245,19 @@ class SnapshotStore:
         if path != self._path(meta.index, meta.term):
             raise StorageDamagedError(path, 0, "the snapshot is for a different log position")
         return meta
+
+
+def _read_chunks(fs: FileSystem, path: str, meta: SnapshotMeta) -> Iterator[bytes]:
+    decoder = SnapshotDecoder()
+    offset = 0
+    while data := read_part(fs, path, offset, READ_BYTES):
+        try:
+            chunks = decoder.feed(data)
+        except SnapshotFormatError as error:
+            raise StorageDamagedError(path, offset, str(error)) from error
+        offset += len(data)
+        yield from chunks
+    if not decoder.complete:
+        raise StorageDamagedError(path, offset, "the snapshot is truncated")
+    if decoder.meta != meta:
+        raise StorageDamagedError(path, 0, "the file contains a different snapshot than expected")

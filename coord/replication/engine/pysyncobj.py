@@ -97,6 +97,10 @@ class EnginePort(Protocol):
         """Note that the membership entry at `index` is committed, and all before it is applied."""
         ...
 
+    def may_apply(self) -> bool:
+        """Return whether the next committed entry can be applied now."""
+        ...
+
     def may_send_to(self, peer_id: str) -> bool:
         """Return whether more entries to this peer may be in flight."""
         ...
@@ -532,6 +536,8 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def _end_of_slice(self, commit_index: int) -> int:
         """Return where the present slice ends: after at least one entry, and a few ms of work."""
         applied = self.applied_index
+        if commit_index > applied and not self._port.may_apply():
+            return applied
         if commit_index <= applied + 1:
             return commit_index
         fitting = len(self._log.batch_from(applied + 1, APPLY_SLICE_BYTES))

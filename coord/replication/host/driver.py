@@ -135,7 +135,11 @@ class ReplicaDriver:
         applied = replica.engine.applied_index
         self._callers.wake(applied)
         behind = replica.engine.commit_index - applied
-        if behind and (behind >= BACKLOG_ENTRIES or not replica.owes_acknowledgement):
+        if (
+            behind
+            and (behind >= BACKLOG_ENTRIES or not replica.owes_acknowledgement)
+            and replica.may_apply()
+        ):
             self._schedule_work()
         if self._recheck_timer is not None and not replica.leading.waits:
             self._recheck_timer.cancel()

@@ -10,8 +10,10 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
+from coord.replication.host.local_values import LocalCollector
 from coord.replication.port import (
     BusyError,
+    KeepsValues,
     Member,
     MembershipChange,
     MembershipRefusal,
@@ -42,6 +44,7 @@ class LocalReplicator:
     ) -> None:
         self._node_id = node_id
         self._machine = machine
+        self._collector = LocalCollector(machine) if isinstance(machine, KeepsValues) else None
         self._highest_level = highest_level
         self._members = members or (Member(node_id, "", ""),)
         self._index = first_index
@@ -199,6 +202,8 @@ class LocalReplicator:
             if not future.done():
                 future.set_result(result)
         self._wake_waiters()
+        if self._collector is not None:
+            self._collector.collect_if_due()
 
     def _wake_waiters(self) -> None:
         still_waiting = []

@@ -26,12 +26,14 @@ class ProblemLog:
         self._wait_reported = False
         self._problem = ""  # with the members' states, as logged last
         self._snapshot_problem = ""  # as logged last
+        self._value_problem = ""  # as logged last
 
     def look_at(self, replica: Replica) -> None:
         """Report new problems. To be called at every tick."""
         self._report_joining(replica.own_join.waits_for)
         self._report_states(replica.state_check.problem)
         self._report_snapshots(replica.snapshots.problem)
+        self._report_values(replica.upkeep.problem)
 
     def _report_joining(self, why: str) -> None:
         """Report once why this node does not vote yet, if it takes a while."""
@@ -62,3 +64,13 @@ class ProblemLog:
             self._log.error("replica_snapshot_failed", why=problem)
         else:
             self._log.info("replica_snapshot_taken_again")
+
+    def _report_values(self, problem: str) -> None:
+        """Report once that values are missing, and once that they are complete again."""
+        if problem == self._value_problem:
+            return
+        self._value_problem = problem
+        if problem:
+            self._limiter.log(self._log.error, "values_missing", why=problem)
+        else:
+            self._limiter.log(self._log.info, "values_complete_again")

@@ -28,13 +28,15 @@ from coord.replication.host.requests import Requests
 from coord.replication.host.responsive_clock import ResponsiveClock, seconds_passed
 from coord.replication.host.status import status_before_start, status_of
 from coord.replication.peers.tls import PeerSecurity
-from coord.replication.port import ReplicaStatus, StateMachine
+from coord.replication.port import KeepsValues, ReplicaStatus, StateMachine
 from coord.replication.raft.levels import Levels
 from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import load_in_thread
 from coord.replication.settings import ReplicationConfig
-from coord.replication.storage.storage import LogStorage, SnapshotThread
-from coord.wal import FileSystem, OsFileSystem
+from coord.replication.storage.storage import LogStorage, StoreThread
+from coord.values.port import ValueStore
+from coord.values.sqlite import SqliteStore
+from coord.wal import FileSystem, OsFileSystem, SnapshotStore
 
 log = structlog.get_logger(__name__)
 
@@ -56,6 +58,7 @@ class PySyncObjReplicator:
         lease_clock: Callable[[], float] = seconds_passed,
         wall: Callable[[], float] = time.time,
         security: PeerSecurity | None = None,
+        open_values: Callable[[str], ValueStore] = SqliteStore,
     ) -> None:
         self._config = config
         self._machine = machine
@@ -77,7 +80,11 @@ class PySyncObjReplicator:
         )
         self._storage: OpenStorage | None = None
         self._log_storage: LogStorage | None = None
-        self._snapshot_thread: SnapshotThread | None = None
+        self._snapshot_thread: StoreThread[SnapshotStore] | None = None
+        self._values = machine.values if isinstance(machine, KeepsValues) else None
+        self._open_values = open_values
+        self._value_store: ValueStore | None = None
+        self._value_thread: StoreThread[ValueStore] | None = None
         self._links: PeerLinks | None = None
         self._tasks: list[asyncio.Task[None]] = []
         self._stopped = False
@@ -113,9 +120,11 @@ class PySyncObjReplicator:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        for part in (self._links, self._log_storage, self._snapshot_thread):
+        for part in (self._links, self._log_storage, self._snapshot_thread, self._value_thread):
             if part is not None:
                 await part.stop()
+        if self._values is not None:
+            self._values.close()
         storage, self._storage = self._storage, None
         if storage is not None:
             await self._close(storage)
@@ -136,7 +145,7 @@ class PySyncObjReplicator:
 
     def _open(self) -> OpenStorage:
         config = self._config
-        return open_storage(
+        storage = open_storage(
             config.data_dir,
             config.cluster_id,
             config.self_id,
@@ -147,13 +156,24 @@ class PySyncObjReplicator:
             reserve_bytes=config.reserve_bytes,
             run_id=self._run_id,
         )
+        if self._values is not None:
+            try:
+                self._value_store = self._open_values(storage.directory.value_directory)
+            except BaseException:
+                storage.close()
+                raise
+            self._values.inventory.add_stored(self._value_store.keys())
+        return storage
 
     async def _take_part(self, storage: OpenStorage) -> None:
         config, driver = self._config, self._driver
         self._log_storage = LogStorage(
             storage.writer, driver.on_synced, driver.on_vote_stored, driver.on_blocked, self.fail
         )
-        self._snapshot_thread = SnapshotThread(storage.snapshots, self.fail)
+        self._snapshot_thread = StoreThread("snapshot", storage.snapshots, self.fail)
+        if self._values is not None and self._value_store is not None:
+            self._value_thread = StoreThread("values", self._value_store, self.fail)
+            self._values.attach(self._value_store, self._value_thread, self.fail)
         self._links = links = PeerLinks(
             config,
             storage,
@@ -203,6 +223,8 @@ class PySyncObjReplicator:
             await asyncio.get_running_loop().run_in_executor(None, storage.note_clean_stop)
         # The next run may have other settings, so it must not begin before this promise is over.
         await asyncio.sleep(self._config.replica.election.promise_s)
+        if self._value_store is not None:
+            self._value_store.close()
         storage.close()
 
     def fail(self, error: BaseException) -> None:

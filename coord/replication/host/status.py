@@ -11,7 +11,7 @@ from coord.replication.settings import ReplicationConfig
 def alarms_of(replica: Replica) -> tuple[str, ...]:
     """Return the alarms that an operator should look at, as words for programs."""
     own = replica.context.write_block_reason
-    return (*((own,) if own is not None else ()), *replica.snapshots.alarms)
+    return (*((own,) if own is not None else ()), *replica.snapshots.alarms, *replica.upkeep.alarms)
 
 
 def status_of(

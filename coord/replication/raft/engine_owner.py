@@ -26,6 +26,7 @@ class EngineOwner:
     then, the engine asks for nothing but the time."""
 
     may_send_to: Callable[[str], bool]
+    may_apply: Callable[[], bool]
 
     def __init__(self, ports: ReplicaPorts, machine: StateMachine) -> None:
         self.now = ports.now

@@ -69,6 +69,8 @@ NUMBERS: Final[Mapping[str, Mapping[str, Kind]]] = {
         "offset": Kind.SIZE,
     },
     "snapshot_ack": {"index": _I, "snapshot_term": _T, "offset": Kind.SIZE},
+    "values_wanted": {"request": _C},
+    "values": {"request": _C},
     "members": {"index": _I},
     "behind": {"known": _R},
     "introduce": {"nonce": Kind.RANDOM},

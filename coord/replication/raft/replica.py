@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from random import Random
 
 from coord.replication.messages import Message, StampGuard, check_message, is_members
-from coord.replication.port import Member, MembershipChange, Role, StateMachine
+from coord.replication.port import Member, MembershipChange, Role, StateMachine, WriteBlock
 from coord.replication.raft.engine_owner import EngineOwner
 from coord.replication.raft.following import Following
 from coord.replication.raft.leading import Leading
@@ -32,6 +32,7 @@ from coord.replication.raft.role_changes import RoleChanges
 from coord.replication.raft.snapshots.exchange import SnapshotExchange
 from coord.replication.raft.snapshots.transfer import SnapshotWorker
 from coord.replication.raft.state_check import StateCheck
+from coord.replication.raft.values import ValueExchange
 from coord.replication.raft.voting import Voting
 from coord.replication.settings import ReplicaSettings
 from coord.wal import Standing
@@ -94,6 +95,9 @@ class Replica:
             self.state_check.state_replaced,
             self._changes.settle,
         )
+        self.values, self.upkeep = self.snapshots.values, self.snapshots.upkeep
+        owner.may_apply = self.may_apply
+        self._log_block: str | None = None
         self.leading = Leading(
             context, self._joining, self.reconfiguration, self.snapshots, self.staleness
         )
@@ -118,6 +122,7 @@ class Replica:
             **self._joining.handlers,
             **self.reconfiguration.handlers,
             **self.state_check.handlers,
+            **ValueExchange(context, self.values).handlers,
         }
         # Bound once, because these run for every message or request.
         self.settle = self._changes.settle
@@ -140,10 +145,16 @@ class Replica:
         if self.engine.role is Role.LEADER:
             self.leading.tick(now)
         self.snapshots.take_if_due()
+        self.upkeep.tick(now, disk_is_full=self.context.write_block_reason is not None)
+        self.block_writes(self._log_block)
         self.known_peers.tick()
         leads = self.engine.role is Role.LEADER
         self.state_check.tick(self.engine.applied_index, self.log.last_index if leads else None)
         self.settle()
+
+    def may_apply(self) -> bool:
+        """Return False while applying has to wait for the disk. A later tick continues it."""
+        return self.values.writer.has_room
 
     def apply(self) -> None:
         """Go on applying committed entries."""
@@ -207,8 +218,11 @@ class Replica:
         self.context.outbox.release_votes()
 
     def block_writes(self, reason: str | None) -> None:
-        """Note why this node's own disk takes no writes, or None if it takes them again."""
-        self.context.write_block_reason = reason
+        """Note why this node's log takes no writes, or None if it takes them again. A full value
+        store blocks writes too."""
+        self._log_block = reason
+        store_block = WriteBlock.DISK_FULL if self.values.writer.is_full else None
+        self.context.write_block_reason = reason or store_block
 
     def change_members(self, change: MembershipChange) -> tuple[int, int]:
         """See `Leading.change_members`. `flush` sends it."""

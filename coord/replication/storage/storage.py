@@ -19,13 +19,14 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from queue import Empty, SimpleQueue
 from threading import Thread
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from coord.replication.storage.operations import LogWriter, Numbered
 from coord.replication.storage.writes import WriteOp
-from coord.wal import DiskFullError, SnapshotStore
+from coord.wal import DiskFullError
 
 DISK_RETRY_S = 0.25
+StoreT = TypeVar("StoreT")
 
 
 class LogStorage:
@@ -159,19 +160,22 @@ class _LogWorker(Thread):
         return full
 
 
-class SnapshotThread:
-    """A `SnapshotWorker` with its own thread, so that syncs of large snapshots delay no append.
+class StoreThread(Generic[StoreT]):
+    """A thread for the snapshots or the values, so that their syncs delay no append. It is a
+    `SnapshotWorker` or a `StoreWorker`.
 
     Callbacks run on the event loop. `on_failed` gets the exceptions that they raise."""
 
-    def __init__(self, store: SnapshotStore, on_failed: Callable[[BaseException], None]) -> None:
+    def __init__(
+        self, name: str, store: StoreT, on_failed: Callable[[BaseException], None]
+    ) -> None:
         self._store = store
         self._on_failed = on_failed
-        self._executor = ThreadPoolExecutor(1, thread_name_prefix="coord-snapshot")
+        self._executor = ThreadPoolExecutor(1, thread_name_prefix=f"coord-{name}")
         self._loop = asyncio.get_running_loop()
         self._stopped = False
 
-    def run(self, job: Callable[[SnapshotStore], Any], done: Callable[[Any], None]) -> None:
+    def run(self, job: Callable[[StoreT], Any], done: Callable[[Any], None]) -> None:
         """See `SnapshotWorker`. After `stop`, no job is run and no callback is called."""
         if self._stopped:
             return
@@ -183,7 +187,7 @@ class SnapshotThread:
         self._stopped = True
         await self._loop.run_in_executor(None, lambda: self._executor.shutdown(cancel_futures=True))
 
-    def _job(self, job: Callable[[SnapshotStore], Any]) -> Any:
+    def _job(self, job: Callable[[StoreT], Any]) -> Any:
         try:
             return job(self._store)
         except Exception as error:

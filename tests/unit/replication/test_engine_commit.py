@@ -41,6 +41,9 @@ class Owner:
 
     def engine_members(self, index: int) -> None: ...
 
+    def may_apply(self) -> bool:
+        return True
+
     def may_send_to(self, peer_id: str) -> bool:
         return self.room
 

@@ -20,8 +20,9 @@ from coord.replication.raft.snapshots.transfer import (
     SnapshotWorker,
     meta_of,
 )
+from coord.replication.raft.snapshots.values import SnapshotValues
 from coord.replication.recovery import BASE_COMMAND, membership_of
-from coord.wal import DiskFullError, SnapshotMeta
+from coord.wal import DiskFullError, SnapshotMeta, SnapshotRejectedError, SnapshotStore
 
 FEWEST_ENTRIES = 10_000  # between two snapshots, however small the state
 RETRY_S = 1.0  # after the first failed attempt; doubled after each further one
@@ -60,21 +61,30 @@ class SnapshotExchange:
         self._settle = settle
         self.latest = latest
         self._compacted = (self._engine.commit_index, 0)  # index, and bytes of the log up to it
-        self._taker = SnapshotTaker(worker, self._taken, self._given_up, context.ports.failed)
+        self._values = SnapshotValues(machine, context.now)
+        self.values, self.upkeep = self._values.values, self._values.upkeep
+        self._taker = SnapshotTaker(
+            worker, self._taken, self._given_up, context.ports.failed, self.values.writer.sync
+        )
         self._failures = 0  # attempts since the last successful snapshot
         self._retry_at = 0.0
         self.problem = ""  # reason why the last attempt failed, or ""
         self._receiver = SnapshotReceiver(
-            worker, self._answer, self._install_received, context.ports.failed
+            worker, self._answer, self._load_received, context.ports.failed
         )
         self._sending_from: str | None = None  # the leader that sends a snapshot
-        self._installing: SnapshotMeta | None = None  # received, and now being loaded
+        self._installing: SnapshotMeta | None = None  # received, and not in place yet
+        self._fetching = False  # its values
 
     # Taking snapshots
 
     def take_if_due(self) -> None:
-        """Begin to take a snapshot if enough has been written since the last one."""
-        if self._taker.busy or self._sending_from is not None:
+        """Begin to take a snapshot if enough has been written since the last one, or if it would
+        free the space of values."""
+        leading = self._account.while_leading()
+        sent = [sender.meta.index for sender in leading.snapshots.values()] if leading else []
+        self._values.sending(sent)
+        if self._taker.busy or self._sending_from is not None or self._installing is not None:
             return
         if self._failures and self._ports.now() < self._retry_at:
             return
@@ -82,6 +92,17 @@ class SnapshotExchange:
         done, _ = self._compacted
         if index > done and self._is_due(index - done):
             self.take()
+        elif self._values.may_collect:
+            if index > done and self.upkeep.wants_snapshot:
+                self.take()
+            elif self.upkeep.wants_purge and not sent:
+                self._worker.run(lambda store: store.purge(1), self._purged)
+
+    def _purged(self, result: Any) -> None:
+        if isinstance(result, BaseException):
+            self._ports.failed(result)
+        else:
+            self._values.purged()
 
     def _is_due(self, entries: int) -> bool:
         if entries >= self._settings.snapshot_entries:
@@ -109,7 +130,7 @@ class SnapshotExchange:
         """Begin to take a snapshot of the applied state. Not allowed while one is being taken."""
         index = self._engine.applied_index
         try:
-            source = self._machine.begin_snapshot()
+            source = self._values.begin_snapshot()
         except Exception as error:
             self._given_up(error)
             return
@@ -176,6 +197,7 @@ class SnapshotExchange:
 
     def _taken(self, meta: SnapshotMeta) -> None:
         self._succeeded()
+        self._values.published(meta.index, is_state=True)
         if self.latest is None or meta.index > self.latest.index:
             self.latest = meta
         self._compact(meta.index)
@@ -249,6 +271,11 @@ class SnapshotExchange:
     def receive(self, peer_id: str, message: Message) -> None:
         """Take a piece of a snapshot from the current leader."""
         self._sending_from = peer_id
+        if self._fetching and self._installing is not None:
+            if self._receiver.holds(message):
+                self._answer(self._installing, message["size"])
+                return
+            self._give_up_installing()
         if self._installing is not None:
             return  # a piece that was resent; the answer follows once the state is in place
         if message["index"] <= self._engine.commit_index:
@@ -262,6 +289,8 @@ class SnapshotExchange:
         matters."""
         if leader_id != self._sending_from:
             self._sending_from = None
+            if self._fetching:
+                self._give_up_installing()
 
     def _answer(self, meta: SnapshotMeta, offset: int, done: bool = False) -> None:
         if self._sending_from is not None:
@@ -278,24 +307,52 @@ class SnapshotExchange:
         self._answer(meta, 0, done=True)
         self._sending_from = None
 
-    def _install_received(self, meta: SnapshotMeta) -> None:
-        """Install a received snapshot, whose file is durable. If the log has come as far by itself,
-        the state stays."""
-        if meta.index > self._engine.commit_index:
-            self._taker.cancel()
-            self._installing = meta
-            self._worker.run(
-                lambda store: load(self._machine, store, meta),
-                lambda loaded: self._install(meta, loaded),
-            )
-        else:
+    def _load_received(self, meta: SnapshotMeta) -> None:
+        """Build the state of a received snapshot, which shows the values that it needs. If the log
+        has come as far by itself, the state stays."""
+        if meta.index <= self._engine.commit_index:
+            self._receiver.abandon()
             self._finish_receiving(meta)
-
-    def _install(self, meta: SnapshotMeta, loaded: Any) -> None:
-        self._installing = None
-        if isinstance(loaded, BaseException):
-            self._ports.failed(loaded)
             return
+        self._taker.cancel()
+        self._installing = meta
+        keys: list[bytes] = []
+
+        def build(store: SnapshotStore) -> Callable[[], None]:
+            return load(self._machine, store, meta, self._receiver.read_chunks(), keys.append)
+
+        self._worker.run(build, lambda loaded: self._fetch_values(meta, loaded, keys))
+
+    def _fetch_values(self, meta: SnapshotMeta, loaded: Any, keys: list[bytes]) -> None:
+        def fetched(error: BaseException | None) -> None:
+            self._fetching = False
+            if error is None:
+                self._receiver.commit(lambda is_durable: self._install(meta, loaded, is_durable))
+            else:
+                self._give_up_installing()
+
+        if isinstance(loaded, SnapshotRejectedError) or (keys and self._sending_from is None):
+            self._give_up_installing()
+        elif isinstance(loaded, BaseException):
+            self._ports.failed(loaded)
+        else:
+            self._fetching = True
+            if keys:
+                self._answer(meta, self._receiver.size)
+            self._values.receive(keys, self._sending_from or "", fetched)
+
+    def _give_up_installing(self) -> None:
+        """Discard the received snapshot. The leader's next piece starts the transfer again."""
+        self._installing, self._fetching = None, False
+        self._receiver.abandon()
+        self.upkeep.end_import(published=False)
+
+    def _install(self, meta: SnapshotMeta, loaded: Callable[[], None], is_durable: bool) -> None:
+        if not is_durable:
+            self._give_up_installing()
+            return
+        self._installing = None
+        self._values.published(meta.index, is_state=meta.index > self._engine.commit_index)
         if meta.index > self._engine.commit_index:
             loaded()
             if self._log.term_at(meta.index) != meta.term:

@@ -4,25 +4,47 @@ beside the present one."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from coord.replication.errors import SnapshotUnusableError
-from coord.replication.port import LoadsAside, StateMachine
+from coord.replication.port import KeepsValues, LoadsAside, OnKey, StateMachine
+from coord.values.inventory import Inventory
 from coord.wal import SnapshotMeta, SnapshotStore
 
 
-def load(machine: StateMachine, store: SnapshotStore, meta: SnapshotMeta) -> Callable[[], None]:
+def load(
+    machine: StateMachine,
+    store: SnapshotStore,
+    meta: SnapshotMeta,
+    chunks: Iterable[bytes],
+    on_key: OnKey,
+) -> Callable[[], None]:
     """Build the state of the snapshot, in any thread. Return a function that puts it in place, to
-    be called on the event loop.
+    be called on the event loop. `on_key` gets the key of each value that the state refers to.
 
-    If the machine cannot load aside, that function does all the work. Both steps raise
-    SnapshotUnusableError, after which the node must stop."""
+    If the machine cannot load aside, that function does all the work, and reads from `store`. Both
+    steps raise SnapshotUnusableError, after which the node must stop."""
     if not isinstance(machine, LoadsAside):
         return lambda: _load_in_place(machine, store, meta)
     try:
-        return machine.load(store.read_chunks(meta))
+        if isinstance(machine, KeepsValues):
+            return machine.load(chunks, on_key)
+        return machine.load(chunks)
     except Exception as error:
         raise _unusable(meta, error) from error
+
+
+def _load_first(
+    machine: StateMachine, store: SnapshotStore, meta: SnapshotMeta
+) -> Callable[[], None]:
+    """Load the snapshot that a node starts from, and find out which of its values are missing."""
+    inventory = machine.values.inventory if isinstance(machine, KeepsValues) else Inventory()
+    census = inventory.begin_census()
+    put_in_place = load(machine, store, meta, store.read_chunks(meta), inventory.mark)
+    inventory.snapshot_added(0, 0)  # an older one, whose values are unknown
+    inventory.snapshot_added(meta.index, census)
+    inventory.state_counted(census)
+    return put_in_place
 
 
 def _load_in_place(machine: StateMachine, store: SnapshotStore, meta: SnapshotMeta) -> None:
@@ -38,13 +60,13 @@ def _unusable(meta: SnapshotMeta, error: Exception) -> SnapshotUnusableError:
 
 def restore(machine: StateMachine, store: SnapshotStore, meta: SnapshotMeta) -> None:
     """Load a snapshot into the state machine. Raises SnapshotUnusableError: the node must stop."""
-    load(machine, store, meta)()
+    _load_first(machine, store, meta)()
 
 
 async def load_in_thread(machine: StateMachine, store: SnapshotStore, meta: SnapshotMeta) -> None:
     """Load a snapshot in a thread. A large state takes seconds, during which the event loop still
     answers signals."""
-    loading = asyncio.get_running_loop().run_in_executor(None, load, machine, store, meta)
+    loading = asyncio.get_running_loop().run_in_executor(None, _load_first, machine, store, meta)
     try:
         put_in_place = await asyncio.shield(loading)
     except asyncio.CancelledError:

@@ -18,13 +18,14 @@ write or sync is different: it casts doubt on the disk, so the node has to stop.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
 from coord.replication.errors import FatalReplicaError
 from coord.replication.messages import Message
 from coord.replication.port import SnapshotSource
+from coord.values.writer import Synced
 from coord.wal import (
     DiskFullError,
     RawSnapshotWriter,
@@ -50,7 +51,8 @@ class SnapshotTaker:
     """The writer of this node's own snapshots, one at a time.
 
     `on_taken(meta)` is called once the snapshot is durable, `on_given_up(error)` if it cannot be
-    taken, and `on_error(error)` if the node has to stop."""
+    taken, and `on_error(error)` if the node has to stop. `sync_values(done)` makes the values that
+    it refers to durable."""
 
     def __init__(
         self,
@@ -58,8 +60,10 @@ class SnapshotTaker:
         on_taken: Callable[[SnapshotMeta], None],
         on_given_up: Callable[[BaseException], None],
         on_error: Callable[[BaseException], None],
+        sync_values: Callable[[Synced], None],
     ) -> None:
         self._worker = worker
+        self._sync_values = sync_values
         self._on_taken = on_taken
         self._on_given_up = on_given_up
         self._on_error = on_error
@@ -92,7 +96,7 @@ class SnapshotTaker:
         if chunk is None:
             source.close()
             self._source = None
-            self._submit(meta, self._commit)
+            self._sync_values(lambda error: self._synced(meta, error))
             return False
         self.bytes_taken += len(chunk)
         self._submit(meta, lambda _: self._write(chunk))
@@ -124,6 +128,14 @@ class SnapshotTaker:
         return True
 
     # Back on the event loop
+
+    def _synced(self, meta: SnapshotMeta, error: BaseException | None) -> None:
+        if meta is not self._meta:
+            return
+        if error is None:
+            self._submit(meta, self._commit)
+        else:
+            self._give_up(error)
 
     def _submit(self, meta: SnapshotMeta, job: Callable[[SnapshotStore], Any]) -> None:
         self._waiting += 1
@@ -180,6 +192,9 @@ class SnapshotSender:
             return
         if self.awaiting and now - self.sent_at < self.resend_s:
             return
+        if self.offset == self.size:  # the peer is fetching values, and the file may be purged
+            self._read(now, self.offset, (self.size, b""))
+            return
         self.reading = True
         meta, offset = self.meta, self.offset
         length = self.chunk_bytes if self.asked else 0
@@ -202,7 +217,7 @@ class SnapshotSender:
         """Note that the peer has `offset` bytes."""
         if self.size < 0 or offset > self.size:
             return
-        self.asked, self.awaiting, self.offset = True, False, offset
+        self.asked, self.awaiting, self.offset = True, offset == self.size, offset
         self.tick(now)
 
 
@@ -239,7 +254,7 @@ class SnapshotReceiver:
     """The follower's side of a transfer.
 
     `answer(meta, offset)` is called after each piece, and `on_complete(meta)` once the whole file
-    is verified and durable."""
+    is verified. It counts only after `commit`."""
 
     def __init__(
         self,
@@ -253,7 +268,7 @@ class SnapshotReceiver:
         self._on_complete = on_complete
         self._on_error = on_error
         self._meta: SnapshotMeta | None = None
-        self._size = 0
+        self.size = 0
         self._offset = 0
         self._writer: RawSnapshotWriter | None = None
         self._busy = False
@@ -263,7 +278,7 @@ class SnapshotReceiver:
         if self._busy:
             return
         meta, size = meta_of(message), message["size"]
-        if meta != self._meta or size != self._size:
+        if not self.holds(message):
             self._begin(meta, size)
             return
         data: bytes = message["data"]
@@ -271,6 +286,34 @@ class SnapshotReceiver:
             self._answer(meta, self._offset)
         elif self._offset + len(data) <= size:
             self._run(lambda _: self._write(data), lambda result: self._wrote(len(data), result))
+
+    def holds(self, message: Message) -> bool:
+        """Return whether a piece belongs to the snapshot that is being received."""
+        return meta_of(message) == self._meta and message["size"] == self.size
+
+    def read_chunks(self) -> Iterable[bytes]:
+        """Return the chunks of the complete file. To be called on the worker. Raises
+        SnapshotRejectedError."""
+        if self._writer is None:
+            raise SnapshotRejectedError("the received snapshot was discarded")
+        return self._writer.read_chunks()
+
+    def commit(self, done: Callable[[bool], None]) -> None:
+        """Make the complete file durable and the latest snapshot. Report whether that worked."""
+        writer, self._writer, self._meta = self._writer, None, None
+
+        def publish(store: SnapshotStore) -> bool:
+            if writer is not None:
+                writer.commit()
+                store.purge(KEEP_SNAPSHOTS)
+            return writer is not None
+
+        def committed(result: Any) -> None:
+            if isinstance(result, BaseException):
+                self._failed(result)
+            done(result is True)
+
+        self._worker.run(publish, committed)
 
     def abandon(self) -> None:
         """Discard the part that was received so far."""
@@ -281,7 +324,7 @@ class SnapshotReceiver:
 
     def _begin(self, meta: SnapshotMeta, size: int) -> None:
         self.abandon()
-        self._meta, self._size, self._offset = meta, size, 0
+        self._meta, self.size, self._offset = meta, size, 0
         self._run(
             lambda store: self._open(store, meta, size), lambda result: self._wrote(0, result)
         )
@@ -297,11 +340,6 @@ class SnapshotReceiver:
         if self._writer is not None:
             self._writer.write(data)
 
-    def _commit(self, store: SnapshotStore) -> None:
-        if self._writer is not None:
-            self._writer.commit()
-            store.purge(KEEP_SNAPSHOTS)
-
     def _wrote(self, count: int, result: Any) -> None:
         self._busy = False
         meta = self._meta
@@ -309,19 +347,10 @@ class SnapshotReceiver:
             self._failed(result)
         elif meta is not None:
             self._offset += count
-            if count and self._offset == self._size:
-                self._run(self._commit, lambda outcome: self._committed(meta, outcome))
+            if count and self._offset == self.size:
+                self._on_complete(meta)
             else:
                 self._answer(meta, self._offset)
-
-    def _committed(self, meta: SnapshotMeta, result: Any) -> None:
-        self._busy = False
-        self._writer = None
-        self._meta = None
-        if isinstance(result, BaseException):
-            self._failed(result)
-        else:
-            self._on_complete(meta)
 
     def _failed(self, error: BaseException) -> None:
         self._writer = None

@@ -1,0 +1,117 @@
+"""The values that wait for the store. They are written in batches, behind the log.
+
+The log has all of them, so they need not be durable until a snapshot replaces it. `sync` is that
+barrier. A full disk keeps them in memory, and the write is repeated.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+from coord.values.errors import StoreReplacedError
+from coord.values.port import StoreWorker
+from coord.wal.errors import DiskFullError
+
+_MEBIBYTE: Final = 1024 * 1024
+_BATCH_VALUES: Final = 2_048
+
+Synced = Callable[[DiskFullError | None], None]
+
+
+@dataclass(frozen=True, slots=True)
+class ValueLimits:
+    """The memory for values in bytes, and times in seconds."""
+
+    cache_bytes: int = 32 * _MEBIBYTE
+    batch_bytes: int = 4 * _MEBIBYTE  # written in one transaction
+    max_pending_bytes: int = 32 * _MEBIBYTE  # then applying waits for the store
+    flush_s: float = 0.5  # before a batch that is not full is written
+    answer_bytes: int = _MEBIBYTE  # in one message to a peer
+    answer_s: float = 3.0  # before the next peer is asked
+    repair_s: float = 5.0  # between searches for values that were not found
+    garbage_bytes: int = _MEBIBYTE  # that justify a snapshot of their own
+    collect_s: float = 10.0  # the shortest time between such snapshots
+
+
+class Writer:
+    """The pending values of one node. Until `attach`, they all stay here."""
+
+    def __init__(self, limits: ValueLimits) -> None:
+        self._limits = limits
+        self._worker: StoreWorker | None = None
+        self._failed: Callable[[BaseException], None] = lambda _: None
+        self.pending: dict[bytes, bytes] = {}
+        self.pending_bytes = 0
+        self.written_bytes = 0
+        self.is_full = False  # the last write found no space
+        self._writing = False
+        self._written = 0  # values
+        self._syncs: deque[tuple[int, Synced]] = deque()
+
+    def attach(self, worker: StoreWorker, failed: Callable[[BaseException], None]) -> None:
+        """Write to a store from now on. `failed` gets every error except a full disk."""
+        self._worker, self._failed = worker, failed
+
+    @property
+    def has_room(self) -> bool:
+        """False while so much is pending that nothing should be added."""
+        return self.pending_bytes < self._limits.max_pending_bytes or self._worker is None
+
+    def add(self, key: bytes, stored: bytes) -> None:
+        """Queue a value."""
+        if key not in self.pending:
+            self.pending[key] = stored
+            self.pending_bytes += len(stored)
+            if self.pending_bytes >= self._limits.batch_bytes and not self.is_full:
+                self.flush()
+
+    def discard(self, keys: list[bytes]) -> None:
+        """Drop values. Only allowed without a store."""
+        for key in keys:
+            self.pending_bytes -= len(self.pending.pop(key, b""))
+
+    def sync(self, done: Synced) -> None:
+        """Call `done(None)` once everything queued so far is durable, or `done(error)`."""
+        if not self.pending or self._worker is None:
+            done(None)
+            return
+        self._syncs.append((self._written + len(self.pending), done))
+        self.flush()
+
+    def flush(self) -> None:
+        """Write the oldest pending values, unless a write is running."""
+        if self._writing or not self.pending or self._worker is None:
+            return
+        batch, size = {}, 0
+        for key, stored in self.pending.items():
+            batch[key] = stored
+            size += len(stored)
+            if size >= self._limits.batch_bytes or len(batch) == _BATCH_VALUES:
+                break
+        self._writing = True
+        self._worker.run(lambda store: store.write(batch), lambda end: self._wrote(batch, end))
+
+    def _wrote(self, batch: dict[bytes, bytes], outcome: Any) -> None:
+        self._writing = False
+        self.is_full = isinstance(outcome, DiskFullError)
+        if self.is_full:
+            syncs, self._syncs = self._syncs, deque()
+            for _, done in syncs:
+                done(outcome)
+            return
+        if isinstance(outcome, BaseException):
+            self._failed(outcome)
+            if isinstance(outcome, StoreReplacedError):
+                self.flush()
+            return
+        size = sum([len(self.pending.pop(key)) for key in batch])
+        self.pending_bytes -= size
+        self.written_bytes += size
+        self._written += len(batch)
+        while self._syncs and self._syncs[0][0] <= self._written:
+            self._syncs.popleft()[1](None)
+        if self._syncs or self.pending_bytes >= self._limits.batch_bytes:
+            self.flush()
