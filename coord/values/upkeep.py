@@ -67,6 +67,8 @@ class Upkeep:
         if self._import is not None and not self._import.fetching:
             self._mark_some(self._import)
         self._repair.tick(now)
+        if not self._inventory.missing:
+            self._lost = 0
         self.collect()
         if now >= self._maintain_at and not self._busy and values.used_bytes:
             self._maintain_at = now + _MAINTAIN_S
@@ -141,7 +143,8 @@ class Upkeep:
     @property
     def alarms(self) -> list[str]:
         """The present alarms, as words for programs. `problem` describes them for people."""
-        if not self._inventory.missing or self._import is not None:
+        inventory = self._inventory
+        if self._import is not None or not any(map(inventory.is_in_use, inventory.missing)):
             return []
         return [VALUES_LOST if self._lost else VALUES_MISSING]
 

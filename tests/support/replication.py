@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -31,7 +31,9 @@ class RealCluster:
         count: int = 3,
         settings: ReplicaSettings | None = None,
         file_systems: dict[str, FileSystem] | None = None,
+        machine: Callable[[], LogMachine] = LogMachine,
     ) -> None:
+        self._make_machine = machine
         ports = free_ports(count)
         ids = [f"n{i + 1}" for i in range(count)]
         self.founders = tuple(
@@ -63,7 +65,7 @@ class RealCluster:
         return member
 
     async def start(self, node_id: str) -> PySyncObjReplicator:
-        machine = self.machines[node_id] = LogMachine()
+        machine = self.machines[node_id] = self._make_machine()
         config = ReplicationConfig(
             self_id=node_id,
             cluster_id="test",

@@ -66,6 +66,8 @@ def test_every_missing_field_is_refused(kind: str) -> None:
     members = b"" if kind == "snapshot" else encode_members(members_of("n1"))
     samples: dict[str, Any] = {
         "entries": [],
+        "keys": [b"k"],
+        "values": [None],
         "data": b"",
         "members": members,
         "founders": [["n1", 1]],

@@ -1,0 +1,127 @@
+"""Values on real replicators, with real files and loopback TCP."""
+
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from coord.replication.election import ElectionTimes
+from coord.replication.settings import ReplicaSettings
+from coord.values.errors import ValueUnavailableError
+from coord.values.front import Values
+from coord.values.sqlite import FILE_NAME, SqliteStore
+from tests.support.replication import RealCluster
+from tests.support.value_machine import DROP, ValueMachine, key_of, value_of
+from tests.support.waiting import eventually
+
+SETTINGS = ReplicaSettings(
+    heartbeat_s=0.05, election=ElectionTimes(0.3, 0.5), snapshot_entries=10, keep_entries=1
+)
+VALUES = [value_of(number) for number in range(30)]
+KEYS = [key_of(value) for value in VALUES]
+
+
+@pytest.fixture
+async def cluster(tmp_path: Path) -> AsyncIterator[RealCluster]:
+    async with RealCluster(tmp_path, settings=SETTINGS, machine=ValueMachine) as running:
+        yield running
+        assert not running.failures
+
+
+def values_of(cluster: RealCluster, node_id: str) -> Values:
+    machine = cluster.machines[node_id]
+    assert isinstance(machine, ValueMachine)
+    return machine.values
+
+
+async def write(cluster: RealCluster, entries: list[bytes]) -> None:
+    """Apply the entries everywhere, and wait until the logs have dropped them."""
+    for entry in entries:
+        last = await cluster.propose(entry)
+    assert isinstance(last, int)
+    for _ in range(12):
+        await cluster.propose(DROP)
+    nodes = cluster.replicators.values()
+    await eventually(lambda: all(node.status().first_log_index >= last for node in nodes))
+
+
+def follower(cluster: RealCluster) -> str:
+    return next(node_id for node_id in cluster.ids if node_id != cluster.leader_id())
+
+
+def stored(directory: Path) -> list[bytes | None]:
+    with closing(SqliteStore(str(directory / "values"), read_only=True)) as store:
+        return store.read(KEYS)
+
+
+async def test_a_snapshot_brings_only_the_values_that_the_receiver_lacks(
+    cluster: RealCluster, tmp_path: Path
+) -> None:
+    await write(cluster, VALUES[:20])
+    away = follower(cluster)
+    await cluster.stop(away)
+    await write(cluster, VALUES[20:])
+    await cluster.start(away)
+    await cluster.converged()
+    assert values_of(cluster, away).writer.written_bytes == sum(map(len, VALUES[20:]))
+    await cluster.stop(away)
+    assert stored(tmp_path / away) == VALUES
+
+
+async def test_a_deleted_or_damaged_store_is_repaired(cluster: RealCluster, tmp_path: Path) -> None:
+    await write(cluster, VALUES)
+    node_id = follower(cluster)
+    path = tmp_path / node_id / "values" / FILE_NAME
+
+    async def check_repair() -> None:
+        writer = values_of(cluster, node_id).writer
+        await eventually(lambda: writer.written_bytes >= sum(map(len, VALUES)))
+        assert not cluster.replicators[node_id].status().alarms
+        await cluster.stop(node_id)
+        assert stored(tmp_path / node_id) == VALUES
+
+    await cluster.stop(node_id)
+    for damage in (path.unlink, lambda: path.write_bytes(b"garbage" * 9_000)):
+        damage()
+        await cluster.start(node_id)
+        await check_repair()
+    await cluster.start(node_id)
+    shutil.rmtree(path.parent)
+    await check_repair()
+
+
+async def test_a_value_that_no_node_has_is_an_error_and_an_alarm_until_it_is_dropped(
+    cluster: RealCluster, tmp_path: Path
+) -> None:
+    await write(cluster, VALUES)
+    for node_id in cluster.ids:
+        await cluster.stop(node_id)
+        path = tmp_path / node_id / "values" / FILE_NAME
+        path.write_bytes(path.read_bytes().replace(b"value 7;", b"value 8;"))
+    for node_id in cluster.ids:
+        await cluster.start(node_id)
+    await cluster.propose(DROP)
+    await cluster.converged()
+    leader = await cluster.leader()
+    values = values_of(cluster, leader.status().node_id)
+    with pytest.raises(ValueUnavailableError, match="missing or damaged"):
+        await values.read(KEYS)
+    assert await values.read(KEYS[8:]) == VALUES[8:]
+    await eventually(lambda: leader.status().alarms == ("VALUES_LOST",))
+    await cluster.propose(DROP + VALUES[7])
+    await eventually(lambda: not leader.status().alarms)
+
+
+async def test_an_idle_cluster_collects_its_garbage_except_what_is_pinned(
+    cluster: RealCluster,
+) -> None:
+    await write(cluster, VALUES)
+    values = values_of(cluster, "n1")
+    with values.pin(KEYS[:1]):
+        for value in VALUES[:3]:
+            await cluster.propose(DROP + value)
+        await eventually(lambda: set(values.inventory) == {KEYS[0], *KEYS[3:]})
+        assert await values.read(KEYS[:1]) == VALUES[:1]
+    await eventually(lambda: set(values.inventory) == set(KEYS[3:]))
