@@ -41,7 +41,6 @@ _MAX_RECORD_BYTES: Final = 72 * 1024 * 1024
 _MAX_BLOCK_BYTES: Final = _MAX_RECORD_BYTES + 2 * _BLOCK_BYTES
 _MAX_MANIFEST_BYTES: Final = 16 * 1024
 
-MAX_HEADER_BYTES: Final = _HEADER.size + _MAX_MANIFEST_BYTES + _CHECKSUM_BYTES
 FOOTER_BYTES: Final = _FOOTER.size
 
 Read = Callable[[int], bytes]
@@ -63,6 +62,7 @@ class BackupWriter:
     def __init__(
         self, write: Callable[[bytes], object], manifest: Manifest, key: BackupKey | None = None
     ) -> None:
+        self.manifest = manifest
         self.size = 0
         self._write = write
         self._sum = hashlib.sha256()
@@ -217,7 +217,7 @@ class BackupReader:
             raise self._damaged(f"{where} cannot be decompressed: {error}") from None
 
     def _take(self, count: int) -> bytes:
-        data = _read_up_to(self._read, count)
+        data = read_up_to(self._read, count)
         self.size += len(data)
         if len(data) < count:
             raise self._damaged(f"it is truncated after {self.size} bytes")
@@ -229,7 +229,7 @@ class BackupReader:
 
 def read_header(read: Read, name: str) -> Header:
     """Read the start of a backup, which needs no key. Raises BackupError."""
-    start = _read_up_to(read, _HEADER.size)
+    start = read_up_to(read, _HEADER.size)
     if not start:
         raise DamagedBackupError(name, "it is empty")
     if not _MAGIC.startswith(start[: len(_MAGIC)]):
@@ -237,8 +237,8 @@ def read_header(read: Read, name: str) -> Header:
     _, version, length = _HEADER.unpack(start.ljust(_HEADER.size, b"\0"))
     if length > _MAX_MANIFEST_BYTES:
         raise DamagedBackupError(name, "its header is altered")
-    raw = start + _read_up_to(read, length)
-    checksum = _read_up_to(read, _CHECKSUM_BYTES)
+    raw = start + read_up_to(read, length)
+    checksum = read_up_to(read, _CHECKSUM_BYTES)
     if len(checksum) < _CHECKSUM_BYTES:
         raise DamagedBackupError(name, "it is truncated within its manifest")
     if checksum != hashlib.sha256(raw).digest()[:_CHECKSUM_BYTES]:
@@ -274,7 +274,8 @@ def _check_key(name: str, key_id: str, key: BackupKey | None) -> None:
         )
 
 
-def _read_up_to(read: Read, count: int) -> bytes:
+def read_up_to(read: Read, count: int) -> bytes:
+    """Return `count` bytes, or fewer at the end of the file."""
     parts = []
     while count and (part := read(count)):
         parts.append(part)

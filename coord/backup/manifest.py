@@ -46,6 +46,17 @@ class Manifest:
 
 
 @dataclass(frozen=True, slots=True)
+class BackupInfo:
+    """A stored backup: its path or URL, its size and its manifest. `key_id` names the key that
+    encrypts it, and is empty if it is not encrypted."""
+
+    path: str
+    bytes: int
+    manifest: Manifest
+    key_id: str
+
+
+@dataclass(frozen=True, slots=True)
 class Summary:
     """The last record of a backup. `digest` is the state digest that the source computed."""
 

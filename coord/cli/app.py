@@ -55,6 +55,7 @@ MODULES: Final = {
     "leader": "cluster.leader",
     "member": "cluster.member",
     "quota": "cluster.quota",
+    "backup": "cluster.backup",
     "user": "auth.user",
     "role": "auth.role",
     "token": "auth.token",

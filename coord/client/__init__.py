@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING
 
 # This comes first, because gRPC reads this setting when it is imported.
 import coord.client.transport.fork_support  # noqa: F401
+from coord.backup.errors import BackupError
+from coord.backup.manifest import BackupInfo, Manifest
 from coord.client.auth_types import (
     AuditPage,
     AuditRecord,
@@ -30,6 +32,7 @@ from coord.client.auth_types import (
 )
 from coord.client.client import Client
 from coord.client.cluster_types import (
+    BackupStatus,
     ClusterStatus,
     FeatureLevel,
     LeaderTransfer,
@@ -181,6 +184,10 @@ __all__ = [
     "Delete",
     "DeleteResult",
     "Deployment",
+    "BackupError",
+    "BackupInfo",
+    "BackupStatus",
+    "Manifest",
     "EndingTask",
     "ErrorClass",
     "FailedPreconditionError",

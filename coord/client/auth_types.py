@@ -19,6 +19,7 @@ THINGS: Final = (
     "workflow",
     "cluster",
     "security",
+    "backup",
 )
 
 

@@ -10,6 +10,7 @@ from types import TracebackType
 from typing import Final
 
 from coord.client.auth import Auth
+from coord.client.backups import Backups
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.deployments import Deployments
@@ -108,6 +109,7 @@ class Client:
         self.kv = Kv(self._core)
         self.sessions = Sessions(self._core)
         self.cluster = Cluster(self._core)
+        self.backups = Backups(self._core)
         self.auth = Auth(self._core)
 
     @property

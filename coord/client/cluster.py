@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 
 from coord.client.cluster_types import (
+    BackupStatus,
     ClusterStatus,
     FeatureLevel,
     LeaderTransfer,
@@ -102,6 +103,7 @@ class Cluster:
             quota_bytes=reply.quota_bytes,
             quota_alarm=reply.quota_alarm,
             usage=_usage(reply.usage),
+            backup=_backup(reply.backup),
         )
 
     async def node_status(self, address: str, *, timeout_ms: int | None = None) -> NodeStatus:
@@ -286,6 +288,17 @@ class Cluster:
         return NodeDigest(
             reply.node_id, member.address, reply.applied_index, reply.revision, reply.digest
         )
+
+
+def _backup(status: pb.BackupStatus) -> BackupStatus:
+    return BackupStatus(
+        status.last_unix_ms,
+        status.last_revision,
+        status.last_node_id,
+        status.interval_ms,
+        status.failed_unix_ms,
+        status.error,
+    )
 
 
 def _quota(reply: pb.QuotaResponse) -> Quota:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from coord.client.transport.errors import CoordError
 
@@ -53,6 +53,23 @@ class ResourceUsage:
     """During an alarm, what an operator can do."""
 
 
+
+
+@dataclass(frozen=True, slots=True)
+class BackupStatus:
+    """The newest backup that was taken with a quorum, and the state of the schedule.
+
+    `last_unix_ms` is 0 if no backup is recorded, and `interval_ms` is 0 without a schedule. If the
+    last scheduled attempt failed, `failed_unix_ms` and `error` say when and why."""
+
+    last_unix_ms: int = 0
+    last_revision: int = 0
+    last_node_id: str = ""
+    interval_ms: int = 0
+    failed_unix_ms: int = 0
+    error: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
     """The status of the cluster. `leader` is empty if there is no leader. `node_id` is the node
@@ -71,6 +88,7 @@ class ClusterStatus:
     """True while the cluster rejects new tasks and keys (QUOTA_EXCEEDED)."""
     usage: tuple[ResourceUsage, ...] = ()
     """Memory and disk as measured by the leader."""
+    backup: BackupStatus = field(default_factory=BackupStatus)
 
 
 @dataclass(frozen=True, slots=True)

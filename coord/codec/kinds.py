@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from coord.codec import auth, cluster, deployments, kv, locks, scheduling, sessions
+from coord.codec import auth, backups, cluster, deployments, kv, locks, scheduling, sessions
 from coord.codec.row import Kind, KindError, KindRow
 from coord.codec.tasks import commands as tasks
 from coord.codec.tasks import journal, waits
@@ -31,6 +31,7 @@ DOMAIN_ROWS: Final = (
     auth.ROWS,
     workflows.ROWS,
     deployments.ROWS,
+    backups.ROWS,
 )
 
 

@@ -8,6 +8,7 @@ parts."""
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterator
 from hashlib import blake2b
 from types import TracebackType
@@ -96,6 +97,43 @@ class Digester:
         """Close the view. It is safe to call this twice."""
         self._finished = True
         self._view.close()
+
+
+class RowDigest:
+    """The same digest, for a caller that reads a view itself and passes on all its rows."""
+
+    def __init__(self, slice_chars: int = 4 * _SLICE_CHARS) -> None:
+        self._slice_chars = slice_chars
+        self._rows: deque[NamedRow] = deque()
+        self._parts: Iterator[str] = iter(())  # of a large row
+        self._hash = blake2b(digest_size=_DIGEST_BYTES)
+
+    def add(self, rows: list[NamedRow]) -> None:
+        """Queue the result of one `StateView.next_rows`."""
+        self._rows.extend(rows)
+
+    def step(self) -> bool:
+        """Digest a slice of the queued rows. Return False if there were none."""
+        parts: list[str] = []
+        size = 0
+        while size < self._slice_chars:
+            part = next(self._parts, None)
+            if part is None:
+                if not self._rows:
+                    break
+                row = self._rows.popleft()
+                if weight_of(row) > self._slice_chars:
+                    self._parts = _line(row, _SLICE_CHARS)
+                    continue
+                part = _text(row)
+            parts.append(part)
+            size += len(part)
+        self._hash.update("".join(parts).encode())
+        return bool(parts)
+
+    def text(self) -> str:
+        """Return the digest. `step` must have returned False since the last `add`."""
+        return self._hash.hexdigest()
 
 
 def _text(row: NamedRow) -> str:

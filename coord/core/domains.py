@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.auth.domain import AUTH
+from coord.core.backups.commands import BACKUPS
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
@@ -41,6 +42,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     WORKFLOWS,
     CHILDREN,
     DEPLOYMENTS,
+    BACKUPS,
 )
 
 DOMAINS: Final[tuple[Domain, ...]] = (*_WITH_COMMANDS, conversion_of(_WITH_COMMANDS))

@@ -39,8 +39,13 @@ class StateView:
         self.revision = state.revision
         self._meta: Row = _meta_row(state)
         self._meta_pending = True
-        budget = ViewBudget(max_held_bytes)
+        self._budget = budget = ViewBudget(max_held_bytes)
         self._views: list[View[Any, Any]] = [table.freeze(budget) for table in state.tables()]
+
+    @property
+    def held_bytes(self) -> int:
+        """The memory that the old versions of changed rows take."""
+        return self._budget.held_bytes
 
     def next_rows(self, max_rows: int) -> list[NamedRow] | None:
         """Return up to `max_rows` pairs (table name, row), fewer if rows are large or hard to find,

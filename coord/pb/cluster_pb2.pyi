@@ -41,8 +41,24 @@ class MemberStatus(_message.Message):
     certificate_expires_unix_ms: int
     def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., reachable: bool = ..., version: _Optional[str] = ..., peer_address: _Optional[str] = ..., checked_index: _Optional[int] = ..., alarms: _Optional[_Iterable[str]] = ..., note: _Optional[str] = ..., secured: bool = ..., certificate_expires_unix_ms: _Optional[int] = ...) -> None: ...
 
+class BackupStatus(_message.Message):
+    __slots__ = ("last_unix_ms", "last_revision", "last_node_id", "interval_ms", "failed_unix_ms", "error")
+    LAST_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    LAST_REVISION_FIELD_NUMBER: _ClassVar[int]
+    LAST_NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    last_unix_ms: int
+    last_revision: int
+    last_node_id: str
+    interval_ms: int
+    failed_unix_ms: int
+    error: str
+    def __init__(self, last_unix_ms: _Optional[int] = ..., last_revision: _Optional[int] = ..., last_node_id: _Optional[str] = ..., interval_ms: _Optional[int] = ..., failed_unix_ms: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+
 class StatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "leader", "term", "revision", "members", "node_id", "state_bytes", "quota_bytes", "quota_alarm", "usage")
+    __slots__ = ("cluster_id", "leader", "term", "revision", "members", "node_id", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -53,6 +69,7 @@ class StatusResponse(_message.Message):
     QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
     QUOTA_ALARM_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
+    BACKUP_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     leader: str
     term: int
@@ -63,14 +80,15 @@ class StatusResponse(_message.Message):
     quota_bytes: int
     quota_alarm: bool
     usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
-    def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ...) -> None: ...
+    backup: BackupStatus
+    def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ...) -> None: ...
 
 class NodeStatusRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class NodeStatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage")
+    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -85,6 +103,7 @@ class NodeStatusResponse(_message.Message):
     QUOTA_BYTES_FIELD_NUMBER: _ClassVar[int]
     QUOTA_ALARM_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
+    BACKUP_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     member: MemberStatus
     leader: str
@@ -99,7 +118,8 @@ class NodeStatusResponse(_message.Message):
     quota_bytes: int
     quota_alarm: bool
     usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
-    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ...) -> None: ...
+    backup: BackupStatus
+    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ...) -> None: ...
 
 class NodeDigestRequest(_message.Message):
     __slots__ = ("min_applied_index", "wait_ms")

@@ -39,6 +39,7 @@ from coord.rpc.health import Health
 from coord.rpc.methods import method_table
 from coord.rpc.own_commands import RENEW, OwnCommands
 from coord.rpc.services.auth import AuthService
+from coord.rpc.services.backups import BackupService
 from coord.rpc.services.cluster import ClusterService
 from coord.rpc.services.context import Backend, numeric_id
 from coord.rpc.services.deployments import DeploymentService
@@ -50,6 +51,7 @@ from coord.rpc.services.tasks.journal import JournalService
 from coord.rpc.services.tasks.output import OutputService
 from coord.rpc.services.tasks.service import TaskService
 from coord.rpc.services.workflows.service import WorkflowService
+from coord.rpc.streams.backup import BackupStreams
 from coord.rpc.streams.callers import StreamCallers
 from coord.rpc.streams.calls import CallStreams
 from coord.rpc.streams.output import OutputStreams
@@ -86,6 +88,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     OutputService,
     ClusterService,
     DiagnosisService,
+    BackupService,
     EtcdKvService,
     EtcdAuthService,
 )
@@ -93,6 +96,7 @@ STREAMS: Final[tuple[MakeStream, ...]] = (
     lambda _, dispatcher: CallStreams(dispatcher.answer),
     WorkStreams,
     OutputStreams,
+    BackupStreams,
 )
 INTERCEPTORS: Final[tuple[Interceptor, ...]] = ()
 """What looks at each call before it is served."""

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import datetime as dt
-from dataclasses import replace
+import time
+from dataclasses import asdict, replace
 
 import typer
 
 from coord.cli.cluster.usage import alarm_lines, usage_json
 from coord.cli.exits import UNREACHABLE, CommandError
-from coord.cli.output import Column, byte_count
+from coord.cli.output import Column, byte_count, duration
 from coord.cli.remote import LOOK_MS, Remote, no_node_text, remote
 from coord.client import Client
-from coord.client.cluster_types import ClusterStatus, MemberStatus
+from coord.client.cluster_types import BackupStatus, ClusterStatus, MemberStatus
 from coord.client.transport.errors import CoordError, UnavailableError
 
 # A node is there, or it cannot be said yet whether one is.
@@ -58,6 +59,7 @@ async def show_status(cli: Remote) -> None:
                 "quota_bytes": status.quota_bytes,
                 "quota_alarm": status.quota_alarm,
                 "usage": usage_json(status.usage),
+                "backup": asdict(status.backup),
                 "members": [
                     {
                         "id": member.id,
@@ -127,6 +129,18 @@ async def show_status(cli: Remote) -> None:
             cli.out.line(f"alarm on {member.id}: {', '.join(member.alarms)}")
         if member.note:
             cli.out.line(f"{member.id}: {member.note}")
+    _show_backup(cli, status.backup)
+
+
+def _show_backup(cli: Remote, backup: BackupStatus) -> None:
+    schedule = f"; scheduled every {duration(backup.interval_ms)}" if backup.interval_ms else ""
+    if backup.last_unix_ms:
+        age = duration(max(0, int(time.time() * 1000) - backup.last_unix_ms))
+        cli.out.line(f"last backup: {age} ago, revision {backup.last_revision}{schedule}")
+    elif schedule:
+        cli.out.line(f"last backup: none{schedule}")
+    if backup.error:
+        cli.out.line(f"ALARM: scheduled backups are failing: {backup.error}")
 
 
 async def with_true_versions(client: Client, status: ClusterStatus) -> ClusterStatus:

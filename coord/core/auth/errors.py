@@ -95,6 +95,7 @@ _OBJECTS: Final = {
     "workflow": "this workflow",
     "cluster": "the cluster",
     "security": "users, roles and tokens",
+    "backup": "backups",
 }
 _IN_NAMESPACES: Final = frozenset({"queue", "lock", "limit", "worker", "session"})
 _PREPOSITIONS: Final = {"submit": "submit to", "work": "work on"}

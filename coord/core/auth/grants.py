@@ -33,7 +33,7 @@ THING_OF: Final = {Verb.START.value: Thing.WORKFLOW.value, Verb.USE.value: Thing
 """The verbs that apply to one kind of thing only."""
 
 _STARTS: Final[Act] = (Verb.START.value, Thing.WORKFLOW.value)
-_OPEN_THINGS: Final = tuple([thing for thing in Thing if thing is not Thing.SECURITY])
+_OPEN_THINGS: Final = tuple([one for one in Thing if one not in (Thing.SECURITY, Thing.BACKUP)])
 
 
 def _all(*acts: tuple[Verb, Thing]) -> tuple[Rule, ...]:
@@ -95,7 +95,9 @@ def _together(names: list[Intervals]) -> Intervals:
 _SEPARATOR: Final = b"/"
 _SECURITY_ACT: Final[Act] = (Verb.MANAGE.value, Thing.SECURITY.value)
 _READS_CLUSTER: Final[Act] = (Verb.READ.value, Thing.CLUSTER.value)
-_IN_NO_NAMESPACE: Final = frozenset({Thing.KEY.value, Thing.CLUSTER.value, Thing.SECURITY.value})
+_IN_NO_NAMESPACE: Final = frozenset(
+    {Thing.KEY.value, Thing.CLUSTER.value, Thing.SECURITY.value, Thing.BACKUP.value}
+)
 
 
 class Allowance:

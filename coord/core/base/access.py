@@ -46,6 +46,7 @@ class Thing(StrEnum):
     SESSION = "session"
     CLUSTER = "cluster"
     SECURITY = "security"  # users, roles, tokens, members, the audit log
+    BACKUP = "backup"  # a copy of everything, in all namespaces
 
 
 class Span(NamedTuple):

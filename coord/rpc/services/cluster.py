@@ -19,6 +19,7 @@ from coord.replication.background import AWAITED, rest_s
 from coord.replication.port import Member, NotLeaderError, ReplicationError
 from coord.rpc.call import Call, Method, Route
 from coord.rpc.needs import ANYBODY, manages, reads
+from coord.rpc.services.backups import backup_status, cluster_backup_status
 from coord.rpc.services.context import Backend
 from coord.rpc.services.members import MemberChanges
 from coord.rpc.services.quota import QuotaMethods
@@ -84,6 +85,7 @@ class ClusterService:
             quota_bytes=leading.quota_bytes,
             quota_alarm=leading.quota_alarm,
             usage=leading.usage,
+            backup=cluster_backup_status(known, leader),
             revision=max(answer.revision for answer in known) if known else own.revision,
             members=[
                 _unreachable(member, one_way=member.node_id in replica.one_way)
@@ -133,7 +135,7 @@ class ClusterService:
                 reachable=True,
                 version=_VERSION,
                 checked_index=status.checked_index,
-                alarms=status.alarms,
+                alarms=(*status.alarms, *backend.backups.alarms),
                 secured=backend.certificates is not None,
                 certificate_expires_unix_ms=_expires_ms(backend.certificates),
             ),
@@ -149,6 +151,7 @@ class ClusterService:
             quota_bytes=quota.limit_bytes,
             quota_alarm=quota.alarm,
             usage=quota.usage,
+            backup=backup_status(backend),
         )
 
     async def node_digest(self, call: Call) -> bytes:

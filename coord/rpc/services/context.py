@@ -40,6 +40,7 @@ from coord.rpc.services.logins import Logins
 from coord.rpc.status import etcd_refusal, refusal
 from coord.rpc.value_reads import ValueReader
 from coord.runtime import errors
+from coord.runtime.backup_activity import BackupActivity
 from coord.runtime.claim_queue import ClaimQueue, Expected
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.errors import CallError
@@ -100,6 +101,7 @@ class Backend:
     hold_back_ms: int = 250
     election_timeout_ms: int = 600
     inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
+    backups: BackupActivity = field(default_factory=BackupActivity)
     logins: Logins = field(default_factory=Logins)
     _parked: Shares = field(default_factory=lambda: Shares(MAX_PARKED))
 

@@ -1,0 +1,188 @@
+"""`coord backup`: create, list and verify backups."""
+
+from __future__ import annotations
+
+import datetime as dt
+from dataclasses import asdict
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from coord.backup.encryption import BackupKey, create_key, read_key
+from coord.backup.listing import list_backups
+from coord.backup.locations import open_backup
+from coord.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
+from coord.cli.output import Column, byte_count, duration, note
+from coord.cli.remote import OutputOption, Remote, group, output_of, remote
+from coord.client import Stale
+from coord.terminal.help import PlainCommand
+from coord.terminal.options import whole
+
+app = group("backup", "Create, verify and restore backups.")
+
+Dest = Annotated[str, typer.Argument(metavar="DEST", help="A directory, or s3://BUCKET/PREFIX.")]
+KeyFile = Annotated[
+    Path | None,
+    typer.Option(
+        "--key-file",
+        metavar="FILE",
+        envvar="COORD_BACKUP_KEY_FILE",
+        show_envvar=False,
+        help="Encryption key from `coord backup keygen`. Default: COORD_BACKUP_KEY_FILE.",
+    ),
+]
+
+
+def key_in(key_file: Path | None) -> BackupKey | None:
+    """Return the key that `--key-file` names, if any."""
+    return None if key_file is None else read_key(key_file)
+
+
+@remote(app, "create")
+async def create(
+    cli: Remote,
+    destination: Dest,
+    key_file: KeyFile = None,
+    data_dir: Annotated[
+        Path | None,
+        typer.Option(
+            "--data-dir",
+            metavar="DIR",
+            help="Back up the data directory of a stopped node instead of a running cluster.",
+        ),
+    ] = None,
+    max_stale_ms: Annotated[
+        int | None,
+        whole(
+            "--max-stale-ms",
+            high=1 << 53,
+            help="Without a quorum, fail if the state may be older than this. 0 requires a quorum.",
+            show_default=False,
+        ),
+    ] = None,
+) -> None:
+    """Back up the cluster, including every write acknowledged so far.
+
+    If the cluster has no quorum, this backs up the most current reachable node and warns how old
+    its state may be."""
+    if data_dir is not None:
+        from coord.backup.stopped import back_up_directory
+
+        info = await back_up_directory(data_dir, destination, key_in(key_file), max_stale_ms)
+    else:
+        stale = None if max_stale_ms == 0 else Stale(max_stale_ms)
+        async with cli.client() as client:
+            info = await client.backups.create(destination, key_file=key_file, stale=stale)
+    if cli.out.is_json:
+        cli.out.json(_as_json(info))
+    else:
+        size = byte_count(info.bytes)
+        cli.out.line(f"backed up revision {info.manifest.revision} ({size}) to {info.path}")
+    warn_if_stale(info.manifest)
+
+
+@app.command("list", cls=PlainCommand)
+def list_(ctx: typer.Context, destination: Dest, output: OutputOption = None) -> None:
+    """List the backups in a destination, oldest first. Needs no cluster and no key."""
+    out, listing = output_of(ctx, output), list_backups(destination)
+    if out.is_json:
+        problems = [{"path": path, "error": error} for path, error in listing.problems.items()]
+        out.json({"backups": [_as_json(info) for info in listing.backups], "problems": problems})
+        return
+    out.table(
+        (
+            "file",
+            Column("created", rank=1),
+            "revision",
+            "size",
+            Column("source", rank=2),
+            Column("key", rank=3),
+        ),
+        [
+            (
+                info.path.replace("\\", "/").rpartition("/")[2],
+                utc_time(info.manifest.created_unix_ms),
+                info.manifest.revision,
+                byte_count(info.bytes),
+                info.manifest.source,
+                info.key_id or "none",
+            )
+            for info in listing.backups
+        ],
+        f"no backups in {destination}",
+    )
+    for error in listing.problems.values():
+        note(f"warning: {error}")
+
+
+@app.command("verify", cls=PlainCommand)
+def verify(
+    ctx: typer.Context,
+    file: Annotated[str, typer.Argument(metavar="FILE", help="A backup's path or s3:// URL.")],
+    key_file: KeyFile = None,
+    output: OutputOption = None,
+) -> None:
+    """Load a backup, and check its checksums, its values and its state digest.
+
+    Needs no cluster, but as much memory as a node."""
+    from coord.backup import verify as verification
+
+    out = output_of(ctx, output)
+    with open_backup(file, key_in(key_file)) as reader:
+        summary = verification.verify(reader)
+    manifest = reader.manifest
+    if out.is_json:
+        info = BackupInfo(reader.name, reader.size, manifest, reader.key_id)
+        out.json({**_as_json(info), "digest": summary.digest, "values": summary.values})
+    else:
+        out.line(
+            f"ok: cluster {manifest.cluster_id}, revision {manifest.revision}, taken "
+            f"{utc_time(manifest.created_unix_ms)}, digest {summary.digest}"
+        )
+    warn_if_stale(manifest)
+
+
+@app.command("keygen", cls=PlainCommand)
+def keygen(
+    ctx: typer.Context,
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="The key file to create.")],
+    output: OutputOption = None,
+) -> None:
+    """Create a key file for encrypting backups."""
+    out, key = output_of(ctx, output), create_key(file)
+    if out.is_json:
+        out.json({"path": str(file), "key_id": key.id})
+    else:
+        out.line(f"wrote key {key.id} to {file}; keep a copy, because it cannot be recovered")
+
+
+def warn_if_stale(manifest: Manifest) -> None:
+    """Say what a backup may lack if no quorum confirmed its state."""
+    if manifest.source == QUORUM:
+        return
+    last_write = f"its last log entry is from {utc_time(manifest.state_unix_ms)}"
+    if manifest.source == DIRECTORY:
+        origin = f"the data directory of node {manifest.node_id}"
+    else:
+        origin = f"node {manifest.node_id} without a quorum"
+    if manifest.max_age_ms is None:
+        risk = "any writes that the cluster accepted after that are missing"
+    elif manifest.max_age_ms or manifest.source != DIRECTORY:
+        age = duration(manifest.max_age_ms)
+        risk = f"the state was up to {age} old, so writes from that period may be missing"
+    else:
+        risk = "it was the only voter, so no acknowledged write is missing"
+    note(f"warning: this backup was taken from {origin}; {last_write}, and {risk}")
+
+
+def utc_time(unix_ms: int) -> str:
+    """Return a time for people."""
+    try:
+        return f"{dt.datetime.fromtimestamp(unix_ms // 1000, dt.UTC):%Y-%m-%d %H:%M:%S} UTC"
+    except (OverflowError, OSError, ValueError):
+        return f"{unix_ms} ms after 1970"
+
+
+def _as_json(info: BackupInfo) -> dict[str, Any]:
+    return {"path": info.path, "bytes": info.bytes, **asdict(info.manifest), "key_id": info.key_id}

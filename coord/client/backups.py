@@ -1,0 +1,189 @@
+"""Backups of a running cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, closing, suppress
+from typing import Any, Final
+
+import grpc.aio
+
+from coord.backup.errors import BackupError
+from coord.backup.manifest import QUORUM, BackupInfo, Manifest
+from coord.client.context import ClientContext
+from coord.client.transport.channel import ClientMethod, Connection
+from coord.client.transport.errors import (
+    CoordError,
+    DeadlineError,
+    NoLeaderError,
+    OutcomeUnknownError,
+    UnimplementedError,
+    from_rpc_error,
+)
+from coord.client.transport.liveness import NODE_STATUS
+from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, Deadline
+from coord.client.transport.stale import Stale
+from coord.pb import backup_pb2 as pb
+from coord.pb import cluster_pb2
+
+_SERVICE: Final = "/coord.v1.Backups/"
+BARRIER = ClientMethod(
+    _SERVICE + "Barrier", pb.BackupBarrierRequest, pb.BackupBarrierResponse, alone=True
+)
+RECORD = ClientMethod(
+    _SERVICE + "Record", pb.RecordBackupRequest, pb.RecordBackupResponse, alone=True
+)
+
+_SILENCE_S: Final = 60.0
+_RETRY_S: Final = 0.2
+_TOO_OLD: Final = (
+    "the leader or the contacted node runs a release without backups; upgrade it, or stop one node "
+    "and run 'coord backup create DEST --data-dir DIR' with this build"
+)
+
+
+class Backups:
+    """Back up the whole cluster. The caller needs the right to read `backup`."""
+
+    def __init__(self, core: ClientContext) -> None:
+        self._core = core
+
+    async def create(
+        self,
+        destination: str | os.PathLike[str],
+        *,
+        key_file: str | os.PathLike[str] | None = None,
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> BackupInfo:
+        """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
+        includes every write acknowledged before the call.
+
+        If the cluster has no quorum, the call raises NoLeaderError. With `stale`, it backs up the
+        most current reachable node instead, and the manifest says how old that state may be.
+        `timeout_ms` limits the wait for a quorum, not the transfer. Raises BackupError if the
+        transfer or the destination fails; no file appears in that case."""
+        from coord.backup.encryption import read_key
+        from coord.backup.locations import open_destination
+        from coord.backup.saving import save
+
+        self._core.check_usable()
+        key = None if key_file is None else await asyncio.to_thread(read_key, key_file)
+        with closing(await asyncio.to_thread(open_destination, destination)) as target:
+            async with aclosing(self._parts(stale, timeout_ms)) as parts:
+                info = await save(parts, target, key)
+        manifest = info.manifest
+        if stale is not None:
+            stale.age_ms, stale.applied_index = manifest.max_age_ms, manifest.applied_index
+        if manifest.source == QUORUM:
+            await self._record(manifest, timeout_ms)
+        return info
+
+    async def _parts(
+        self, stale: Stale | None, timeout_ms: int | None
+    ) -> AsyncGenerator[pb.BackupPart]:
+        try:
+            stream, part = await self._open_current(self._core.deadline(timeout_ms))
+        except UnimplementedError as error:
+            raise UnimplementedError(_TOO_OLD, error.reason) from None
+        except CoordError as error:
+            lacks_quorum = isinstance(error, NoLeaderError | DeadlineError)
+            if stale is None or not (lacks_quorum or error.reason == "DISK_FULL"):
+                raise
+            survivor = await self._most_current()
+            if survivor is None:
+                raise
+            request = pb.CreateBackupRequest(stale=True, max_stale_ms=stale.max_ms)
+            stream, part = await _open(survivor, request)
+        node_id = part.manifest.node_id
+        try:
+            yield part
+            while not part.digest:
+                yield (part := await _read(stream, _SILENCE_S))
+        except CoordError as error:
+            raise BackupError(
+                f"the backup from node {node_id} was interrupted and discarded: {error.message}; "
+                "try again"
+            ) from error
+        finally:
+            stream.cancel()
+
+    async def _open_current(self, deadline: Deadline) -> tuple[Any, pb.BackupPart]:
+        caller = self._core.caller
+        while True:
+            # Like any read, this finds a node that has a quorum, and renews the credentials.
+            await caller.call(BARRIER, pb.BackupBarrierRequest(), deadline, reads=True)
+            connection = caller.discovery.pick()
+            try:
+                return await _open(connection, pb.CreateBackupRequest())
+            except CoordError as error:
+                caller.note(connection, error)
+                if not error.retryable or deadline.remaining_s < 2 * _RETRY_S:
+                    raise
+            await asyncio.sleep(_RETRY_S)
+
+    async def _most_current(self) -> Connection | None:
+        async def applied_index(connection: Connection) -> int:
+            request = cluster_pb2.NodeStatusRequest()
+            try:
+                status = await connection.call(NODE_STATUS, request, ATTEMPT_TIMEOUT_S)
+            except CoordError:
+                return 0
+            return status.member.applied_index
+
+        discovery = self._core.caller.discovery
+        connections = [discovery.connection(address) for address in discovery.addresses]
+        indexes = await asyncio.gather(*map(applied_index, connections))
+        return connections[indexes.index(max(indexes))] if any(indexes) else None
+
+    async def _record(self, manifest: Manifest, timeout_ms: int | None) -> None:
+        request = pb.RecordBackupRequest(
+            revision=manifest.revision,
+            created_unix_ms=manifest.created_unix_ms,
+            node_id=manifest.node_id,
+        )
+        # The file is good either way. If the cluster is not upgraded yet or has lost its quorum,
+        # its status keeps showing the previous backup.
+        with suppress(CoordError):
+            await self._core.caller.call(RECORD, request, self._core.deadline(timeout_ms))
+
+
+async def _open(
+    connection: Connection, request: pb.CreateBackupRequest
+) -> tuple[Any, pb.BackupPart]:
+    """Return a stream and its first part."""
+    stream = await connection.open_stream(_SERVICE + "Create", ATTEMPT_TIMEOUT_S)
+    try:
+        # If the stream has already ended, reading reports why.
+        with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError):
+            async with asyncio.timeout(ATTEMPT_TIMEOUT_S):
+                await stream.write(request.SerializeToString())
+                await stream.done_writing()
+        return stream, await _read(stream, 2 * ATTEMPT_TIMEOUT_S)
+    except BaseException:
+        stream.cancel()
+        raise
+
+
+async def _read(stream: Any, timeout_s: float) -> pb.BackupPart:
+    try:
+        async with asyncio.timeout(timeout_s):
+            data = await stream.read()
+    except grpc.aio.AioRpcError as rpc_error:
+        error = from_rpc_error(rpc_error)
+    except TimeoutError:
+        message = f"the node sent nothing for {timeout_s:.0f} s"
+        error = DeadlineError(message, "DEADLINE_EXCEEDED", retryable=True)
+    except asyncio.CancelledError:
+        task = asyncio.current_task()
+        if task is None or task.cancelling():
+            raise
+        error = OutcomeUnknownError("the connection was closed", "OUTCOME_UNKNOWN", retryable=True)
+    else:
+        if data is not grpc.aio.EOF:
+            return pb.BackupPart.FromString(data)
+        error = OutcomeUnknownError("the stream ended early", "OUTCOME_UNKNOWN", retryable=True)
+    error.read_only = True
+    raise error

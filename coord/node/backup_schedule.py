@@ -1,0 +1,178 @@
+"""Scheduled backups. Only the leader takes them.
+
+Time is divided into slots of one interval. The log records the last completed slot, so a new or
+restarted leader neither repeats nor skips the current one. A leader confirms its leadership before
+it publishes a file. If it fails between publishing and recording, its successor finds the file under
+the slot's name and records it."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncGenerator, Callable
+from contextlib import aclosing, closing, suppress
+from typing import Final
+
+import structlog
+from google.protobuf.message import Message
+
+from coord.backup.destination import Destination
+from coord.backup.encryption import BackupKey, read_key
+from coord.backup.errors import BackupError, BackupExistsError
+from coord.backup.locations import open_destination
+from coord.backup.saving import save
+from coord.backup.series import Series
+from coord.codec.backups import BackupKind
+from coord.codec.commands import decode
+from coord.core.backups.state import BACKUPS_LEVEL, backups_of
+from coord.node.config import ServerConfig
+from coord.pb import backup_pb2 as pb
+from coord.replication.port import NotLeaderError, ReplicationError
+from coord.rpc.services.backups import backup_parts
+from coord.rpc.services.context import Backend, accepted
+from coord.runtime.errors import CallError
+
+_POLL_S: Final = 0.5
+_FIRST_RETRY_MS: Final = 10_000
+# A completed slot that lies further ahead than this came from a wrong clock.
+_MAX_CLOCK_SKEW_MS: Final = 600_000
+_MAX_ERROR_CHARS: Final = 1_000
+_LEVEL_TOO_LOW: Final = (
+    "the cluster's upgrade is not complete; run 'coord cluster upgrade', and until then use "
+    "'coord backup create'"
+)
+
+
+def check_settings(config: ServerConfig) -> None:
+    """Raise BackupError if the destination or the key file can never work."""
+    _key(config)
+    open_destination(config.backup_destination).close()
+
+
+def _key(config: ServerConfig) -> BackupKey | None:
+    return None if config.backup_key_file is None else read_key(config.backup_key_file)
+
+
+class BackupSchedule:
+    """The schedule of one node. `wall_ns` returns Unix time."""
+
+    def __init__(self, config: ServerConfig, backend: Backend, wall_ns: Callable[[], int]) -> None:
+        self._config = config
+        self._backend = backend
+        self._wall_ns = wall_ns
+        self._log = structlog.get_logger("coord.backup")
+        self._failures = 0
+        self._retry_at = 0.0
+        backend.backups.interval_ms = config.backup_interval_ms
+
+    async def run(self) -> None:
+        """Take backups until cancelled."""
+        while True:
+            await self.step()
+            await self._backend.leadership.wait_for_change(_POLL_S)
+
+    async def step(self) -> None:
+        """Take the backup that is due on this node, if any, and report the outcome."""
+        state, loop = self._backend.state, asyncio.get_running_loop()
+        if not self._backend.leadership.is_leader or state.ctx.on_hold:
+            self._clear()
+        elif state.level < BACKUPS_LEVEL:
+            if state.revision:  # a new cluster raises its level in a moment
+                self._report(_LEVEL_TOO_LOW)
+        elif self._due_slot() is not None and loop.time() >= self._retry_at:
+            try:
+                await self._attempt()
+            except NotLeaderError:
+                self._clear()
+            except (BackupError, CallError, ReplicationError) as error:
+                self._failed(error.message if isinstance(error, CallError) else str(error))
+            except Exception as error:  # the schedule must outlive a bug in a library
+                self._log.exception("backup.crashed")
+                self._failed(f"unexpected {type(error).__name__}; see the leader's log")
+            else:
+                self._clear()
+
+    def _due_slot(self) -> int | None:
+        now_ms = self._wall_ns() // 1_000_000
+        slot = now_ms - now_ms % self._config.backup_interval_ms
+        done = backups_of(self._backend.state).slot_unix_ms
+        return slot if slot > done or done > now_ms + _MAX_CLOCK_SKEW_MS else None
+
+    async def _attempt(self) -> None:
+        backend, config = self._backend, self._config
+        await backend.replicator.read_barrier()  # a new leader may not have applied the last slot
+        slot = self._due_slot()
+        if slot is None or backend.state.ctx.on_hold:
+            return
+        if not backups_of(backend.state).series:
+            await self._advance(secrets.token_hex(8), 0)
+        series_id = backups_of(backend.state).series
+        key = await asyncio.to_thread(_key, config)
+        with closing(await asyncio.to_thread(open_destination, config.backup_destination)) as place:
+            series = Series(place, backend.cluster_id, series_id)
+            name = series.name_of(slot)
+            await self._store(place, series, name, key)
+            manifest = await asyncio.to_thread(series.read_back, name, key)
+            record = pb.RecordBackupRequest(
+                revision=manifest.revision,
+                created_unix_ms=manifest.created_unix_ms,
+                node_id=manifest.node_id,
+            )
+            await self._submit(BackupKind.RECORD_BACKUP, record)
+            await self._advance(series_id, slot)
+            self._log.info("backup.stored", path=place.path(name), revision=manifest.revision)
+            for pruned in await asyncio.to_thread(series.prune, name, config.backup_keep):
+                self._log.info("backup.pruned", path=place.path(pruned))
+
+    async def _store(
+        self, place: Destination, series: Series, name: str, key: BackupKey | None
+    ) -> None:
+        """Write the slot's file, unless an earlier attempt has done so."""
+        if await asyncio.to_thread(place.exists, name):
+            return
+        try:
+            await asyncio.to_thread(series.discard_unfinished, name)
+        except BackupError as error:  # a new directory, or credentials without this permission
+            self._log.debug("backup.cleanup_failed", why=str(error))
+        barrier = self._backend.replicator.read_barrier
+        with suppress(BackupExistsError):
+            async with aclosing(self._parts_while_leading()) as parts:
+                await save(parts, place, key, name=name, before_commit=barrier)
+
+    async def _parts_while_leading(self) -> AsyncGenerator[pb.BackupPart]:
+        backend, leadership = self._backend, self._backend.leadership
+        await backend.replicator.read_barrier()
+        term, now_ms = leadership.term, self._wall_ns() // 1_000_000
+        async with aclosing(backup_parts(backend, is_current=True, unix_ms=now_ms)) as parts:
+            async for part in parts:
+                if not leadership.is_leader or leadership.term != term:
+                    raise NotLeaderError(leadership.leader_id)
+                yield part
+
+    async def _advance(self, series_id: str, slot: int) -> None:
+        request = pb.AdvanceBackupScheduleRequest(series=series_id, slot_unix_ms=slot)
+        await self._submit(BackupKind.ADVANCE_BACKUP_SCHEDULE, request)
+
+    async def _submit(self, kind: BackupKind, request: Message) -> None:
+        if not self._backend.leadership.is_leader:
+            raise NotLeaderError(self._backend.leadership.leader_id)
+        raw = request.SerializeToString()
+        accepted(await self._backend.proposer.submit(kind, raw, decode(kind, raw)))
+
+    def _failed(self, why: str) -> None:
+        wait_ms = min(_FIRST_RETRY_MS << min(self._failures, 6), self._config.backup_interval_ms)
+        self._failures += 1
+        self._retry_at = asyncio.get_running_loop().time() + wait_ms / 1000
+        self._report(why)
+
+    def _report(self, why: str) -> None:
+        activity, why = self._backend.backups, why[:_MAX_ERROR_CHARS]
+        if why != activity.error:
+            self._log.error("backup.failed", why=why)
+        activity.error = why.encode(errors="backslashreplace").decode()
+        activity.failed_unix_ms = self._wall_ns() // 1_000_000
+
+    def _clear(self) -> None:
+        activity = self._backend.backups
+        activity.error, activity.failed_unix_ms = "", 0
+        self._failures, self._retry_at = 0, 0.0

@@ -1,0 +1,97 @@
+from coord.pb import common_pb2 as _common_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class CreateBackupRequest(_message.Message):
+    __slots__ = ("stale", "max_stale_ms")
+    STALE_FIELD_NUMBER: _ClassVar[int]
+    MAX_STALE_MS_FIELD_NUMBER: _ClassVar[int]
+    stale: bool
+    max_stale_ms: int
+    def __init__(self, stale: bool = ..., max_stale_ms: _Optional[int] = ...) -> None: ...
+
+class BackupManifest(_message.Message):
+    __slots__ = ("cluster_id", "node_id", "revision", "level", "applied_index", "created_unix_ms", "state_unix_ms", "source", "max_age_ms", "version")
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    LEVEL_FIELD_NUMBER: _ClassVar[int]
+    APPLIED_INDEX_FIELD_NUMBER: _ClassVar[int]
+    CREATED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    STATE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    MAX_AGE_MS_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    cluster_id: str
+    node_id: str
+    revision: int
+    level: int
+    applied_index: int
+    created_unix_ms: int
+    state_unix_ms: int
+    source: str
+    max_age_ms: int
+    version: str
+    def __init__(self, cluster_id: _Optional[str] = ..., node_id: _Optional[str] = ..., revision: _Optional[int] = ..., level: _Optional[int] = ..., applied_index: _Optional[int] = ..., created_unix_ms: _Optional[int] = ..., state_unix_ms: _Optional[int] = ..., source: _Optional[str] = ..., max_age_ms: _Optional[int] = ..., version: _Optional[str] = ...) -> None: ...
+
+class BackupValue(_message.Message):
+    __slots__ = ("key", "stored")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    STORED_FIELD_NUMBER: _ClassVar[int]
+    key: bytes
+    stored: bytes
+    def __init__(self, key: _Optional[bytes] = ..., stored: _Optional[bytes] = ...) -> None: ...
+
+class BackupPart(_message.Message):
+    __slots__ = ("manifest", "chunks", "values", "digest")
+    MANIFEST_FIELD_NUMBER: _ClassVar[int]
+    CHUNKS_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    manifest: BackupManifest
+    chunks: _containers.RepeatedScalarFieldContainer[bytes]
+    values: _containers.RepeatedCompositeFieldContainer[BackupValue]
+    digest: str
+    def __init__(self, manifest: _Optional[_Union[BackupManifest, _Mapping]] = ..., chunks: _Optional[_Iterable[bytes]] = ..., values: _Optional[_Iterable[_Union[BackupValue, _Mapping]]] = ..., digest: _Optional[str] = ...) -> None: ...
+
+class BackupBarrierRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class BackupBarrierResponse(_message.Message):
+    __slots__ = ("index",)
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    def __init__(self, index: _Optional[int] = ...) -> None: ...
+
+class RecordBackupRequest(_message.Message):
+    __slots__ = ("header", "revision", "created_unix_ms", "node_id")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    CREATED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    revision: int
+    created_unix_ms: int
+    node_id: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., revision: _Optional[int] = ..., created_unix_ms: _Optional[int] = ..., node_id: _Optional[str] = ...) -> None: ...
+
+class RecordBackupResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class AdvanceBackupScheduleRequest(_message.Message):
+    __slots__ = ("header", "series", "slot_unix_ms")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    SERIES_FIELD_NUMBER: _ClassVar[int]
+    SLOT_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    series: str
+    slot_unix_ms: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., series: _Optional[str] = ..., slot_unix_ms: _Optional[int] = ...) -> None: ...
