@@ -39,6 +39,8 @@ class Destination(Protocol):
     def files(self) -> list[StoredFile]:
         """Return the files whose names end with `SUFFIX`."""
 
+    def exists(self, name: str) -> bool: ...
+
     def upload(self, name: str) -> Upload: ...
 
     def reading(self, name: str, start: int = 0) -> AbstractContextManager[Read]:

@@ -42,6 +42,9 @@ class Directory:
                         found.append(StoredFile(entry.name, entry.stat().st_size))
         return found
 
+    def exists(self, name: str) -> bool:
+        return os.path.lexists(self._path / name)
+
     def upload(self, name: str) -> _FileUpload:
         with _reporting("create a backup in", self._path):
             if self._path.exists() and not self._path.is_dir():

@@ -59,6 +59,9 @@ class Bucket:
                 if one["Key"].endswith(SUFFIX)
             ]
 
+    def exists(self, name: str) -> bool:
+        return _exists(self._client, self._object(name), self.path(name))
+
     def upload(self, name: str) -> _ObjectUpload:
         return _ObjectUpload(self._client, self._object(name), self.path(name))
 
@@ -120,7 +123,7 @@ class _ObjectUpload:
 
     def commit(self) -> None:
         self._send(len(self._buffer))
-        if self._exists():  # for stores that ignore If-None-Match
+        if _exists(self._client, self._target, self._url):  # for stores that ignore If-None-Match
             raise BackupExistsError(self._url)
         with _reporting("write", self._url):
             self._client.complete_multipart_upload(
@@ -144,13 +147,17 @@ class _ObjectUpload:
             )
         self._parts.append({"PartNumber": number, "ETag": part["ETag"]})
 
-    def _exists(self) -> bool:
-        with _reporting("write", self._url):
-            try:
-                self._client.head_object(**self._target)
-            except ClientError:  # 404, or 403 with credentials that may only write
+
+def _exists(client: Any, target: dict[str, str], url: str) -> bool:
+    with _reporting("look up", url):
+        try:
+            client.head_object(**target)
+        except ClientError as error:
+            # S3 answers 403 for a missing object if the credentials may not list the bucket.
+            if error.response["ResponseMetadata"]["HTTPStatusCode"] in (403, 404):
                 return False
-        return True
+            raise
+    return True
 
 
 @contextmanager

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from coord.backup.errors import BackupError, DamagedBackupError, NewerBackupError
 from coord.backup.format import BackupReader
 from coord.backup.manifest import Summary
+from coord.codec.errors import ValueDamagedError
 from coord.codec.snapshot import decode_snapshot
+from coord.codec.values import OnRef, plain_of
 from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.base.values import Ref, key_of
 from coord.core.machine import Machine
 from coord.runtime.gc import building
 
@@ -24,13 +27,15 @@ def check_level(reader: BackupReader) -> None:
         )
 
 
-def load_state(reader: BackupReader, chunks: Iterable[bytes] | None = None) -> Machine:
+def load_state(
+    reader: BackupReader, chunks: Iterable[bytes] | None = None, on_ref: OnRef | None = None
+) -> Machine:
     """Return the state in a backup. `chunks` replaces `reader.chunks()` for a caller that also
     copies them. Raises BackupError."""
     check_level(reader)
     try:
         with building():
-            machine = Machine.from_rows(decode_snapshot(chunks or reader.chunks()))
+            machine = Machine.from_rows(decode_snapshot(chunks or reader.chunks(), on_ref))
     except (BackupError, MemoryError, OSError):
         raise
     except Exception as error:  # rows of any shape can have valid checksums
@@ -41,9 +46,34 @@ def load_state(reader: BackupReader, chunks: Iterable[bytes] | None = None) -> M
     return machine
 
 
+def checked_values(reader: BackupReader, refs: set[Ref]) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the key and the stored form of each value, after checking its content. `refs` are the
+    references that `load_state` reported. Raises BackupError unless each has exactly one value."""
+    wanted = {ref.key: ref for ref in refs}
+    for key, stored in reader.values():
+        ref = wanted.pop(key, None)
+        if ref is None:
+            raise DamagedBackupError(reader.name, f"value {key[:8].hex()} belongs to nothing")
+        try:
+            is_intact = key_of(plain_of(ref, stored)) == key
+        except ValueDamagedError:
+            is_intact = False
+        if not is_intact:
+            raise DamagedBackupError(reader.name, f"value {key[:8].hex()} does not match its hash")
+        yield key, stored
+    if wanted:
+        raise DamagedBackupError(
+            reader.name, f"it lacks {len(wanted)} of the values that its state refers to"
+        )
+
+
 def verify(reader: BackupReader) -> Summary:
-    """Read a whole backup, load its state and compare the digest. Raises BackupError."""
-    machine = load_state(reader)
+    """Read a whole backup, and check its values and the digest of its state. Raises
+    BackupError."""
+    refs: set[Ref] = set()
+    machine = load_state(reader, on_ref=refs.add)
+    for _ in checked_values(reader, refs):
+        pass
     summary = reader.finish()
     digest = machine.digest()
     if digest != summary.digest:

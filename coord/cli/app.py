@@ -13,6 +13,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from coord.backup.errors import BackupError
 from coord.cli.exits import INTERRUPTED, REFUSED, USAGE, CommandError, explain
 from coord.cli.remote import (
     Common,
@@ -145,6 +146,8 @@ def run() -> int:
         failure = error
     except CoordError as error:
         failure = explain(error)
+    except BackupError as error:
+        failure = CommandError(str(error))
     except WrongUsageError as error:
         failure = CommandError(str(error), USAGE)
     except UnicodeEncodeError:

@@ -24,15 +24,14 @@ from coord.client.transport.errors import (
 )
 from coord.client.transport.liveness import NODE_STATUS
 from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, Deadline
-from coord.client.transport.stale import Stale
 from coord.pb import backup_pb2 as pb
 from coord.pb import cluster_pb2
 
 _SERVICE: Final = "/coord.v1.Backups/"
-BARRIER = ClientMethod(
+BACKUP_BARRIER = ClientMethod(
     _SERVICE + "Barrier", pb.BackupBarrierRequest, pb.BackupBarrierResponse, alone=True
 )
-RECORD = ClientMethod(
+RECORD_BACKUP = ClientMethod(
     _SERVICE + "Record", pb.RecordBackupRequest, pb.RecordBackupResponse, alone=True
 )
 
@@ -55,16 +54,17 @@ class Backups:
         destination: str | os.PathLike[str],
         *,
         key_file: str | os.PathLike[str] | None = None,
-        stale: Stale | None = None,
+        max_stale_ms: int | None = 0,
         timeout_ms: int | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
         includes every write acknowledged before the call.
 
-        If the cluster has no quorum, the call raises NoLeaderError. With `stale`, it backs up the
-        most current reachable node instead, and the manifest says how old that state may be.
-        `timeout_ms` limits the wait for a quorum, not the transfer. Raises BackupError if the
-        transfer or the destination fails; no file appears in that case."""
+        If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
+        than 0, it backs up the most current reachable node instead, provided that its state is at
+        most that old (None: any age). The manifest gives the age. `timeout_ms` limits the wait for
+        a quorum, not the transfer. Raises BackupError if the transfer or the destination fails; no
+        file appears in that case."""
         from coord.backup.encryption import read_key
         from coord.backup.locations import open_destination
         from coord.backup.saving import save
@@ -72,17 +72,15 @@ class Backups:
         self._core.check_usable()
         key = None if key_file is None else await asyncio.to_thread(read_key, key_file)
         with closing(await asyncio.to_thread(open_destination, destination)) as target:
-            async with aclosing(self._parts(stale, timeout_ms)) as parts:
+            async with aclosing(self._parts(max_stale_ms, timeout_ms)) as parts:
                 info = await save(parts, target, key)
         manifest = info.manifest
-        if stale is not None:
-            stale.age_ms, stale.applied_index = manifest.max_age_ms, manifest.applied_index
         if manifest.source == QUORUM:
             await self._record(manifest, timeout_ms)
         return info
 
     async def _parts(
-        self, stale: Stale | None, timeout_ms: int | None
+        self, max_stale_ms: int | None, timeout_ms: int | None
     ) -> AsyncGenerator[pb.BackupPart]:
         try:
             stream, part = await self._open_current(self._core.deadline(timeout_ms))
@@ -90,12 +88,12 @@ class Backups:
             raise UnimplementedError(_TOO_OLD, error.reason) from None
         except CoordError as error:
             lacks_quorum = isinstance(error, NoLeaderError | DeadlineError)
-            if stale is None or not (lacks_quorum or error.reason == "DISK_FULL"):
+            if max_stale_ms == 0 or not (lacks_quorum or error.reason == "DISK_FULL"):
                 raise
             survivor = await self._most_current()
             if survivor is None:
                 raise
-            request = pb.CreateBackupRequest(stale=True, max_stale_ms=stale.max_ms)
+            request = pb.CreateBackupRequest(stale=True, max_stale_ms=max_stale_ms)
             stream, part = await _open(survivor, request)
         node_id = part.manifest.node_id
         try:
@@ -114,7 +112,7 @@ class Backups:
         caller = self._core.caller
         while True:
             # Like any read, this finds a node that has a quorum, and renews the credentials.
-            await caller.call(BARRIER, pb.BackupBarrierRequest(), deadline, reads=True)
+            await caller.call(BACKUP_BARRIER, pb.BackupBarrierRequest(), deadline, reads=True)
             connection = caller.discovery.pick()
             try:
                 return await _open(connection, pb.CreateBackupRequest())
@@ -147,7 +145,7 @@ class Backups:
         # The file is good either way. If the cluster is not upgraded yet or has lost its quorum,
         # its status keeps showing the previous backup.
         with suppress(CoordError):
-            await self._core.caller.call(RECORD, request, self._core.deadline(timeout_ms))
+            await self._core.caller.call(RECORD_BACKUP, request, self._core.deadline(timeout_ms))
 
 
 async def _open(

@@ -104,13 +104,15 @@ class RowDigest:
 
     def __init__(self, slice_chars: int = 4 * _SLICE_CHARS) -> None:
         self._slice_chars = slice_chars
-        self._rows: deque[NamedRow] = deque()
+        self._rows: deque[tuple[NamedRow, bool]] = deque()  # and whether each is large
         self._parts: Iterator[str] = iter(())  # of a large row
         self._hash = blake2b(digest_size=_DIGEST_BYTES)
 
     def add(self, rows: list[NamedRow]) -> None:
         """Queue the result of one `StateView.next_rows`."""
-        self._rows.extend(rows)
+        for row in rows:
+            # Only the last row of a read can be very large: the view ends its slice after it.
+            self._rows.append((row, row is rows[-1] and weight_of(row) > self._slice_chars))
 
     def step(self) -> bool:
         """Digest a slice of the queued rows. Return False if there were none."""
@@ -121,8 +123,8 @@ class RowDigest:
             if part is None:
                 if not self._rows:
                     break
-                row = self._rows.popleft()
-                if weight_of(row) > self._slice_chars:
+                row, is_large = self._rows.popleft()
+                if is_large:
                     self._parts = _line(row, _SLICE_CHARS)
                     continue
                 part = _text(row)

@@ -2,8 +2,8 @@
 
 Time is divided into slots of one interval. The log records the last completed slot, so a new or
 restarted leader neither repeats nor skips the current one. A leader confirms its leadership before
-it publishes a file. If it fails between publishing and recording, its successor finds the file under
-the slot's name and records it."""
+it publishes a file. If it fails between publishing and recording, its successor finds the file
+under the slot's name and records it."""
 
 from __future__ import annotations
 
@@ -38,15 +38,16 @@ _FIRST_RETRY_MS: Final = 10_000
 _MAX_CLOCK_SKEW_MS: Final = 600_000
 _MAX_ERROR_CHARS: Final = 1_000
 _LEVEL_TOO_LOW: Final = (
-    "the cluster's upgrade is not complete; run 'coord cluster upgrade', and until then use "
+    "the cluster's upgrade is not complete; run 'coord cluster level raise', and until then use "
     "'coord backup create'"
 )
 
 
-def check_settings(config: ServerConfig) -> None:
+def check_backup_settings(config: ServerConfig) -> None:
     """Raise BackupError if the destination or the key file can never work."""
-    _key(config)
-    open_destination(config.backup_destination).close()
+    if config.backup_destination:
+        _key(config)
+        open_destination(config.backup_destination).close()
 
 
 def _key(config: ServerConfig) -> BackupKey | None:
@@ -74,7 +75,7 @@ class BackupSchedule:
     async def step(self) -> None:
         """Take the backup that is due on this node, if any, and report the outcome."""
         state, loop = self._backend.state, asyncio.get_running_loop()
-        if not self._backend.leadership.is_leader or state.ctx.on_hold:
+        if not self._backend.leadership.is_leader:
             self._clear()
         elif state.level < BACKUPS_LEVEL:
             if state.revision:  # a new cluster raises its level in a moment
@@ -102,7 +103,7 @@ class BackupSchedule:
         backend, config = self._backend, self._config
         await backend.replicator.read_barrier()  # a new leader may not have applied the last slot
         slot = self._due_slot()
-        if slot is None or backend.state.ctx.on_hold:
+        if slot is None:
             return
         if not backups_of(backend.state).series:
             await self._advance(secrets.token_hex(8), 0)

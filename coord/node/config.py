@@ -31,7 +31,7 @@ from coord.textfiles import parse_toml, read_text
 DEFAULT_CLIENT_PORT = 7400
 PEER_PORT_OFFSET = 100
 _MAX_FILE_BYTES = 256 * 1024
-_BESIDE_THE_FILE = frozenset({"tls_dir", "jwt_keys"})
+_BESIDE_THE_FILE = frozenset({"tls_dir", "jwt_keys", "backup_key_file", "backup_destination"})
 _MEMBER_RULE = "id=peer_host:port,client_host:port"
 
 JwtAlgorithm = Literal[
@@ -53,6 +53,10 @@ def with_port(address: str, offset: int) -> str:
     """Return the same host with a port that is `offset` higher."""
     host, _, port = address.rpartition(":")
     return f"{host}:{int(port) + offset}"
+
+
+def _is_url_or_no_destination(name: str, value: str) -> bool:
+    return name == "backup_destination" and (not value or "://" in value or value[0] == "~")
 
 
 def _is_loopback(address: str) -> bool:
@@ -326,6 +330,20 @@ class ServerConfig(BaseSettings):
         256 * 1024 * 1024, 64 * 1024, 1 << 40, "Take a snapshot after this many bytes of log."
     )
 
+    backup_destination: str = _setting(
+        "",
+        "a directory, or s3://BUCKET/PREFIX",
+        "Where the leader stores scheduled backups. If empty, it takes none. Use the same backup "
+        "settings on every node.",
+    )
+    backup_interval_ms: int = _milliseconds(
+        3_600_000, 1_000, 31 * 86_400_000, "The interval between scheduled backups."
+    )
+    backup_keep: int = _count(24, 1, 100_000, "How many scheduled backups to keep.")
+    backup_key_file: Path | None = _setting(
+        None, "a file from coord backup keygen", "The key that encrypts scheduled backups."
+    )
+
     @classmethod
     def settings_customise_sources(
         cls,
@@ -496,7 +514,7 @@ def _read_file(path: Path) -> dict[str, Any]:
         raise ConfigError([f"{path}: is not valid TOML: {error}"]) from None
     _refuse_unknown(values, f"{path}: ")
     for name in _BESIDE_THE_FILE & values.keys():
-        if isinstance(values[name], str):
+        if isinstance(values[name], str) and not _is_url_or_no_destination(name, values[name]):
             values[name] = str(path.parent / values[name])
     values.setdefault("data_dir", str(path.parent / "data"))
     return values

@@ -11,8 +11,10 @@ from dataclasses import dataclass, field
 
 import structlog
 
+from coord.backup.errors import BackupError
 from coord.core.auth.queries import is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL
+from coord.node.backup_schedule import BackupSchedule, check_backup_settings
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.diagnosis import MachineInspector
@@ -20,21 +22,11 @@ from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
 from coord.ratelimit import LogLimiter
 from coord.replication.election import ElectionTimes
-from coord.replication.errors import (
-    EngineVersionError,
-    FatalReplicaError,
-    RemovedFromClusterError,
-)
+from coord.replication.errors import EngineVersionError, FatalReplicaError, RemovedFromClusterError
 from coord.replication.host.local import LocalReplicator
 from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.host.responsive_clock import seconds_passed
-from coord.replication.port import (
-    ReplicaStatus,
-    ReplicationError,
-    Replicator,
-    Role,
-    StateMachine,
-)
+from coord.replication.port import ReplicaStatus, ReplicationError, Replicator, Role, StateMachine
 from coord.replication.settings import ReplicaSettings, ReplicationConfig
 from coord.rpc.server import RpcServer, ServerSettings
 from coord.runtime.cluster_clock import ClusterClock
@@ -108,6 +100,7 @@ class Node:
         try:
             await self._start()
         except (
+            BackupError,
             CertificateError,
             StorageError,
             FatalReplicaError,
@@ -121,6 +114,9 @@ class Node:
         if security is not None:
             security.ask_leader = self.server.ask_for_certificate
             self._watching.append(asyncio.create_task(security.watch(), name="certificate-watch"))
+        if self.config.backup_destination:
+            schedule = BackupSchedule(self.config, self.server.backend, self._machine.wall_ns)
+            self._watching.append(asyncio.create_task(schedule.run(), name="backup-schedule"))
         self._log.info(
             "node.serving",
             address=self.config.advertise,
@@ -136,6 +132,7 @@ class Node:
         try:
             if self.config.http_listen:  # first, because loading a large state takes a while
                 await self._probes.start(self.config.http_listen)
+            check_backup_settings(self.config)
             self.security = self._load_security()
             clock = ClusterClock(self._machine.monotonic_ns, self._machine.wall_ns)
             self._server = server = RpcServer(self._settings(), self._make_replicator, clock)

@@ -47,6 +47,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "coord.backup": ("coord.security",),
     "coord.backup.verify": ("coord.backup", "coord.codec", "coord.core", "coord.runtime"),
+    "coord.backup.stopped": ("coord.backup", "coord.recovery", "coord.runtime"),
     "coord.rpc": (
         "coord.values",
         "coord.channels",
@@ -61,6 +62,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     # The one place where everything is wired.
     "coord.node": (
+        "coord.backup",
         "coord.values",
         "coord.channels",
         "coord.codec",
@@ -87,6 +89,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # What all commands share at a terminal.
     "coord.terminal": (),
     "coord.client": (
+        "coord.backup",
         "coord.audit_chain",
         "coord.channels",
         "coord.clock",
@@ -104,6 +107,9 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
+        "coord.backup",
+        "coord.backup.stopped",
+        "coord.backup.verify",
         "chaos",
         "coord.client",
         "coord.demo",

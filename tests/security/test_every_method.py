@@ -123,6 +123,8 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Cluster/SetDiskQuota": ("operator", {}),
     "coord.v1.Cluster/GetNamespaceQuota": ("reader", {}),
     "coord.v1.Cluster/SetNamespaceQuota": ("operator", {"limit_tasks": 1_000}),
+    "coord.v1.Backups/Barrier": ("admin", {}),
+    "coord.v1.Backups/Record": ("admin", {"created_unix_ms": 1, "node_id": "n1"}),
     "coord.v1.Auth/WhoAmI": (KNOWN, {}),
     "coord.v1.Auth/GetRoots": (PUBLIC, {}),
     "coord.v1.Auth/Login": (PUBLIC, {"user": "nobody", "password": "x", "secret_hash": HASH}),
@@ -153,7 +155,12 @@ SECRETS: Final = {
 }
 """Public methods that want a secret in the request."""
 
-STREAMING: Final = {"coord.v1.Stream/Calls", "coord.v1.Work/Work", "coord.v1.Output/Follow"}
+STREAMING: Final = {
+    "coord.v1.Backups/Create",
+    "coord.v1.Stream/Calls",
+    "coord.v1.Work/Work",
+    "coord.v1.Output/Follow",
+}
 
 
 @pytest.fixture

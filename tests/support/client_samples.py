@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import itertools
+import tempfile
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
@@ -418,6 +419,15 @@ async def _(face: Face, cluster: Cluster) -> None:
     await face.call("deployments.unset", "v1")
     await face.call("deployments.move", "v1", "")
     assert [(one.share, one.tasks) for one in await face.call("deployments.list")] == [(0, 0)]
+
+
+@sample("backups.create")
+async def _(face: Face, cluster: Cluster) -> None:
+    revision = (await face.call("cluster.status")).revision
+    with tempfile.TemporaryDirectory() as directory:
+        info = await face.call("backups.create", directory)
+    assert info.manifest.revision >= revision
+    assert (await face.call("cluster.status")).backup.last_revision == info.manifest.revision
 
 
 # ---- locks

@@ -12,6 +12,7 @@ from coord.core.auth.audit import RecordAudit
 from coord.core.auth.records import AuditNote, Binding, Rule
 from coord.core.auth.tokens import CreateToken, RevokeCertificate, RevokeToken, UseJoinToken
 from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, PutUser
+from coord.core.backups.commands import AdvanceBackupSchedule, RecordBackup
 from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
 from coord.core.batch import Command
@@ -58,6 +59,7 @@ from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.operations.upgrade import UpgradeWorkflow
 from coord.pb import (
     auth_pb2,
+    backup_pb2,
     cluster_pb2,
     common_pb2,
     deployment_pb2,
@@ -342,6 +344,14 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             charge=4,
         ),
         ReturnLimit("t1", 2, "l", 3, 2, 4),
+    ),
+    K.RECORD_BACKUP: (
+        backup_pb2.RecordBackupRequest(header=HEADER, revision=1, created_unix_ms=2, node_id="n"),
+        RecordBackup(1, 2, "n"),
+    ),
+    K.ADVANCE_BACKUP_SCHEDULE: (
+        backup_pb2.AdvanceBackupScheduleRequest(header=HEADER, series="s", slot_unix_ms=3),
+        AdvanceBackupSchedule("s", 3),
     ),
     K.SET_DEPLOYMENT: (
         deployment_pb2.SetDeploymentRequest(header=HEADER, version="2", share=10),

@@ -14,6 +14,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from coord.pb import (
     auth_pb2,
+    backup_pb2,
     cluster_pb2,
     deployment_pb2,
     etcd_rpc_pb2,
@@ -28,9 +29,10 @@ from coord.pb import (
     work_pb2,
     workflow_pb2,
 )
-from coord.rpc.streams import calls, output, work
+from coord.rpc.streams import backup, calls, output, work
 
 _FILES = (
+    backup_pb2,
     *(auth_pb2, cluster_pb2, deployment_pb2, etcd_rpc_pb2, journal_pb2, lock_pb2, output_pb2),
     *(scheduling_pb2, session_pb2, stream_pb2, task_pb2, wait_pb2, work_pb2, workflow_pb2),
 )
@@ -56,7 +58,7 @@ def methods() -> dict[str, type[Message]]:
     return found
 
 
-STREAMS = (calls.PATH, work.PATH, output.PATH)
+STREAMS = (backup.PATH, calls.PATH, work.PATH, output.PATH)
 UNARY_METHODS = {path: kind for path, kind in methods().items() if path not in STREAMS}
 
 

@@ -245,6 +245,8 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Workflows/ListApprovals", {"name": "pay"}),
         ("Workflows/Upgrade", {**run, "definition": "pay"}),
         ("Cluster/Diagnose", {}),
+        ("Backups/Barrier", {}),
+        ("Backups/Record", {"created_unix_ms": 1, "node_id": "n1"}),
         ("Cluster/NodeDigest", {}),
         ("Cluster/TransferLeader", {"target": "n1"}),
         ("Cluster/ListMembers", {}),

@@ -15,7 +15,6 @@ from coord.backup.locations import open_backup
 from coord.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
 from coord.cli.output import Column, byte_count, duration, note
 from coord.cli.remote import OutputOption, Remote, group, output_of, remote
-from coord.client import Stale
 from coord.terminal.help import PlainCommand
 from coord.terminal.options import whole
 
@@ -57,7 +56,7 @@ async def create(
         whole(
             "--max-stale-ms",
             high=1 << 53,
-            help="Without a quorum, fail if the state may be older than this. 0 requires a quorum.",
+            help="Without a quorum, fail if the state may be older. 0 requires a quorum.",
             show_default=False,
         ),
     ] = None,
@@ -71,9 +70,10 @@ async def create(
 
         info = await back_up_directory(data_dir, destination, key_in(key_file), max_stale_ms)
     else:
-        stale = None if max_stale_ms == 0 else Stale(max_stale_ms)
         async with cli.client() as client:
-            info = await client.backups.create(destination, key_file=key_file, stale=stale)
+            info = await client.backups.create(
+                destination, key_file=key_file, max_stale_ms=max_stale_ms
+            )
     if cli.out.is_json:
         cli.out.json(_as_json(info))
     else:

@@ -73,7 +73,7 @@ async def backup_parts(
         cause = "the state changed faster than the backup could be written"
         raise errors.busy(_RETRY_MS, cause) from error
     except ValueUnavailableError as error:
-        raise value_failure(error) from error
+        raise errors.value_lost(str(error), definite=True) from error
     finally:
         activity.running -= 1
 

@@ -15,9 +15,9 @@ from coord.backup import format as backup_format
 from coord.backup.encryption import BackupKey
 from coord.backup.errors import BackupError, DamagedBackupError, NewerBackupError
 from coord.backup.format import BackupReader, BackupWriter
-from coord.backup.manifest import QUORUM, Manifest, Summary
+from coord.backup.manifest import Manifest, Summary
+from tests.support.backups import MANIFEST
 
-MANIFEST = Manifest("prod", "n1", 7, 8, 12, 1_800_000_000_000, 1_799_999_999_000, QUORUM, 0, "0.3")
 KEY = BackupKey(bytes(range(32)))
 CHUNKS = [random.Random(n).randbytes(40) for n in range(3)]
 VALUES = [(b"k" * 32, b"\0a secret value"), (b"l" * 32, b"")]

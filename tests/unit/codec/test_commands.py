@@ -131,6 +131,8 @@ def test_numbers_are_for_ever() -> None:
         "CONTROL_WORKFLOW": 165,
         "CONTROL_NODE": 166,
         "UPGRADE_WORKFLOW": 167,
+        "RECORD_BACKUP": 205,
+        "ADVANCE_BACKUP_SCHEDULE": 206,
         "SET_DEPLOYMENT": 175,
         "MOVE_RUNS": 176,
         "REDRIVE_WORKFLOW": 170,
