@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 
 # This comes first, because gRPC reads this setting when it is imported.
 import coord.client.transport.fork_support  # noqa: F401
-from coord.backup.errors import BackupError
 from coord.backup.manifest import BackupInfo, Manifest
 from coord.client.auth_types import (
     AuditPage,
@@ -81,6 +80,7 @@ from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.work import Work
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
 from coord.client.transport.errors import (
+    BackupFailedError,
     BusyError,
     ClientClosedError,
     CoordError,
@@ -161,7 +161,7 @@ __all__ = [
     "AppVersion",
     "AuditPage",
     "AuditRecord",
-    "BackupError",
+    "BackupFailedError",
     "BackupInfo",
     "BackupStatus",
     "Between",

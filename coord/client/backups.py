@@ -15,6 +15,7 @@ from coord.backup.manifest import QUORUM, BackupInfo, Manifest
 from coord.client.context import ClientContext
 from coord.client.transport.channel import ClientMethod, Connection
 from coord.client.transport.errors import (
+    BackupFailedError,
     CoordError,
     DeadlineError,
     NoLeaderError,
@@ -63,17 +64,20 @@ class Backups:
         If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
         than 0, it backs up the most current reachable node instead, provided that its state is at
         most that old (None: any age). The manifest gives the age. `timeout_ms` limits the wait for
-        a quorum, not the transfer. Raises BackupError if the transfer or the destination fails; no
-        file appears in that case."""
+        a quorum, not the transfer. Raises BackupFailedError if the transfer or the destination
+        fails."""
         from coord.backup.encryption import read_key
         from coord.backup.locations import open_destination
         from coord.backup.saving import save
 
         self._core.check_usable()
-        key = None if key_file is None else await asyncio.to_thread(read_key, key_file)
-        with closing(await asyncio.to_thread(open_destination, destination)) as target:
-            async with aclosing(self._parts(max_stale_ms, timeout_ms)) as parts:
-                info = await save(parts, target, key)
+        try:
+            key = None if key_file is None else await asyncio.to_thread(read_key, key_file)
+            with closing(await asyncio.to_thread(open_destination, destination)) as target:
+                async with aclosing(self._parts(max_stale_ms, timeout_ms)) as parts:
+                    info = await save(parts, target, key)
+        except BackupError as error:
+            raise BackupFailedError(str(error), "BACKUP_FAILED") from error
         manifest = info.manifest
         if manifest.source == QUORUM:
             await self._record(manifest, timeout_ms)

@@ -53,8 +53,6 @@ class ResourceUsage:
     """During an alarm, what an operator can do."""
 
 
-
-
 @dataclass(frozen=True, slots=True)
 class BackupStatus:
     """The newest backup that was taken with a quorum, and the state of the schedule.

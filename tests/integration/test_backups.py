@@ -13,7 +13,7 @@ import pytest
 from coord.backup.errors import BackupError
 from coord.backup.listing import list_backups
 from coord.backup.stopped import back_up_directory
-from coord.client import Client, DeadlineError, NoLeaderError, TooStaleError
+from coord.client import BackupFailedError, Client, DeadlineError, NoLeaderError, TooStaleError
 from coord.core.backups.state import backups_of
 from coord.node.node import Hardware
 from coord.pb import backup_pb2 as pb
@@ -77,7 +77,7 @@ async def test_from_a_healthy_cluster_down_to_a_stopped_node(tmp_path: Path) -> 
         creating = asyncio.create_task(client.backups.create(place))
         await gate.reached.wait()
         await nodes.stop(next(n for n in nodes.running if n.server.backend.backups.running))
-        with pytest.raises(BackupError, match="was interrupted and discarded"):
+        with pytest.raises(BackupFailedError, match="was interrupted and discarded"):
             await creating
         assert os.listdir(place) == [Path(good.path).name]
         gate.opened.set()

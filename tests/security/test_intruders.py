@@ -43,7 +43,12 @@ NO_RIGHT_NEEDED: Final = {
 }
 NO_METHOD: Final = {"MatchTasks", "CancelLockWait", "UseJoinToken", "Bootstrap", "RecordAudit"}
 """Commands that nodes make themselves, from calls that have cases or from their settings."""
-STREAMS: Final = {"/coord.v1.Stream/Calls", "/coord.v1.Work/Work", "/coord.v1.Output/Follow"}
+STREAMS: Final = {
+    "/coord.v1.Backups/Create",
+    "/coord.v1.Stream/Calls",
+    "/coord.v1.Work/Work",
+    "/coord.v1.Output/Follow",
+}
 REFUSALS: Final = {
     "PERMISSION_DENIED",
     "UNAUTHENTICATED",

@@ -170,6 +170,10 @@ class WorkflowFailedError(DefiniteError):
         self.last_error = last_error
 
 
+class BackupFailedError(DefiniteError):
+    """A backup could not be transferred or stored. The destination has no partial file."""
+
+
 class OutcomeUnknownError(IndefiniteError):
     """The request was sent, but its outcome is unknown."""
 

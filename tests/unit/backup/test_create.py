@@ -9,8 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from coord.backup.errors import BackupError
-from coord.client import Client, InvalidArgumentError, TaskSpec, UnimplementedError
+from coord.client import (
+    BackupFailedError,
+    Client,
+    InvalidArgumentError,
+    TaskSpec,
+    UnimplementedError,
+)
 from coord.client.backups import RECORD_BACKUP
 from coord.core.auth.state import auth_tables
 from coord.core.base.table import ViewGivenUpError
@@ -89,7 +94,7 @@ async def test_a_view_that_is_given_up_fails_cleanly(
 
     monkeypatch.setattr(StateView, "next_rows", give_up)
     async with client_of(node) as client:
-        with pytest.raises(BackupError, match="changed faster than the backup"):
+        with pytest.raises(BackupFailedError, match="changed faster than the backup"):
             await client.backups.create(tmp_path)
     assert not os.listdir(tmp_path)
     assert node.server.backend.backups.running == 0
@@ -99,7 +104,7 @@ async def test_a_client_that_leaves_releases_the_view(node: LocalNode, tmp_path:
     (tmp_path / "file").touch()
     async with client_of(node) as client:
         await client.kv.put("k", "v")
-        with pytest.raises(BackupError, match="must be a directory"):
+        with pytest.raises(BackupFailedError, match="must be a directory"):
             await client.backups.create(tmp_path / "file")
         await eventually(lambda: not node.server.backend.backups.running)
         assert not any(table._views for table in node.server.backend.state.tables())
