@@ -35,8 +35,8 @@ class Backups:
         If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
         than 0, it backs up the most current reachable node instead, provided that its state is at
         most that old (None: any age). The manifest gives the age. `timeout_ms` limits the wait for
-        a quorum, not the transfer. Raises BackupError if the transfer or the destination fails; no
-        file appears in that case."""
+        a quorum, not the transfer. Raises BackupFailedError if the transfer or the destination
+        fails."""
         return self._loop.run(
             self._inner.create(
                 destination, key_file=key_file, max_stale_ms=max_stale_ms, timeout_ms=timeout_ms
