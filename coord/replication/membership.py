@@ -158,10 +158,7 @@ class MembershipHistory:
 
     def __init__(self, first: Membership) -> None:
         self._list = [first]
-
-    @property
-    def latest(self) -> Membership:
-        return self._list[-1]
+        self.latest = first
 
     def at(self, index: int) -> Membership:
         """Return the membership of a state that has applied the log up to `index`."""
@@ -171,11 +168,13 @@ class MembershipHistory:
         if new.index <= self.latest.index:
             raise InvariantError(f"membership {new.index} follows {self.latest.index}")
         self._list.append(new)
+        self.latest = new
 
     def cut_from(self, index: int) -> None:
         """Forget the memberships from `index` on: the log was truncated there."""
         while len(self._list) > 1 and self.latest.index >= index:
             self._list.pop()
+            self.latest = self._list[-1]
 
     def forget_before(self, index: int) -> None:
         """Forget the memberships that only matter for indexes before `index`."""
@@ -185,6 +184,7 @@ class MembershipHistory:
     def reset(self, first: Membership) -> None:
         """Start over with this membership: the log was replaced."""
         self._list = [first]
+        self.latest = first
 
 
 class Electorate:

@@ -74,7 +74,7 @@ class EngineLog:
         self.synced_sequence = 0  # <= write_sequence
         self.vote_sequence = 0  # of the last term or vote; <= write_sequence
         self._stored_vote_sequence = 0
-        self.synced_index = self._entries[-1][1] if self._entries else 0
+        self.last_index = self.synced_index = self._entries[-1][1] if self._entries else 0
         self.memberships = MembershipHistory(membership)
         for command, index, _ in self._entries:
             if index > membership.index:
@@ -107,10 +107,6 @@ class EngineLog:
         return self._entries[0][1]
 
     @property
-    def last_index(self) -> int:
-        return self._entries[-1][1]
-
-    @property
     def last_term(self) -> int:
         return self._entries[-1][2]
 
@@ -127,9 +123,7 @@ class EngineLog:
     def term_at(self, index: int) -> int | None:
         """Return the term of the entry at `index`, or None if it is not in the log."""
         position = index - self._entries[0][1]
-        if 0 <= position < len(self._entries):
-            return self._entries[position][2]
-        return None
+        return self._entries[position][2] if position >= 0 and index <= self.last_index else None
 
     def entries_from(self, index: int, count: int | None) -> list[Entry]:
         """Return up to `count` entries from `index` on, or none if the log begins later."""
@@ -179,6 +173,7 @@ class EngineLog:
         """Replace the whole log by `base`, the last entry of an installed snapshot, with the
         membership of that point."""
         self._entries = [base]
+        self.last_index = base[1]
         self.memberships.reset(membership)
         self._bytes = len(base[0])
         self.synced_index = 0
@@ -204,6 +199,7 @@ class EngineLog:
             raise InvariantError(f"entry {idx} of term {term} follows {self._entries[-1][2]}")
         entry = (command, idx, term)
         self._entries.append(entry)
+        self.last_index = idx
         self._bytes += len(command)
         self._note_members(command, idx)
         self._emit(AppendEntry(entry))
@@ -222,6 +218,7 @@ class EngineLog:
             raise InvariantError(f"cannot truncate entry {first_cut}, which is committed")
         self._bytes -= sum(len(entry[0]) for entry in self._entries[entryFrom:])
         del self._entries[entryFrom:]
+        self.last_index = first_cut - 1
         self.memberships.cut_from(first_cut)
         self.synced_index = min(self.synced_index, first_cut - 1)
         self._unsynced = deque(

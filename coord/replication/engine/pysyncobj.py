@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -42,18 +42,19 @@ _METHODS = (
     "__applyLogEntries",
     "__doApplyCommand",
     "__generateRaftTimeout",
+    "__getCurrentLogIndex",
     "__getEntries",
+    "__getPrevLogIndexTerm",
     "__onMessageReceived",
     "__onNodeConnected",
     "__onNodeDisconnected",
     "__parseChangeClusterRequest",
     "__sendAppendEntries",
+    "__sendNextNodeIdx",
     "__setCurrentTerm",
     "__setState",
     "__tryLogCompaction",
-    "_applyCommand",
     "_checkCommandsToApply",
-    "_isLeader",
     "_onTick",
 )
 _FIELDS = (
@@ -70,10 +71,16 @@ _FIELDS = (
     "__raftLeader",
     "__raftMatchIndex",
     "__raftNextIndex",
-    "__raftState",
     "__readonlyNodes",
     "__serializer",
 )
+# The fields of the library that the owner reads all the time, and their public names.
+_SHARED = {
+    "__raftCommitIndex": "commit_index",
+    "__raftCurrentTerm": "term",
+    "__raftLastApplied": "applied_index",
+    "__raftLeader": "leader",
+}
 _MODULE_NAMES = ("createJournal", "monotonicTime")
 
 
@@ -84,9 +91,25 @@ class EnginePort(Protocol):
         """Return the seconds of a clock that never goes back."""
         ...
 
-    def engine_send(self, peer_id: str, message: dict[str, Any]) -> bool:
-        """Send a message of the engine. Return False if it was not taken; nothing more may be sent
-        to this peer for now."""
+    def send_append(
+        self,
+        peer_id: str,
+        prev_index: int,
+        prev_term: int,
+        commit: int,
+        entries: Sequence[Entry],
+        /,
+    ) -> bool:
+        """Send entries, or a heartbeat. Return False if the message was not taken; nothing more may
+        be sent to this peer for now."""
+        ...
+
+    def answer_append(self, peer_id: str, next_index: int, success: bool, reset: bool, /) -> None:
+        """Answer the append that the engine has just received."""
+        ...
+
+    def engine_send(self, peer_id: str, message: dict[str, Any]) -> None:
+        """Send a message of an election."""
         ...
 
     def engine_apply(self, index: int, term: int, data: bytes) -> None:
@@ -176,37 +199,34 @@ class _SnapshotSeam:
         """Do nothing: snapshot transfers are ended elsewhere."""
 
 
-class _PeerNode(Node):  # type: ignore[misc]
-    """A node with a single object for each id, so that the object can be its own key. The library
-    compares and hashes nodes all the time."""
+class _PeerNode(str, Node):  # type: ignore[misc]
+    """A node that is equal to its id, so that ids are keys in the library's tables."""
 
-    __eq__ = object.__eq__
-    __ne__ = object.__ne__
-    __hash__ = object.__hash__
+    id = ""  # an attribute in place of the library's property
+
+    def __init__(self, peer_id: str) -> None:
+        self.__dict__.update(id=peer_id, _id=peer_id)
 
 
-class _SortedNodes(frozenset):  # type: ignore[type-arg]
-    """A set of nodes that is iterated in the order of their ids, whatever the hash seed."""
+class _NodesById(dict[str, _PeerNode]):
+    def __missing__(self, peer_id: str) -> _PeerNode:
+        node = self[peer_id] = _PeerNode(peer_id)
+        return node
 
-    def __init__(self, nodes: Iterable[Node]) -> None:
-        self._in_order = sorted(super().__iter__(), key=lambda node: node.id)
 
-    def __iter__(self) -> Iterator[Node]:
-        return iter(self._in_order)
-
-    def __or__(self, other: Collection[Node]) -> _SortedNodes:
-        return _SortedNodes(set.union(set(self), other)) if other else self
+def _nodes(ids: Iterable[str]) -> dict[str, None]:
+    """Return a set of nodes for the library, whose order does not depend on the hash seed."""
+    return dict.fromkeys(map(_PeerNode, sorted(ids)))
 
 
 class _EngineTransport(Transport):  # type: ignore[misc]
     """The transport of the library: it hands the engine's messages to the owner."""
 
-    def __init__(self, send: Callable[[Node, dict[str, Any]], bool]) -> None:
-        super().__init__(None, None, [])
-        self._send = send
+    ready = True
 
-    def send(self, node: Node, message: dict[str, Any]) -> bool:
-        return self._send(node, message)
+    def __init__(self, send: Callable[[Node, dict[str, Any]], None]) -> None:
+        super().__init__(None, None, [])
+        self.send = send
 
     def destroy(self) -> None:
         """Do nothing: the transport holds no resources."""
@@ -214,7 +234,16 @@ class _EngineTransport(Transport):  # type: ignore[misc]
 
 class HardenedEngine(SyncObj):  # type: ignore[misc]
     """The engine of one Raft node. It is synchronous and does no I/O. An exception out of any
-    method is fatal."""
+    method is fatal.
+
+    `role` and the attributes in `_SHARED` are for reading only."""
+
+    __slots__ = tuple(_SHARED.values())
+
+    commit_index: int
+    term: int
+    applied_index: int
+    leader: Node | None
 
     def __init__(
         self,
@@ -230,9 +259,9 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         self._log = log
         self._settings = settings
         self._commit_floor = log.getRaftCommitIndex()
-        self._nodes: dict[str, Node] = {}
-        self._unsent: dict[Node, int] = {}
-        self._proposing = False
+        self.role = Role.FOLLOWER
+        self._node = _NodesById()
+        self._unsent: dict[str, int] = {}
         self._led = False  # whether this node led when this tick began
         self._only: Collection[str] | None = None
         conf = SyncObjConf(
@@ -248,38 +277,44 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
             appendEntriesBatchSizeBytes=1 << 60,  # so that the library never cuts an entry
             useFork=False,
             fullDumpFile=None,
+            onStateChanged=self._note_role,
         )
         self._enter()
-        others = [self._node(peer_id) for peer_id in electorate.voting_peers]
         super().__init__(
-            self._node(electorate.self_id), others, conf, transport=_EngineTransport(self._take)
+            _PeerNode(electorate.self_id), [], conf, transport=_EngineTransport(self._take)
         )
-        lacking = [name for name in _FIELDS if _mangled(name) not in self.__dict__]
+        lacking = [name for name in _FIELDS if not hasattr(self, _mangled(name))]
         if lacking:
             raise EngineVersionError(f"this PySyncObj {VERSION} lacks fields {', '.join(lacking)}")
-        self._SyncObj__otherNodes: Any = _SortedNodes(others)
-        self._SyncObj__readonlyNodes: Any = _SortedNodes(map(self._node, electorate.learners))
+        self._SyncObj__otherNodes: Any = _nodes(electorate.voting_peers)
+        self._SyncObj__readonlyNodes: Any = _nodes(electorate.learners)
         self._SyncObj__serializer: Any = _SnapshotSeam(port.needs_snapshot)
         self._poller: Any = _NullPoller()
-        self._SyncObj__raftLastApplied: int = max(1, self._commit_floor)
+        self.applied_index = max(1, self._commit_floor)
         self._SyncObj__raftElectionDeadline: float = math.inf
 
     _SyncObj__newAppendEntriesTime: float
-    _SyncObj__raftCommitIndex: int
-    _SyncObj__connectedNodes: set[Node]
+    _SyncObj__connectedNodes: set[str]
+    _SyncObj__raftMatchIndex: dict[str, int]
+    _SyncObj__raftNextIndex: dict[str, int]
 
     # Calls of the owner
 
     def tick(self) -> None:
         """Commit, apply and send what is due. This never starts an election."""
         self._enter()
-        self._led = self._isLeader()
+        self._led = self.role is Role.LEADER
         self._onTick(0.0)
 
     def commit(self) -> None:
         """Commit and apply what a majority has, if that is more than before. Leader only."""
-        commit_index = self._SyncObj__raftCommitIndex
-        if self._log.synced_index > commit_index and self._agreed_index() > commit_index:
+        commit_index, matching = self.commit_index, self._SyncObj__raftMatchIndex
+        if self._log.synced_index <= commit_index:
+            return
+        lead = 1  # of the voters that have more over those that do not, this leader included
+        for node in self._SyncObj__otherNodes:
+            lead += 1 if matching[node] > commit_index else -1
+        if lead > 0:
             self.tick()
 
     def apply_committed(self) -> None:
@@ -296,16 +331,15 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def receive(self, peer_id: str, message: dict[str, Any]) -> None:
         """Process a message that has passed the filter."""
         self._enter()
-        self._log.committed_index = self._SyncObj__raftCommitIndex
-        self._SyncObj__onMessageReceived(self._node(peer_id), message)
+        self._log.committed_index = self.commit_index
+        self._SyncObj__onMessageReceived(self._node[peer_id], message)
 
     def set_others(self, voters: Sequence[str], learners: Sequence[str]) -> None:
         """Set the other voters, whose votes and acknowledgements count, and the learners, which are
         only sent the log.
 
         The library calls learners readonly nodes."""
-        others = _SortedNodes(map(self._node, voters))
-        readonly = _SortedNodes(map(self._node, learners))
+        others, readonly = _nodes(voters), _nodes(learners)
         present = self._SyncObj__otherNodes | self._SyncObj__readonlyNodes
         self._SyncObj__otherNodes = others
         self._SyncObj__readonlyNodes = readonly
@@ -316,15 +350,15 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
                 self._SyncObj__lastResponseTime.pop(node, None)
                 self._unsent.pop(node, None)
         for node in others | readonly:
-            if node not in present and self._isLeader():
+            if node not in present and self.role is Role.LEADER:
                 self._SyncObj__raftNextIndex[node] = self._log.last_index + 1
                 self._SyncObj__raftMatchIndex[node] = 0
                 self._SyncObj__lastResponseTime[node] = self._port.now()
 
     def receive_ack(self, peer_id: str, next_index: int, success: bool, reset: bool) -> None:
         """Process a reply to an append. A success never causes a resend of entries in flight."""
-        node = self._node(peer_id)
-        before = self._SyncObj__raftNextIndex.get(node, 0)
+        next_indexes = self._SyncObj__raftNextIndex
+        before = next_indexes.get(peer_id, 0)
         reply = {
             "type": "next_node_idx",
             "next_node_idx": next_index,
@@ -332,24 +366,20 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
             "reset": reset,
         }
         self.receive(peer_id, reply)
-        if success and not reset and self._isLeader():
-            after = self._SyncObj__raftNextIndex[node]
-            self._SyncObj__raftNextIndex[node] = max(before, after)
+        if not reset and self.role is Role.LEADER and next_indexes[peer_id] < before:
+            next_indexes[peer_id] = before
 
     def propose(self, data: bytes, kind: bytes = REGULAR) -> tuple[int, int]:
         """Append a command, but do not send it yet. Return its index and term. Leader only."""
-        self._enter()
-        self._proposing = True
-        self._applyCommand(data, None, kind[0])
-        self._checkCommandsToApply()
-        self._proposing = False
-        return self._log.last_index, self._log.last_term
+        index = self._log.last_index + 1
+        self._log.add(kind + data, index, self.term)
+        return index, self.term
 
     def send_now(self, peer_ids: Collection[str] | None = None) -> None:
         """Send these peers (None: all) the entries that they lack, or a heartbeat.
 
         A round to some peers does not delay the next heartbeat to all."""
-        if not self._isLeader():
+        if self.role is not Role.LEADER:
             return
         self._enter()
         due = self._SyncObj__newAppendEntriesTime
@@ -363,13 +393,13 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
 
     def note_alive(self, peer_id: str) -> None:
         """Note that the peer follows this leader, for check-quorum."""
-        self._SyncObj__lastResponseTime[self._node(peer_id)] = self._port.now()
+        self._SyncObj__lastResponseTime[peer_id] = self._port.now()
 
     def connected(self, peer_id: str) -> None:
-        self._SyncObj__onNodeConnected(self._node(peer_id))
+        self._SyncObj__onNodeConnected(self._node[peer_id])
 
     def disconnected(self, peer_id: str) -> None:
-        self._SyncObj__onNodeDisconnected(self._node(peer_id))
+        self._SyncObj__onNodeDisconnected(self._node[peer_id])
 
     def observe_term(self, term: int) -> None:
         """Adopt a later term, in which no leader is known yet (Raft section 5.1)."""
@@ -377,7 +407,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
             self._enter()
             self._SyncObj__setCurrentTerm(term, None)
             self._SyncObj__setState(0)
-            self._SyncObj__raftLeader: Node | None = None
+            self.leader = None
 
     def vote_for_leader(self) -> None:
         """Give this term's vote to the current leader, so that no other node gets it."""
@@ -386,46 +416,21 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
 
     def forget_leader(self) -> None:
         """Forget the known leader: it is gone."""
-        if not self._isLeader():
-            self._SyncObj__raftLeader = None
+        if self.role is not Role.LEADER:
+            self.leader = None
 
     def snapshot_installed(self, index: int) -> None:
         """Note that the state machine is now at `index`. The log begins no later than there."""
-        self._SyncObj__raftLastApplied = index
-        self._SyncObj__raftCommitIndex = max(self._SyncObj__raftCommitIndex, index)
-        self._commit_floor = self._SyncObj__raftCommitIndex
+        self.applied_index = index
+        self.commit_index = max(self.commit_index, index)
+        self._commit_floor = self.commit_index
         self._SyncObj__commandsWaitingCommit.clear()
 
     # Properties for the owner
 
     @property
-    def standing(self) -> tuple[int, int, Node | None]:
-        """The values behind `role`, `term` and `leader_id`: equal while none of these changes."""
-        return self._SyncObj__raftState, self._SyncObj__raftCurrentTerm, self._SyncObj__raftLeader
-
-    @property
-    def role(self) -> Role:
-        return _STATE_ROLES[self._SyncObj__raftState]
-
-    @property
-    def term(self) -> int:
-        term: int = self._SyncObj__raftCurrentTerm
-        return term
-
-    @property
     def leader_id(self) -> str | None:
-        leader = self._SyncObj__raftLeader
-        return None if leader is None else str(leader.id)
-
-    @property
-    def commit_index(self) -> int:
-        index: int = self._SyncObj__raftCommitIndex
-        return index
-
-    @property
-    def applied_index(self) -> int:
-        index: int = self._SyncObj__raftLastApplied
-        return index
+        return None if self.leader is None else str(self.leader.id)
 
     @property
     def own_term_index(self) -> int:
@@ -434,59 +439,65 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
 
     def match_index(self, peer_id: str) -> int:
         """Return the last index up to which this peer is known to match durably. Leader only."""
-        return int(self._SyncObj__raftMatchIndex.get(self._nodes.get(peer_id), 0))
+        return self._SyncObj__raftMatchIndex.get(peer_id, 0)
 
     def forget_match(self, peer_id: str) -> None:
         """Forget the match index of this peer: its data may be gone. Leader only."""
-        self._SyncObj__raftMatchIndex[self._node(peer_id)] = 0
+        self._SyncObj__raftMatchIndex[peer_id] = 0
 
     def next_index(self, peer_id: str) -> int:
         """Return the index of the next entry to send to this peer. Leader only."""
-        return int(self._SyncObj__raftNextIndex.get(self._nodes.get(peer_id), 0))
+        return self._SyncObj__raftNextIndex.get(peer_id, 0)
+
+    def lacking(self, peer_ids: Iterable[str]) -> list[str]:
+        """Return those of these members that have not been sent the whole log. Leader only."""
+        next_indexes, last_index = self._SyncObj__raftNextIndex, self._log.last_index
+        return [peer_id for peer_id in peer_ids if next_indexes[peer_id] <= last_index]
 
     # Seams of the library
 
-    def _node(self, peer_id: str) -> Node:
-        """Return the library's object for a peer. There is one for each id, member or not."""
-        node = self._nodes.get(peer_id)
-        if node is None:
-            node = self._nodes[peer_id] = _PeerNode(peer_id)
-        return node
-
-    def _agreed_index(self) -> int:
-        """Return the last index that a majority has. This leader counts only what it has synced."""
-        matching = self._SyncObj__raftMatchIndex
-        reached = sorted([matching.get(node, 0) for node in self._SyncObj__otherNodes])
-        needed = (len(reached) + 1) // 2
-        others = reached[-needed] if needed else self._log.last_index
-        return int(min(others, self._log.synced_index))
+    def _note_role(self, _old: int, new: int) -> None:
+        self.role = _STATE_ROLES[new]
 
     def _checkCommandsToApply(self) -> None:  # noqa: N802
-        """Process the library's command queue, but only inside `propose`.
-
-        The library looks into the queue at every tick. The queue only ever has the commands that
-        `propose` puts there and takes out at once."""
-        if self._proposing:
-            super()._checkCommandsToApply()
+        """Do nothing: the library's queue of commands is not used."""
 
     def _enter(self) -> None:
         """Set the library's clock to this engine's: a process can have several engines."""
         library.monotonicTime = self._port.now
 
-    def _take(self, node: Node, message: dict[str, Any]) -> bool:
+    def _take(self, node: Node, message: dict[str, Any]) -> None:
         """Send a message of the library.
 
-        If it is not taken, the library stops sending to that node, which is out of `connectedNodes`
-        until the round is over. The next round resumes where this one began."""
-        taken = self._port.engine_send(node.id, message)
-        if "serialized" in message:
+        If an append is not taken, the library stops sending to that node, which is out of
+        `connectedNodes` until the round is over. The next round resumes where this one began."""
+        port, peer_id = self._port, node.id
+        if message["type"] != "append_entries":
+            port.engine_send(peer_id, message)
+        elif "serialized" in message:
+            # The log no longer has the entries that the peer needs. A snapshot will follow.
+            port.send_append(peer_id, 0, 0, 0, ())
             self._SyncObj__connectedNodes.discard(node)
-        elif message["type"] == "append_entries" and message["entries"]:
-            if not taken:
-                self._unsent[node] = message["entries"][0][1]
-            if not taken or not self._port.may_send_to(node.id):
+        else:
+            prev_index, entries = message["prevLogIdx"], message["entries"]
+            taken = port.send_append(
+                peer_id, prev_index, message["prevLogTerm"], message["commit_index"], entries
+            )
+            if entries and not taken:
+                self._unsent[node] = prev_index + 1
+            has_more = self._SyncObj__raftNextIndex[node] <= self._log.last_index
+            if entries and (not taken or (has_more and not port.may_send_to(peer_id))):
                 self._SyncObj__connectedNodes.discard(node)
-        return taken
+
+    def _SyncObj__sendNextNodeIdx(  # noqa: N802
+        self,
+        node: Node,
+        reset: bool = False,
+        nextNodeIdx: int | None = None,  # noqa: N803
+        success: bool = False,
+    ) -> None:
+        next_index = self._log.last_index + 1 if nextNodeIdx is None else nextNodeIdx
+        self._port.answer_append(node.id, next_index, success, reset)
 
     def _SyncObj__sendAppendEntries(self) -> None:  # noqa: N802
         """Run the library's round of appends, restricted to peers that may have more in flight."""
@@ -494,15 +505,22 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         self._SyncObj__connectedNodes = {
             node
             for node in connected
-            if (self._only is None or node.id in self._only) and self._port.may_send_to(node.id)
+            if (self._only is None or node in self._only) and self._port.may_send_to(node)
         }
         try:
             super()._SyncObj__sendAppendEntries()
         finally:
             self._SyncObj__connectedNodes = connected
-        for node, index in self._unsent.items():
-            self._SyncObj__raftNextIndex[node] = index
-        self._unsent.clear()
+        if self._unsent:
+            self._SyncObj__raftNextIndex.update(self._unsent)
+            self._unsent.clear()
+
+    def _SyncObj__getCurrentLogIndex(self) -> int:  # noqa: N802
+        return self._log.last_index
+
+    def _SyncObj__getPrevLogIndexTerm(self, next_index: int) -> tuple[int | None, int | None]:  # noqa: N802
+        term = self._log.term_at(next_index - 1)
+        return None if term is None else next_index - 1, term
 
     def _SyncObj__getEntries(  # noqa: N802
         self,
@@ -523,15 +541,15 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
         library computed is therefore held back to the synced index. This also applies if the node
         gave up leadership later in the same tick."""
         led, self._led = self._led, False
-        if led or self._isLeader():
-            durable = min(self._SyncObj__raftCommitIndex, self._log.synced_index)
-            self._SyncObj__raftCommitIndex = max(self._commit_floor, durable)
-        self._commit_floor = commit_index = self._SyncObj__raftCommitIndex
-        self._SyncObj__raftCommitIndex = self._end_of_slice(commit_index)
+        if led or self.role is Role.LEADER:
+            durable = min(self.commit_index, self._log.synced_index)
+            self.commit_index = max(self._commit_floor, durable)
+        self._commit_floor = commit_index = self.commit_index
+        self.commit_index = self._end_of_slice(commit_index)
         try:
             return bool(super()._SyncObj__applyLogEntries())
         finally:
-            self._SyncObj__raftCommitIndex = commit_index
+            self.commit_index = commit_index
 
     def _end_of_slice(self, commit_index: int) -> int:
         """Return where the present slice ends: after at least one entry, and a few ms of work."""
@@ -563,3 +581,7 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
     def _SyncObj__generateRaftTimeout(self) -> float:  # noqa: N802
         """Return infinity: elections are timed outside."""
         return math.inf
+
+
+for _field, _name in _SHARED.items():  # both names refer to the same slot
+    setattr(HardenedEngine, _mangled(_field), vars(HardenedEngine)[_name])

@@ -15,7 +15,7 @@ class Callers:
 
     def __init__(self) -> None:
         self._proposers: dict[int, tuple[int, asyncio.Future[object]]] = {}
-        self._readers: list[tuple[int, asyncio.Future[None]]] = []
+        self.readers: list[tuple[int, asyncio.Future[None]]] = []
 
     def expect(self, index: int, term: int, future: asyncio.Future[Any]) -> None:
         """Register the future for the result of an entry that was just appended."""
@@ -23,7 +23,7 @@ class Callers:
 
     def wait_for(self, index: int, reader: asyncio.Future[None]) -> None:
         """Register a reader that waits until the entry at `index` is applied."""
-        self._readers.append((index, reader))
+        self.readers.append((index, reader))
 
     def applied(self, index: int, term: int, result: object) -> None:
         """Give the result of an applied entry to its proposer.
@@ -44,15 +44,13 @@ class Callers:
 
     def wake(self, applied: int) -> None:
         """Wake the readers that wait for an index up to `applied`."""
-        if not self._readers:
-            return
         waiting = []
-        for index, reader in self._readers:
+        for index, reader in self.readers:
             if index > applied:
                 waiting.append((index, reader))
             elif not reader.done():
                 reader.set_result(None)
-        self._readers = [(i, r) for i, r in waiting if not r.done()]
+        self.readers = [(i, r) for i, r in waiting if not r.done()]
 
     def leads(self, term: int) -> None:
         """Give up the proposals of all terms but `term`, which this node leads (-1: it leads none).
@@ -67,7 +65,7 @@ class Callers:
 
     def give_up_readers(self, why: str) -> None:
         """End all waiting readers: this node applies nothing any more."""
-        readers, self._readers = self._readers, []
+        readers, self.readers = self.readers, []
         for _, reader in readers:
             if not reader.done():
                 reader.set_exception(ReplicationError(why))

@@ -20,12 +20,7 @@ from coord.replication.host.problem_log import ProblemLog
 from coord.replication.host.responsive_clock import ResponsiveClock
 from coord.replication.messages import InvalidMessageError
 from coord.replication.peers.transport import PeerTransport
-from coord.replication.port import (
-    NotLeaderError,
-    OutcomeUnknownError,
-    ReplicationError,
-    WriteBlock,
-)
+from coord.replication.port import NotLeaderError, OutcomeUnknownError, ReplicationError, WriteBlock
 from coord.replication.raft.replica import Replica
 
 RECHECK_S = 0.005  # interval of the check whether a majority takes long
@@ -59,12 +54,12 @@ class ReplicaDriver:
         self.transport: PeerTransport | None = None
         self._detached = False
         self._flush_scheduled = False
+        self._apply_scheduled = False
         self._work_scheduled = False
         self._problems = problems
         self._tick_timer: asyncio.TimerHandle | None = None
         self._resting_since: float | None = None  # the last tick, if the next one is an idle one
         self._recheck_timer: asyncio.TimerHandle | None = None
-        self._background_due = 0.0  # earliest time of the next slice of a snapshot or digest
 
     # Lifecycle
 
@@ -133,17 +128,16 @@ class ReplicaDriver:
         if replica is None:
             return
         applied = replica.engine.applied_index
-        self._callers.wake(applied)
+        if self._callers.readers:
+            self._callers.wake(applied)
         behind = replica.engine.commit_index - applied
+        is_urgent = behind >= BACKLOG_ENTRIES
         if (
             behind
-            and (behind >= BACKLOG_ENTRIES or not replica.owes_acknowledgement)
+            and (is_urgent or not replica.context.outbox.holds_promises)
             and replica.may_apply()
         ):
-            self._schedule_work()
-        if self._recheck_timer is not None and not replica.leading.waits:
-            self._recheck_timer.cancel()
-            self._recheck_timer = None
+            self._schedule_apply()
         if self._resting_since is not None and not replica.is_idle:
             self._tick_in(self._resting_since + self._tick_s - self._now)
 
@@ -248,7 +242,8 @@ class ReplicaDriver:
             self._recheck_timer = self.running_loop().call_later(RECHECK_S, self._recheck)
 
     def _recheck(self) -> None:
-        """Ask further followers if those that were asked take long."""
+        """Ask further followers if those that were asked take long. The timer is not cancelled when
+        they answer, so one timer serves many writes."""
         self._recheck_timer = None
         self._flush()
 
@@ -257,24 +252,28 @@ class ReplicaDriver:
         if self.transport is not None:
             self.transport.flush()
 
+    def _schedule_apply(self) -> None:
+        if not self._apply_scheduled:
+            self._apply_scheduled = True
+            self.running_loop().call_soon(self._apply)
+
+    def _apply(self) -> None:
+        """Apply a slice of the committed entries."""
+        self._apply_scheduled = False
+        replica = self.active
+        if replica is not None and replica.engine.applied_index < replica.engine.commit_index:
+            self._call(replica.apply)
+
     def _schedule_work(self) -> None:
         if not self._work_scheduled:
             self._work_scheduled = True
             self.running_loop().call_soon(self._work)
 
     def _work(self) -> None:
-        """Do a slice of the long tasks: applying a backlog, a snapshot, a digest of the state."""
-        self._work_scheduled = False
-        replica = self.active
-        if replica is None:
-            return
-        if replica.engine.applied_index < replica.engine.commit_index:
-            self._call(replica.apply)
-        began = time.perf_counter()
-        if began < self._background_due or self.active is None:
-            return
-        if rest := self._call(replica.step_background):
+        """Do a slice of a snapshot or of a digest of the state. Ticks start this work."""
+        replica, began = self.active, time.perf_counter()
+        if replica is not None and (rest := self._call(replica.step_background)):
             # This work is not urgent. Between its slices, the loop serves waiting callers.
-            pause_s = rest_s(began, rest)
-            self._background_due = time.perf_counter() + pause_s
-            self.running_loop().call_later(pause_s, self._schedule_work)
+            self.running_loop().call_later(rest_s(began, rest), self._work)
+        else:
+            self._work_scheduled = False

@@ -94,10 +94,10 @@ class _Connection(asyncio.Protocol):
         raise NotImplementedError
 
     def send_payload(self, payload: bytes) -> None:
-        self._queue(frame_header(payload), payload)
+        self._queue((frame_header(payload), payload), FRAME_HEADER_BYTES + len(payload))
 
     def send_ping(self) -> None:
-        self._queue(PING)
+        self._queue((PING,), FRAME_HEADER_BYTES)
 
     @property
     def buffered_bytes(self) -> int:
@@ -120,13 +120,12 @@ class _Connection(asyncio.Protocol):
             self._transport.close()
         self._end(reason)
 
-    def _queue(self, *pieces: bytes) -> None:
+    def _queue(self, pieces: tuple[bytes, ...], size: int) -> None:
         if not self.is_open:
             return
         if not self._unsent:
             self._loop.call_soon(self.flush)
-        size = sum(map(len, pieces))
-        self._unsent.extend(pieces)
+        self._unsent += pieces
         self._unsent_bytes += size
         self._queued_bytes += size
 

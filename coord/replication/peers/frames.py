@@ -149,17 +149,17 @@ class FrameReader:
         return self._cut(source)
 
     def _cut(self, source: bytes | bytearray) -> list[memoryview]:
-        view = memoryview(source)
+        view, size = memoryview(source), len(source)
         payloads = []
         position = 0
         self._needed = FRAME_HEADER_BYTES
-        while len(view) - position >= FRAME_HEADER_BYTES:
+        while size - position >= FRAME_HEADER_BYTES:
             length, crc = _HEADER.unpack_from(view, position)
             if length > self.max_frame_bytes:
                 raise FrameError(
                     f"a frame of {length} bytes exceeds the limit of {self.max_frame_bytes}"
                 )
-            if len(view) - position < FRAME_HEADER_BYTES + length:
+            if size - position < FRAME_HEADER_BYTES + length:
                 self._needed = FRAME_HEADER_BYTES + length
                 break
             position += FRAME_HEADER_BYTES

@@ -8,6 +8,7 @@ from coord.replication.messages import Message
 from coord.replication.port import Role
 from coord.replication.raft.leader_transfer import LeadershipTransfer
 from coord.replication.raft.message_filter import Answer
+from coord.replication.raft.progress import LeaderProgress
 from coord.replication.raft.reads.read_index import ReadIndex
 from coord.replication.raft.reads.rounds import Reading
 from coord.replication.raft.reads.staleness import StalenessBound
@@ -47,45 +48,46 @@ class Answers:
             "snapshot_ack": self._on_snapshot_ack,
         }
 
-    def _hears(self, peer_id: str, message: Message) -> bool:
-        """Return whether a reply is meant for this leader in its present term. If so, the peer
-        counts as alive."""
+    def _hears(self, peer_id: str, message: Message) -> LeaderProgress | None:
+        """Return this leader's progress if a reply is meant for it in its present term. The peer
+        then counts as alive."""
         engine = self._engine
         if message["term"] > engine.term:
             engine.observe_term(message["term"])
         if engine.role is not Role.LEADER or message["term"] != engine.term:
-            return False
+            return None
         if peer_id not in self._electorate.peers:
-            return False
-        self._account.note_run(peer_id, message["boot"])
+            return None
         progress = self._progress()
+        self._account.note_run(progress, peer_id, message["boot"])
         progress.heard_at[peer_id] = self._now()
         engine.note_alive(peer_id)
         if "append" in message:
             progress.staleness.answered(peer_id, message, self._staleness)
-        return True
+        return progress
 
-    def _confirm(self, peer_id: str, message: Message) -> None:
+    def _confirm(self, progress: LeaderProgress, peer_id: str, message: Message) -> None:
         """Count an answer for the lease, and for the reads that wait."""
         if "promise_ms" in message:
-            self._progress().lease.promised(peer_id, message["read"], message["promise_ms"])
-        self._reads.confirmed_by(peer_id, message["read"])
+            progress.lease.promised(peer_id, message["read"], message["promise_ms"])
+        if self._reads.rounds:
+            self._reads.confirmed_by(peer_id, message["read"])
 
     def _on_seen(self, peer_id: str, message: Message) -> None:
-        if self._hears(peer_id, message):
+        if progress := self._hears(peer_id, message):
             note_full = set.add if message.get("full") else set.discard
-            note_full(self._progress().full, peer_id)
-            self._confirm(peer_id, message)
+            note_full(progress.full, peer_id)
+            self._confirm(progress, peer_id, message)
             self._reading.begin()
 
     def _on_ack(self, peer_id: str, message: Message) -> None:
-        if not self._hears(peer_id, message):
+        progress = self._hears(peer_id, message)
+        if progress is None:
             return
-        self._confirm(peer_id, message)
-        progress = self._progress()
+        self._confirm(progress, peer_id, message)
         if message["success"]:  # the entries have been synced
             progress.full.discard(peer_id)
-        flow = progress.flow(peer_id)
+        flow = progress.flows[peer_id]
         answer = flow.judge(
             message["append"],
             Answer(message["next"], message["success"], message["reset"]),
@@ -101,7 +103,6 @@ class Answers:
         self._transfer.advance()
 
     def _on_snapshot_ack(self, peer_id: str, message: Message) -> None:
-        if self._hears(peer_id, message) and self._snapshots.acknowledged(
-            self._progress(), peer_id, message
-        ):
+        progress = self._hears(peer_id, message)
+        if progress is not None and self._snapshots.acknowledged(progress, peer_id, message):
             self._sending.backlog()

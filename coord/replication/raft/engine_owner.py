@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from coord.replication.engine.log import EngineLog
 from coord.replication.errors import ApplyFailedError, FatalReplicaError
 from coord.replication.port import StateMachine
-from coord.replication.raft.appends import Appends
 from coord.replication.raft.following import Following
 from coord.replication.raft.membership.reconfiguration import Reconfiguration
-from coord.replication.raft.message_filter import Answer
 from coord.replication.raft.progress import LeaderAccount
 from coord.replication.raft.proposals import Proposals
 from coord.replication.raft.replica_ports import ReplicaPorts
+from coord.replication.raft.sending import Sending
 from coord.replication.raft.state_check import StateCheck
 from coord.replication.raft.voting import Voting
+from coord.replication.storage.writes import Entry
 
 
 class EngineOwner:
@@ -27,6 +27,8 @@ class EngineOwner:
 
     may_send_to: Callable[[str], bool]
     may_apply: Callable[[], bool]
+    send_append: Callable[[str, int, int, int, Sequence[Entry]], bool]
+    answer_append: Callable[[str, int, bool, bool], None]
 
     def __init__(self, ports: ReplicaPorts, machine: StateMachine) -> None:
         self.now = ports.now
@@ -37,7 +39,7 @@ class EngineOwner:
         self,
         log: EngineLog,
         account: LeaderAccount,
-        appends: Appends,
+        sending: Sending,
         proposals: Proposals,
         following: Following,
         voting: Voting,
@@ -46,11 +48,11 @@ class EngineOwner:
     ) -> None:
         """Pass requests on to these roles from now on."""
         self.may_send_to = account.may_send_to
+        self.send_append = sending.send_append
+        self.answer_append = following.answer
         self._account = account
         self._log = log
-        self._appends = appends
         self._proposals = proposals
-        self._following = following
         self._voting = voting
         self._reconfiguration = reconfiguration
         self._state_check = state_check
@@ -77,18 +79,12 @@ class EngineOwner:
         """Note that the log no longer has the entries that the peer lacks."""
         self._account.current().wants_snapshot.add(peer_id)
 
-    def engine_send(self, peer_id: str, message: dict[str, Any]) -> bool:
-        """Translate a message of the engine, and hold it back if it promises durability."""
+    def engine_send(self, peer_id: str, message: dict[str, Any]) -> None:
+        """Pass on a message of an election."""
         kind = message["type"]
-        if kind == "append_entries":
-            return self._appends.send(peer_id, message)
-        if kind == "next_node_idx":
-            answer = Answer(message["next_node_idx"], message["success"], message["reset"])
-            self._following.answer(peer_id, answer)
-        elif kind == "request_vote":
+        if kind == "request_vote":
             self._voting.engine_asks(peer_id, message)
         elif kind == "response_vote":
             self._voting.engine_votes(peer_id)
         else:
             raise FatalReplicaError(f"the engine sent an unexpected {kind}")
-        return True

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from coord.replication.messages import Message
 from coord.replication.port import Role
 from coord.replication.raft.membership.join_protocol import JoinProtocol
-from coord.replication.raft.message_filter import Answer, Append, examine_append, pass_over
+from coord.replication.raft.message_filter import Append, examine_append, pass_over
 from coord.replication.raft.reads.staleness import StalenessBound
 from coord.replication.raft.replica_context import ReplicaContext
 from coord.replication.raft.snapshots.exchange import SnapshotExchange
@@ -80,8 +80,8 @@ class Following:
         self._answering = (message["append"], message["read"])
         self._staleness.confirmed(message.get("fresh", ()))
         self._engine.receive(peer_id, verdict.to_engine)
-        if verdict.answer is not None:
-            self.answer(peer_id, verdict.answer)
+        if (answer := verdict.answer) is not None:
+            self.answer(peer_id, answer.next_index, answer.success, answer.reset)
         self._show_presence(peer_id, now)
         self._joining.heard_append(message["term"], message["commit"])
 
@@ -101,7 +101,7 @@ class Following:
             return False
         if message["term"] > term:
             return True
-        leader = self._engine.leader_id
+        leader = self._engine.leader
         return self._engine.role is not Role.LEADER and leader in (None, peer_id, self._self_id)
 
     def _on_snapshot(self, peer_id: str, message: Message) -> None:
@@ -119,20 +119,20 @@ class Following:
     def _on_check(self, peer_id: str, message: Message) -> None:
         self._state_check.named(message["index"], self._engine.applied_index)
 
-    def answer(self, peer_id: str, answer: Answer) -> None:
+    def answer(self, peer_id: str, next_index: int, success: bool, reset: bool) -> None:
         """Answer the append that was taken last."""
         number, read = self._answering
         ack = self._outbox.make(
             "ack",
             append=number,
-            next=answer.next_index,
-            success=answer.success,
-            reset=answer.reset,
+            next=next_index,
+            success=success,
+            reset=reset,
             read=read,
             mark=self._staleness.mark(),
             **self._promise,
         )
-        if answer.success:
+        if success:
             self._outbox.promise(peer_id, ack)
         else:
             self._outbox.transmit(peer_id, ack)

@@ -14,7 +14,6 @@ from coord.replication.port import (
     WriteBlockedError,
 )
 from coord.replication.raft.answers import Answers
-from coord.replication.raft.appends import Appends
 from coord.replication.raft.leader_transfer import LeadershipTransfer, TransferDone
 from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.reconfiguration import Reconfiguration
@@ -49,15 +48,14 @@ class Leading:
         self._staleness = staleness
         self.reads = ReadIndex(context.electorate.is_majority)
         self.proposals = Proposals(context.settings)
-        self.appends = Appends(context, self.reads)
         self._transfer = LeadershipTransfer(context)
         self._reading = Reading(context, self.reads)
-        self._sending = Sending(context, self.appends, self._transfer)
+        self.sending = Sending(context, self.reads, self._transfer)
         self._answers = Answers(
             context,
             self.reads,
             self._reading,
-            self._sending,
+            self.sending,
             self._transfer,
             snapshots,
             staleness,
@@ -72,9 +70,10 @@ class Leading:
         Raises NotLeaderError, BusyError, WriteBlockedError, or ValueError if the entry is too
         large."""
         self._check_writable()
-        self.proposals.check_room(len(data))
+        size = len(data)
+        self.proposals.check_room(size)
         index, term = self._engine.propose(data)
-        self.proposals.taken(index, len(data))
+        self.proposals.taken(index, size)
         return index, term
 
     def change_members(self, change: MembershipChange) -> tuple[int, int]:
@@ -108,9 +107,11 @@ class Leading:
 
     def flush(self) -> None:
         """Send the proposed entries, and begin a round for the waiting reads."""
-        self._reading.begin()
-        self._sending.backlog()
-        self._reading.ask_all_if_late()
+        if self.reads.waiting:
+            self._reading.begin()
+        self.sending.backlog()
+        if self.reads.rounds:
+            self._reading.ask_all_if_late()
 
     @property
     def waits(self) -> bool:
@@ -119,7 +120,7 @@ class Leading:
         `flush` must then be called every few ms, so that further followers are asked if those that
         were asked take long."""
         behind = self._engine.commit_index < self._log.last_index
-        reading = self.reads.under_way or self.reads.wants_round
+        reading = bool(self.reads.rounds or self.reads.waiting)
         return self._engine.role is Role.LEADER and (behind or reading)
 
     @property
@@ -127,9 +128,9 @@ class Leading:
         """True if nothing is under way, and all connected followers have been told everything."""
         if self.waits or self._transfer.under_way:
             return False
-        flow, last = self._account.current().flow, self._log.last_index
+        flows, last = self._account.current().flows, self._log.last_index
         return all(
-            self._engine.match_index(peer_id) == last == flow(peer_id).last_commit_sent
+            self._engine.match_index(peer_id) == last == flows[peer_id].last_commit_sent
             for peer_id in self._context.connected
         )
 
@@ -171,7 +172,7 @@ class Leading:
     def tick(self, now: float) -> None:
         """Do the periodic work of a leader."""
         progress = self._account.current()
-        self._sending.tick(progress, now)
+        self.sending.tick(progress, now)
         self._reading.begin()
         self._snapshots.tick_senders(progress, now)
         self._abdicate_if_blocked()
@@ -181,8 +182,8 @@ class Leading:
         """Note that more of the log is durable here: the leader's own copy counts now."""
         if self._engine.role is Role.LEADER:
             self._engine.commit()
-        self._reading.begin()
-        self._transfer.advance()
+            self._reading.begin()
+            self._transfer.advance()
 
     def disconnected(self, peer_id: str) -> None:
         """Note that the connection to this peer has ended while this node leads."""

@@ -9,6 +9,7 @@ to appends that it numbered, and it steps back at most once for each loss.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
@@ -86,31 +87,29 @@ def examine_append(append: Append, log: LogView, commit_index: int) -> Verdict:
     if log.term_at(prev) != prev_term:
         return _conflict(append, prev, log, commit_index)
     matching = 0
-    while matching < len(entries) and log.term_at(prev + 1 + matching) == entries[matching][0]:
-        matching += 1
-    if matching == len(entries):
+    for term, _ in entries:
+        if prev == log.last_index or log.term_at(prev + 1) != term:
+            break
+        prev, prev_term, matching = prev + 1, term, matching + 1
+    else:
         return _nothing_new(append, verified, commit_index)
-    prev += matching
     if prev < commit_index:
         raise DivergenceError(
             f"entry {prev + 1} from the leader of term {append.term} differs from the one "
             f"committed here (commit index {commit_index})"
         )
-    return Verdict(_shortened(append, prev, entries[matching:], log, verified), None)
-
-
-def _shortened(
-    append: Append, prev: int, rest: Sequence[NewEntry], log: LogView, verified: int
-) -> dict[str, Any]:
-    new: list[Entry] = [(command, prev + 1 + i, term) for i, (term, command) in enumerate(rest)]
-    return {
+    new: list[Entry] = []
+    for index, (term, command) in enumerate(entries[matching:], prev + 1):
+        new.append((command, index, term))
+    message = {
         "type": "append_entries",
         "term": append.term,
         "commit_index": min(append.commit, verified),
         "entries": new,
         "prevLogIdx": prev,
-        "prevLogTerm": log.term_at(prev),
+        "prevLogTerm": prev_term,
     }
+    return Verdict(message, None)
 
 
 def _heartbeat(append: Append, commit: int, answer: Answer | None) -> Verdict:
@@ -148,7 +147,7 @@ class PeerFlow:
     last_sent: int = 0
     last_reset: int = 0
     last_commit_sent: int = 0
-    in_flight: list[tuple[int, int]] = field(default_factory=list)  # (append number, bytes)
+    in_flight: deque[tuple[int, int]] = field(default_factory=deque)  # (append number, bytes)
     in_flight_bytes: int = 0
 
     def sent(self, number: int, size: int, commit: int) -> None:
@@ -161,11 +160,8 @@ class PeerFlow:
 
     def answered(self, number: int) -> None:
         """Note that this append has arrived, and with it all earlier ones."""
-        done = 0
-        while done < len(self.in_flight) and self.in_flight[done][0] <= number:
-            self.in_flight_bytes -= self.in_flight[done][1]
-            done += 1
-        del self.in_flight[:done]
+        while self.in_flight and self.in_flight[0][0] <= number:
+            self.in_flight_bytes -= self.in_flight.popleft()[1]
 
     def lost(self) -> None:
         """Forget what was in flight: its answers will not come in order any more."""

@@ -49,7 +49,7 @@ class Outbox:
         barrier = self._log.write_sequence
         if self._log.synced_sequence >= barrier:
             self.transmit(peer_id, message)
-        elif not self._joins_the_last(barrier, peer_id, message):
+        elif not self._held or not self._joins_the_last(barrier, peer_id, message):
             self._held.append((barrier, peer_id, message))
 
     def promise_vote(self, peer_id: str, message: Message) -> None:
@@ -67,7 +67,7 @@ class Outbox:
         """Merge an acknowledgement into the last one held back, if both wait for the same write.
 
         No information is lost: what matches a leader's log does so for the whole of its term."""
-        if not self._held or message["type"] != "ack":
+        if message["type"] != "ack":
             return False
         last_barrier, last_peer, last = self._held[-1]
         if (last_barrier, last_peer, last["type"]) != (barrier, peer_id, "ack"):
@@ -82,7 +82,8 @@ class Outbox:
         while self._held and self._held[0][0] <= sequence:
             _, peer_id, message = self._held.popleft()
             self.transmit(peer_id, message)
-        self.release_votes()
+        if self._held_votes:
+            self.release_votes()
 
     def release_votes(self) -> None:
         """Send the votes of the present term if the term is durable. Votes of earlier terms are

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
@@ -27,15 +28,12 @@ class LeaderProgress:
     lease: LeaderLease
     began_at: float  # on the clock of `real_now`
     boots: dict[str, int] = field(default_factory=dict)  # the latest run heard of each peer
-    flows: dict[str, PeerFlow] = field(default_factory=dict)
+    flows: dict[str, PeerFlow] = field(default_factory=lambda: defaultdict(PeerFlow))
     heard_at: dict[str, float] = field(default_factory=dict)
     full: set[str] = field(default_factory=set)  # peers that reported a full disk
     sent_at: dict[str, float] = field(default_factory=dict)
     snapshots: dict[str, SnapshotSender] = field(default_factory=dict)
     wants_snapshot: set[str] = field(default_factory=set)
-
-    def flow(self, peer_id: str) -> PeerFlow:
-        return self.flows.get(peer_id) or self.flows.setdefault(peer_id, PeerFlow())
 
     def last_sent(self) -> dict[str, int]:
         """Return the number of the last append to each peer that was sent one."""
@@ -43,7 +41,7 @@ class LeaderProgress:
 
     def disconnected(self, peer_id: str) -> None:
         """Forget what was in flight to the peer. Snapshot transfers go on when it is back."""
-        self.flow(peer_id).lost()
+        self.flows[peer_id].lost()
         self.snapshots.pop(peer_id, None)
 
 
@@ -87,7 +85,7 @@ class LeaderAccount:
         """Return whether more may be in flight to the peer."""
         progress = self.current()
         return (
-            progress.flow(peer_id).in_flight_bytes < self._settings.max_in_flight_bytes
+            progress.flows[peer_id].in_flight_bytes < self._settings.max_in_flight_bytes
             and peer_id not in progress.snapshots
         )
 
@@ -97,13 +95,13 @@ class LeaderAccount:
         able = [p for p in voters if p in self._connected and p not in full and self.may_send_to(p)]
         progress.thrifty.choose(able)
 
-    def note_run(self, peer_id: str, boot_id: int) -> None:
+    def note_run(self, progress: LeaderProgress, peer_id: str, boot_id: int) -> None:
         """Note the run of a peer.
 
         A peer in a new run may have come back without data (repaired or replaced). What it
         acknowledged before must not count for new commits, and must not keep the leader from
         sending it the log again."""
-        boots = self.current().boots
+        boots = progress.boots
         if boots.setdefault(peer_id, boot_id) != boot_id:
             boots[peer_id] = boot_id
             self._engine.forget_match(peer_id)

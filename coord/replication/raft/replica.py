@@ -108,7 +108,7 @@ class Replica:
         owner.serve(
             context.log,
             context.account,
-            self.leading.appends,
+            self.leading.sending,
             self.leading.proposals,
             self._following,
             self._voting,
@@ -207,7 +207,8 @@ class Replica:
         """Note that all write operations up to `sequence` are durable."""
         self.log.mark_synced(sequence)
         self.context.outbox.release(sequence)
-        self._joining.advance()
+        if not self.own_join.votes:
+            self._joining.advance()
         self.leading.synced()
         self.settle()
 
@@ -255,11 +256,6 @@ class Replica:
         if self.engine.role is Role.LEADER:
             return self.leading.is_idle
         return context.election.silence_s(context.now()) < 2 * context.settings.idle_heartbeat_s
-
-    @property
-    def owes_acknowledgement(self) -> bool:
-        """True if the leader waits for an answer of this node, which waits for its disk."""
-        return self.context.outbox.holds_promises
 
     def age_ms(self) -> int | None:
         """Return the maximum age of the applied state, or None if nothing is known about it yet."""

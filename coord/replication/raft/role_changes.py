@@ -36,7 +36,8 @@ class RoleChanges:
 
     def settle(self) -> None:
         """Act on a change of role, term, leader or members, if there was one."""
-        seen = (*self._engine.standing, self._own_join.votes)
+        engine = self._engine
+        seen = (engine.role, engine.term, engine.leader, self._own_join.votes)
         if seen == self._seen and self._reconfiguration.is_adopted:
             return  # the usual case
         self._seen = seen

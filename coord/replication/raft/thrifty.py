@@ -35,8 +35,9 @@ class ThriftyReplication:
         self._stalls = 0
         self._commit_index = 0
         self._waiting_since: float | None = None  # while an entry is not committed
-        self._asked_at: float | None = None  # while a majority has not confirmed a read
+        self._asked_at: float | None = None  # for the latest round of reads
         self._usual_s = PATIENCE_MIN_S / PATIENCE
+        self._patience_s = PATIENCE_MIN_S
         self._stalled = False
         self.quorum: frozenset[str] = frozenset()
 
@@ -46,6 +47,9 @@ class ThriftyReplication:
             if self._waiting_since is not None:
                 took_s = min(now - self._waiting_since, PATIENCE_MAX_S)
                 self._usual_s += (took_s - self._usual_s) / SMOOTHING
+                self._patience_s = min(
+                    max(self._usual_s * PATIENCE, PATIENCE_MIN_S), PATIENCE_MAX_S
+                )
             self._commit_index = commit_index
             self._waiting_since = None
             self._stalled = False
@@ -54,9 +58,9 @@ class ThriftyReplication:
         elif self._waiting_since is None:
             self._waiting_since = now
 
-    def note_read(self, pending: bool, now: float) -> None:
-        """Note whether reads wait for a majority to confirm the leader. If so, it was asked now."""
-        self._asked_at = now if pending else None
+    def note_read(self, now: float) -> None:
+        """Note that a majority was asked to confirm the leader for a round of reads."""
+        self._asked_at = now
 
     def is_late(self, now: float) -> bool:
         """Return whether an entry has waited for its majority for too long."""
@@ -64,7 +68,7 @@ class ThriftyReplication:
         return since is not None and now - since >= self._patience_s
 
     def read_is_late(self, now: float) -> bool:
-        """Return whether a read has waited for its majority for too long."""
+        """Return whether the latest round of reads was asked for too long ago."""
         return self._asked_at is not None and now - self._asked_at >= self._patience_s
 
     def choose(self, able: Sequence[str]) -> None:
@@ -93,10 +97,6 @@ class ThriftyReplication:
             return lacking
         quorum, since = self.quorum, now - self._delay_s
         return [peer for peer in lacking if peer in quorum or sent_at.get(peer, -1.0) <= since]
-
-    @property
-    def _patience_s(self) -> float:
-        return min(max(self._usual_s * PATIENCE, PATIENCE_MIN_S), PATIENCE_MAX_S)
 
     def _note_stall(self, match_index: MatchIndex) -> None:
         """Count a stall once, and blame the slow voters, so that the next choice differs."""

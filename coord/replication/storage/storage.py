@@ -12,12 +12,11 @@ retried, and nothing behind them is reported as durable. Any other failure stops
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from queue import Empty, SimpleQueue
+from queue import SimpleQueue
 from threading import Thread
 from typing import Any, Generic, TypeVar
 
@@ -84,8 +83,10 @@ class LogStorage:
 
     def _report(self, outcome: _Outcome) -> None:
         """Pass an outcome to the event loop. Called on the thread."""
-        with contextlib.suppress(RuntimeError):  # the loop is closed, so nothing waits for it
+        try:
             self._loop.call_soon_threadsafe(self._ended, outcome)
+        except RuntimeError:
+            return  # the loop is closed, so nothing waits for it
 
     def _ended(self, outcome: _Outcome) -> None:
         if isinstance(outcome, BaseException):
@@ -137,14 +138,12 @@ class _LogWorker(Thread):
 
     def _take(self) -> None:
         """Take all new operations. Wait only if there is nothing to write."""
-        try:
-            group = self.groups.get(block=not self._pending)
-            while group is not None:
-                self._pending += group
-                group = self.groups.get_nowait()
-            self._ending = True
-        except Empty:
-            return
+        while not self._pending or not self.groups.empty():
+            group = self.groups.get()
+            if group is None:
+                self._ending = True
+                return
+            self._pending += group
 
     def _write(self) -> bool:
         """Write and sync the pending operations. Return whether the disk is full."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 import pytest
@@ -11,7 +12,7 @@ from coord.replication.engine.pysyncobj import EngineSettings, HardenedEngine
 from coord.replication.errors import ApplyFailedError
 from coord.replication.membership import Electorate, membership
 from coord.replication.port import Role
-from coord.replication.storage.writes import WriteOp
+from coord.replication.storage.writes import Entry, WriteOp
 from tests.support.replica_world import ReplicaWorld as World
 from tests.support.replication import members_of
 
@@ -30,9 +31,17 @@ class Owner:
     def now(self) -> float:
         return self.time
 
-    def engine_send(self, peer_id: str, message: dict[str, Any]) -> bool:
+    def engine_send(self, peer_id: str, message: dict[str, Any]) -> None:
         self.sent.append((peer_id, message))
+
+    def send_append(
+        self, peer_id: str, prev_index: int, prev_term: int, commit: int, entries: Sequence[Entry]
+    ) -> bool:
+        self.sent.append((peer_id, {"entries": entries}))
         return True
+
+    def answer_append(self, peer_id: str, next_index: int, success: bool, reset: bool) -> None:
+        self.sent.append((peer_id, {"next": next_index}))
 
     def engine_apply(self, index: int, term: int, data: bytes) -> None:
         if data == b"bad":

@@ -27,7 +27,7 @@ WITH_N4 = members_of("n1", "n2", "n3", learners=["n4"])
 
 def acknowledge(world: ReplicaWorld, peer: str, next_index: int, term: int = 1) -> None:
     """All appends sent so far, up to before `next_index`."""
-    number = world.replica.account.current().flow(peer).last_sent
+    number = world.replica.account.current().flows[peer].last_sent
     answer = {"append": number, "next": next_index, "success": True, "reset": False, "read": 0}
     world.deliver(peer, "ack", term, **answer)
 

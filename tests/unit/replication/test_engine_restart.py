@@ -106,7 +106,7 @@ def acknowledged(world: ReplicaWorld, *peers: str) -> None:
     world.replica.flush()
     world.sync()
     for peer in peers:
-        number = world.replica.account.current().flow(peer).last_sent
+        number = world.replica.account.current().flows[peer].last_sent
         last = world.replica.log.last_index
         answer = {"append": number, "next": last + 1, "success": True, "reset": False, "read": 0}
         world.deliver(peer, "ack", 1, **answer)

@@ -119,5 +119,5 @@ def test_an_answer_frees_the_room_of_all_before_it() -> None:
     for number in range(1, 5):
         flow.sent(number, 100, 0)
     flow.answered(3)
-    assert flow.in_flight == [(4, 100)]
+    assert list(flow.in_flight) == [(4, 100)]
     assert flow.in_flight_bytes == 100

@@ -131,8 +131,8 @@ def test_nothing_is_late_that_is_committed() -> None:
 
 def test_reads_are_late_like_entries() -> None:
     thrifty = thrifty_for(THREE)
-    thrifty.note_read(True, 1.0)
+    thrifty.note_read(1.0)
     assert not thrifty.read_is_late(1.0 + SOON_S)
     assert thrifty.read_is_late(1.0 + LONG_S)
-    thrifty.note_read(False, 1.1)
+    thrifty.note_read(9.0)
     assert not thrifty.read_is_late(9.0)

@@ -158,7 +158,7 @@ class JoinProtocol:
         First forget what the peer had acknowledged before it lost its data: the peer relies on
         that."""
         if self._engine.role is Role.LEADER:
-            self._account.note_run(peer_id, message["boot"])
+            self._account.note_run(self._account.current(), peer_id, message["boot"])
         self._applicants[peer_id] = (message["nonce"], self._now())
         self._answer(peer_id, message["nonce"])
 

@@ -38,24 +38,14 @@ class ReadIndex:
 
     def __init__(self, is_majority: Callable[[Collection[str]], bool]) -> None:
         self._is_majority = is_majority
-        self._waiting: list[ReadDone] = []
-        self._rounds: deque[_Round] = deque()
+        self.waiting: list[ReadDone] = []  # for the next round
+        self.rounds: deque[_Round] = deque()  # that are not confirmed yet
         self._crowding = 0  # rounds during which further reads arrived, less the other ones
         self.number = 0  # of the newest round; sent with every append
 
     def ask(self, done: ReadDone) -> None:
         """Add a read. `begin_round` must follow soon."""
-        self._waiting.append(done)
-
-    @property
-    def wants_round(self) -> bool:
-        """True if reads are waiting and no round is in progress."""
-        return bool(self._waiting) and not self._rounds
-
-    @property
-    def under_way(self) -> bool:
-        """True if a round has not been confirmed yet."""
-        return bool(self._rounds)
+        self.waiting.append(done)
 
     @property
     def is_crowded(self) -> bool:
@@ -65,34 +55,34 @@ class ReadIndex:
     def begin_round(self, commit_index: int) -> None:
         """Begin a round for the waiting reads. Appends that are sent from now on can confirm it."""
         self.number += 1
-        self._rounds.append(_Round(self.number, commit_index, self._waiting))
-        self._waiting = []
+        self.rounds.append(_Round(self.number, commit_index, self.waiting))
+        self.waiting = []
 
     def confirmed_by(self, peer_id: str, number: int) -> None:
         """Note that the peer answered an append with this read number."""
-        for entry in self._rounds:
+        for entry in self.rounds:
             if entry.number <= number:
                 entry.supporters.add(peer_id)
         self.finish()
 
     def finish(self) -> None:
         """End the rounds that have been confirmed by a majority."""
-        while self._rounds and self._is_majority(self._rounds[0].supporters):
-            done = self._rounds.popleft()
-            step = 1 if self._waiting else -1
+        while self.rounds and self._is_majority(self.rounds[0].supporters):
+            done = self.rounds.popleft()
+            step = 1 if self.waiting else -1
             self._crowding = min(max(self._crowding + step, 0), _MOST_CROWDED)
             _call(done.readers, done.index)
 
     def fail_waiting(self) -> None:
         """Fail the waiting reads: no round can begin for a good while."""
-        waiting, self._waiting = self._waiting, []
+        waiting, self.waiting = self.waiting, []
         _call(waiting, None)
 
     def fail_all(self) -> None:
         """Fail all reads: leadership is lost."""
-        readers = [reader for entry in self._rounds for reader in entry.readers] + self._waiting
-        self._rounds.clear()
-        self._waiting = []
+        readers = [reader for entry in self.rounds for reader in entry.readers] + self.waiting
+        self.rounds.clear()
+        self.waiting = []
         _call(readers, None)
 
 

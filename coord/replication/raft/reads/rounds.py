@@ -45,7 +45,7 @@ class Reading:
         if not lease.holds():
             reads.ask(done)
             return
-        if not reads.under_way and lease.needs_renewal():
+        if not reads.rounds and lease.needs_renewal():
             reads.ask(lambda _: None)
             self.begin()
         done(self._engine.commit_index)
@@ -54,7 +54,7 @@ class Reading:
         """Begin a round of reads if some are waiting. An entry of this term has to be committed
         first (Raft section 8)."""
         engine, reads = self._engine, self._reads
-        if not reads.wants_round or engine.role is not Role.LEADER:
+        if not reads.waiting or reads.rounds or engine.role is not Role.LEADER:
             return
         if engine.commit_index < engine.own_term_index:
             if self.wait_for_room:
@@ -66,18 +66,16 @@ class Reading:
         reads.begin_round(engine.commit_index)
         self._progress().lease.round_begins(reads.number)
         reads.finish()
-        if reads.under_way:
+        if reads.rounds:
             thrifty = self._progress().thrifty
-            thrifty.note_read(True, self._now())
+            thrifty.note_read(self._now())
             engine.send_now(thrifty.quorum)
 
     def ask_all_if_late(self) -> None:
-        """Ask all followers to confirm this leader if the quorum takes long."""
+        """Ask all followers to confirm this leader if the quorum takes long over a round."""
         if self._engine.role is not Role.LEADER:
             return
         thrifty, now = self._progress().thrifty, self._now()
-        if not self._reads.under_way:
-            thrifty.note_read(False, now)
-        elif thrifty.read_is_late(now):
-            thrifty.note_read(True, now)
+        if thrifty.read_is_late(now):
+            thrifty.note_read(now)
             self._engine.send_now()

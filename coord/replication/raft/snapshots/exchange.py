@@ -261,7 +261,7 @@ class SnapshotExchange:
             sender.acknowledged(message["offset"], self._ports.now())
             return False
         del progress.snapshots[peer_id]
-        progress.flow(peer_id).lost()
+        progress.flows[peer_id].lost()
         next_index = max(sender.meta.index, self._engine.match_index(peer_id)) + 1
         self._engine.receive_ack(peer_id, next_index, success=False, reset=True)
         return True

@@ -91,8 +91,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "leader-counts-its-unsynced-copy",
         "coord/replication/engine/pysyncobj.py",
-        "durable = min(self._SyncObj__raftCommitIndex, self._log.synced_index)",
-        "durable = self._SyncObj__raftCommitIndex",
+        "durable = min(self.commit_index, self._log.synced_index)",
+        "durable = self.commit_index",
         _COMMIT,
     ),
     mutant(
@@ -140,8 +140,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "read-without-a-majority",
         "coord/replication/raft/reads/read_index.py",
-        "while self._rounds and self._is_majority(self._rounds[0].supporters):",
-        "while self._rounds:",
+        "while self.rounds and self._is_majority(self.rounds[0].supporters):",
+        "while self.rounds:",
         _ELECTION,
     ),
     mutant(
