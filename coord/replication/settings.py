@@ -32,6 +32,7 @@ class ReplicaSettings:
     snapshot_entries: int = 100_000
     snapshot_bytes: int = 256 * MEBIBYTE
     max_log_bytes: int = 1024 * MEBIBYTE  # then nothing is accepted that makes the state larger
+    log_memory_bytes: int = 48 * MEBIBYTE  # older commands are read from the WAL when needed
     keep_entries: int = 10_000
     snapshot_chunk_bytes: int = 512 * 1024
     snapshot_resend_s: float = 1.0

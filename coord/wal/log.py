@@ -49,7 +49,15 @@ from coord.wal.io import (
     sync_file,
     write_fully,
 )
-from coord.wal.recovery import Entry, Recovered, RecoveryReport, Segment, recover, segment_path
+from coord.wal.recovery import (
+    Entry,
+    Keep,
+    Recovered,
+    RecoveryReport,
+    Segment,
+    recover,
+    segment_path,
+)
 
 DEFAULT_SEGMENT_BYTES = 64 * 1024 * 1024
 SPARE_BYTES = 4096  # about 80 small records
@@ -75,6 +83,7 @@ class WriteAheadLog:
         self._reserved = 0  # how far the file of the active segment has room
         self._segments = recovered.segments
         self._entries = recovered.entries
+        self._positions = recovered.positions
         self._report = recovered.report
         self._next_index = recovered.next_index
         self._sequence = self._synced = recovered.sequence  # _synced <= _sequence
@@ -92,6 +101,7 @@ class WriteAheadLog:
         reserve_bytes: int = 0,
         must_exist: bool = False,
         stopped_at: int = 0,
+        keep: Keep = bytes,
     ) -> WriteAheadLog:
         """Recover an existing WAL, or begin a new one.
 
@@ -101,7 +111,9 @@ class WriteAheadLog:
         Raises StorageDamagedError (also if `must_exist` is set and there is no WAL),
         StorageUnusableError, DiskFullError, SyncFailedError."""
         make_directory(fs, directory)
-        wal = cls(fs, directory, segment_bytes, reserve_bytes, recover(fs, directory, stopped_at))
+        wal = cls(
+            fs, directory, segment_bytes, reserve_bytes, recover(fs, directory, stopped_at, keep)
+        )
         if wal._segments:
             active = wal._segments[-1]
             wal._file = open_file(fs, active.path)
@@ -169,10 +181,17 @@ class WriteAheadLog:
         self._check_contiguous(entries, self._next_index)
         size = sum(len(command) for command, _, _ in entries) + RECORD_HEADER_BYTES * len(entries)
         self._roll_over_before(size)
-        data = self._encode_entries(self._segments[-1].header, self._sequence, entries)
+        active = self._segments[-1]
+        data = self._encode_entries(active.header, self._sequence, entries)
         self._write(data)
+        start = active.size
+        self._positions.add(entries[0][1], active.path, active.header.crc, start, start + len(data))
         self._wrote(len(data), len(entries), entries[-1][1])
         self._next_index = entries[-1][1] + 1
+
+    def read(self, index: int, max_bytes: int) -> list[Entry]:
+        """Return appended entries from `index` on; see `Positions.read`. Usable from any thread."""
+        return self._positions.read(self._fs, index, max_bytes)
 
     def truncate_from(self, index: int) -> None:
         """Drop the entries from `index` on, by a record that is durable only after `sync`.
@@ -187,6 +206,7 @@ class WriteAheadLog:
         data = self._encode(RecordKind.TRUNCATE, index)
         self._write(data)
         self._wrote(len(data), 1, index)
+        self._positions.truncate_from(index)
         self._next_index = index
 
     def reset(self, first_entries: Sequence[Entry] = (), *, next_index: int = 0) -> None:
@@ -391,6 +411,7 @@ class WriteAheadLog:
 
     def _remove_segment(self, segment: Segment) -> None:
         """Durably delete a segment file. The next one may be deleted only after that."""
+        self._positions.drop_segment(segment.path)
         try:
             try:
                 self._fs.remove(segment.path)

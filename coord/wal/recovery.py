@@ -16,7 +16,7 @@ from __future__ import annotations
 import itertools
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 
 from coord.wal.errors import StorageDamagedError
@@ -43,8 +43,11 @@ from coord.wal.io import (
     storage_error,
     sync_directory,
 )
+from coord.wal.positions import Positions
 
 Entry = tuple[bytes, int, int]  # command, index, term
+Keep = Callable[[bytes], bytes]
+"""A function that returns what to keep in memory for a recovered command."""
 
 SECTOR_BYTES = 512
 UPGRADE_ADVICE = "run the version that wrote it, or a newer one"
@@ -96,18 +99,20 @@ class Recovered:
     sequence: int = 0  # of the last record
     next_index: int = 0  # index of the next entry; 0: any
     report: RecoveryReport = field(default_factory=RecoveryReport)
+    positions: Positions = field(default_factory=Positions)
+    keep: Keep = bytes
 
 
 def segment_path(directory: str, number: int) -> str:
     return f"{directory}/{number:020d}.wal"
 
 
-def recover(fs: FileSystem, directory: str, stopped_at: int = 0) -> Recovered:
+def recover(fs: FileSystem, directory: str, stopped_at: int = 0, keep: Keep = bytes) -> Recovered:
     """Read the WAL, and repair what a crash left unfinished.
 
     `stopped_at` is the number of the last record at a clean stop, or 0 if there was none. Raises
     StorageDamagedError."""
-    state = Recovered()
+    state = Recovered(keep=keep)
     put_back(fs, directory)
     removed = _remove_temporaries(fs, directory)
     segments, leftovers = _live_segments(_read_headers(fs, directory))
@@ -228,7 +233,8 @@ def _replay_record(
             what = f"found entry {record.index}, expected entry {state.next_index}"
             raise StorageDamagedError(segment.path, offset, what)
         body = bytes(view[record.body_start : record.end])
-        state.entries.append((body, record.index, record.term))
+        state.entries.append((state.keep(body), record.index, record.term))
+        state.positions.add(record.index, segment.path, segment.header.crc, offset, record.end)
         state.next_index = record.index + 1
     elif record.kind is RecordKind.TRUNCATE:
         if record.index > state.next_index:
@@ -236,6 +242,7 @@ def _replay_record(
             raise StorageDamagedError(segment.path, offset, what)
         keep = max(0, len(state.entries) - (state.next_index - record.index))
         del state.entries[keep:]
+        state.positions.truncate_from(record.index)
         state.next_index = record.index
     else:
         segment.sealed = True

@@ -6,6 +6,7 @@ durable. `write_sequence` numbers everything written so far, so that a message w
 durability can wait until `synced_sequence` has reached its number.
 
 The first entry is the base of the log: its index and term are known, and its command is not needed.
+The command of a durable entry may be `Evicted`; see `LogCache`.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import overload
 
+from coord.replication.engine.evicted import Evicted, is_evicted
 from coord.replication.entry_kinds import MEMBERS, REGULAR
 from coord.replication.errors import InvariantError
 from coord.replication.membership import Membership, MembershipHistory, decode_members
@@ -77,7 +79,7 @@ class EngineLog:
         self.last_index = self.synced_index = self._entries[-1][1] if self._entries else 0
         self.memberships = MembershipHistory(membership)
         for command, index, _ in self._entries:
-            if index > membership.index:
+            if index > membership.index and not is_evicted(command):
                 self._note_members(command, index)
 
     # Reports of the storage
@@ -112,7 +114,7 @@ class EngineLog:
 
     @property
     def size_bytes(self) -> int:
-        """The total size of the commands held in memory."""
+        """The total size of the commands, in memory or not."""
         return self._bytes
 
     @property
@@ -125,6 +127,16 @@ class EngineLog:
         position = index - self._entries[0][1]
         return self._entries[position][2] if position >= 0 and index <= self.last_index else None
 
+    def command_at(self, index: int) -> bytes | None:
+        """Return the command at `index`, or None unless the log has it after its base."""
+        position = index - self._entries[0][1]
+        return self._entries[position][0] if 0 < position < len(self._entries) else None
+
+    def replace_command(self, index: int, command: bytes) -> None:
+        """Exchange a command for its placeholder, or back."""
+        position = index - self._entries[0][1]
+        self._entries[position] = (command, index, self._entries[position][2])
+
     def entries_from(self, index: int, count: int | None) -> list[Entry]:
         """Return up to `count` entries from `index` on, or none if the log begins later."""
         position = index - self._entries[0][1]
@@ -134,13 +146,16 @@ class EngineLog:
 
     def batch_from(self, index: int, max_bytes: int) -> list[Entry]:
         """Return entries from `index` on: at least one if there is one, then as many as fit into
-        `max_bytes` and into one message."""
+        `max_bytes` and into one message. The batch ends before an evicted command."""
         position = index - self._entries[0][1]
         if position < 0:
             return []
         end, total = position, 0
         while end < len(self._entries):
-            total += len(self._entries[end][0])
+            command = self._entries[end][0]
+            if command.__class__ is Evicted:  # type: ignore[comparison-overlap]
+                break
+            total += len(command)
             if end > position and (total > max_bytes or end - position >= MAX_BATCH_ENTRIES):
                 break
             end += 1
@@ -151,11 +166,19 @@ class EngineLog:
         start = max(0, index + 1 - self._entries[0][1])
         return sum(len(entry[0]) for entry in self._entries[start:])
 
+    def start_of_tail(self, max_bytes: int) -> int:
+        """Return the lowest index behind which the commands have at most `max_bytes`."""
+        for command, index, _ in reversed(self._entries):
+            max_bytes -= len(command)
+            if max_bytes < 0:
+                return index
+        return self.first_index
+
     def has_data_after(self, index: int) -> bool:
         """Return whether an entry after `index` is for the state machine, or may have been."""
         start = index + 1 - self.first_index
         later = islice(self._entries, max(0, start), None)
-        return start < 1 or any(entry[0].startswith(REGULAR) for entry in later)
+        return start < 1 or any(is_evicted(c) or c.startswith(REGULAR) for c, _, _ in later)
 
     def drop_before(self, index: int) -> None:
         """Make the entry at `index` the base. The log must have it."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 import structlog
 
+from coord.replication.engine.evicted import RecoveryBudget
 from coord.replication.raft.replica_ports import Boot
 from coord.replication.recovery import recover_log
 from coord.replication.storage.operations import LogWriter
@@ -25,6 +26,7 @@ from coord.wal import (
     VoteFile,
     WriteAheadLog,
 )
+from coord.wal.recovery import Keep
 
 logger = structlog.get_logger(__name__)
 
@@ -81,17 +83,19 @@ def open_storage(
     segment_bytes: int = DEFAULT_SEGMENT_BYTES,
     reserve_bytes: int = 0,
     run_id: str = "",
+    memory_bytes: int | None = None,
 ) -> OpenStorage:
     """Lock the directory, recover its data, and durably record the start of a new run.
 
     The caller draws `incarnation`, which a new directory gets, and `run_id`, which each run gets,
-    at random.
+    at random. Commands beyond `memory_bytes` stay on disk.
 
     Raises DataDirectoryError, StorageDamagedError, DiskFullError, SyncFailedError."""
     directory = DataDirectory.open(path, cluster_id, node_id, wall_ms=wall_ms, fs=fs)
+    keep: Keep = bytes if memory_bytes is None else RecoveryBudget(memory_bytes)
     try:
         storage = _open(
-            directory, fs, segment_bytes, reserve_bytes, _first_vote(wall_ms, incarnation)
+            directory, fs, segment_bytes, reserve_bytes, _first_vote(wall_ms, incarnation), keep
         )
         storage.note_run(run_id)
     except BaseException:
@@ -110,7 +114,12 @@ def _first_vote(wall_ms: int, incarnation: int) -> Vote:
 
 
 def _open(
-    directory: DataDirectory, fs: FileSystem, segment_bytes: int, reserve_bytes: int, first: Vote
+    directory: DataDirectory,
+    fs: FileSystem,
+    segment_bytes: int,
+    reserve_bytes: int,
+    first: Vote,
+    keep: Keep,
 ) -> OpenStorage:
     known = directory.initialized
     votes = VoteFile(fs, directory.vote_path, must_exist=known)
@@ -127,6 +136,7 @@ def _open(
         reserve_bytes=reserve_bytes,
         must_exist=known,
         stopped_at=clean_stop.read(),
+        keep=keep,
     )
     found = wal.recovery
     if found.torn_bytes:
@@ -171,6 +181,7 @@ def _open(
         snapshot=meta,
         join_state=vote.join_state,
         peer_runs=known_runs,
+        read_log=wal.read,
     )
     writer = LogWriter(wal, votes, vote)
     return OpenStorage(directory, writer, store, boot, peer_runs, clean_stop)

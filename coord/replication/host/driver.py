@@ -211,6 +211,11 @@ class ReplicaDriver:
         if (replica := self.active) is not None:
             self._call(replica.vote_stored, sequence)
 
+    def on_job_done(self) -> None:
+        """Note that a job on the disk has ended, which applying may have waited for."""
+        if self.active is not None:
+            self._after()
+
     def on_blocked(self, blocked: bool) -> None:
         """Note that the disk is full, or that it has taken all pending writes again."""
         self._log.warning("disk_full" if blocked else "disk_has_room_again")

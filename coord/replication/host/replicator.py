@@ -155,6 +155,7 @@ class PySyncObjReplicator:
             segment_bytes=config.segment_bytes,
             reserve_bytes=config.reserve_bytes,
             run_id=self._run_id,
+            memory_bytes=config.replica.log_memory_bytes // 2,
         )
         if self._values is not None:
             try:
@@ -170,9 +171,13 @@ class PySyncObjReplicator:
         self._log_storage = LogStorage(
             storage.writer, driver.on_synced, driver.on_vote_stored, driver.on_blocked, self.fail
         )
-        self._snapshot_thread = StoreThread("snapshot", storage.snapshots, self.fail)
+        self._snapshot_thread = StoreThread(
+            "snapshot", storage.snapshots, self.fail, driver.on_job_done
+        )
         if self._values is not None and self._value_store is not None:
-            self._value_thread = StoreThread("values", self._value_store, self.fail)
+            self._value_thread = StoreThread(
+                "values", self._value_store, self.fail, driver.on_job_done
+            )
             self._values.attach(self._value_store, self._value_thread, self.fail)
         self._links = links = PeerLinks(
             config,

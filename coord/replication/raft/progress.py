@@ -1,11 +1,9 @@
 """The leader's knowledge about its followers, for one term."""
 
 from __future__ import annotations
-
 from collections import defaultdict
-from collections.abc import Callable, Collection
-from dataclasses import dataclass, field
-
+from collections.abc import Callable
+from collections.abc import Collection
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate
 from coord.replication.port import Role
@@ -15,6 +13,11 @@ from coord.replication.raft.reads.staleness import StalenessRounds
 from coord.replication.raft.snapshots.transfer import SnapshotSender
 from coord.replication.raft.thrifty import ThriftyReplication
 from coord.replication.settings import ReplicaSettings
+from dataclasses import dataclass
+from dataclasses import field
+
+
+_CATCHING_UP_S = 2.0
 
 
 @dataclass(slots=True)
@@ -33,6 +36,7 @@ class LeaderProgress:
     full: set[str] = field(default_factory=set)  # peers that reported a full disk
     sent_at: dict[str, float] = field(default_factory=dict)
     snapshots: dict[str, SnapshotSender] = field(default_factory=dict)
+    catching_up: dict[str, float] = field(default_factory=dict)  # when it last needed the WAL
     wants_snapshot: set[str] = field(default_factory=set)
 
     def last_sent(self) -> dict[str, int]:
@@ -58,6 +62,7 @@ class LeaderAccount:
         real_now: Callable[[], float],
     ) -> None:
         self._real_now = real_now
+        self.is_in_memory: Callable[[int], bool] = lambda _: True  # see `LogCache.has`
         self._electorate = electorate
         self._engine = engine
         self._connected = connected
@@ -84,10 +89,18 @@ class LeaderAccount:
     def may_send_to(self, peer_id: str) -> bool:
         """Return whether more may be in flight to the peer."""
         progress = self.current()
-        return (
-            progress.flows[peer_id].in_flight_bytes < self._settings.max_in_flight_bytes
-            and peer_id not in progress.snapshots
-        )
+        is_full = progress.flows[peer_id].in_flight_bytes >= self._settings.max_in_flight_bytes
+        if is_full or peer_id in progress.snapshots:
+            return False
+        if peer_id not in self._connected or self.is_in_memory(self._engine.next_index(peer_id)):
+            return True
+        progress.catching_up[peer_id] = self._real_now()
+        return False
+
+    def catching_up(self) -> list[str]:
+        """Return the peers that have recently been sent entries from the WAL."""
+        since = self._real_now() - _CATCHING_UP_S
+        return [peer_id for peer_id, at in self.current().catching_up.items() if at >= since]
 
     def choose_quorum(self, progress: LeaderProgress) -> None:
         """Choose the thrifty quorum anew, among the reachable voters whose disks have room."""

@@ -21,6 +21,7 @@ from coord.replication.raft.engine_owner import EngineOwner
 from coord.replication.raft.following import Following
 from coord.replication.raft.leading import Leading
 from coord.replication.raft.levels import Levels
+from coord.replication.raft.log_cache import LogCache
 from coord.replication.raft.membership.join_protocol import JoinProtocol
 from coord.replication.raft.membership.known_peers import KnownPeers
 from coord.replication.raft.membership.reconfiguration import Reconfiguration
@@ -96,6 +97,15 @@ class Replica:
             self._changes.settle,
         )
         self.values, self.upkeep = self.snapshots.values, self.snapshots.upkeep
+        self._log_cache = LogCache(
+            self.log,
+            settings.log_memory_bytes,
+            boot.read_log,
+            worker,
+            self._commands_loaded,
+            ports.failed,
+        )
+        self.account.is_in_memory = self._log_cache.has
         owner.may_apply = self.may_apply
         self._log_block: str | None = None
         self.leading = Leading(
@@ -144,6 +154,7 @@ class Replica:
         self.engine.tick()
         if self.engine.role is Role.LEADER:
             self.leading.tick(now)
+        self._log_cache.tick()
         self.snapshots.take_if_due()
         self.upkeep.tick(now, disk_is_full=self.context.write_block_reason is not None)
         self.block_writes(self._log_block)
@@ -153,8 +164,13 @@ class Replica:
         self.settle()
 
     def may_apply(self) -> bool:
-        """Return False while applying has to wait for the disk. A later tick continues it."""
-        return self.values.writer.has_room
+        """Return False while applying has to wait for the disk."""
+        return self.values.writer.has_room and self._log_cache.has(self.engine.applied_index + 1)
+
+    def _commands_loaded(self) -> None:
+        self.apply()
+        if self.engine.role is Role.LEADER:
+            self.flush()
 
     def apply(self) -> None:
         """Go on applying committed entries."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -11,6 +11,8 @@ from coord.replication.storage.writes import Entry, WriteOp
 from coord.wal import JoinState, PeerRun, SnapshotMeta
 
 VOTES_ALREADY = JoinState()
+ReadLog = Callable[[int, int], list[Entry]]
+"""A blocking function that returns durable entries from an index on, up to a number of bytes."""
 
 
 class ReplicaPorts(Protocol):
@@ -74,6 +76,7 @@ class Boot:
     snapshot: SnapshotMeta | None
     join_state: JoinState = VOTES_ALREADY
     peer_runs: Mapping[str, PeerRun] = field(default_factory=dict)
+    read_log: ReadLog | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -163,12 +163,17 @@ class StoreThread(Generic[StoreT]):
     """A thread for the snapshots or the values, so that their syncs delay no append. It is a
     `SnapshotWorker` or a `StoreWorker`.
 
-    Callbacks run on the event loop. `on_failed` gets the exceptions that they raise."""
+    Callbacks run on the event loop, each followed by `after`. `on_failed` gets their exceptions."""
 
     def __init__(
-        self, name: str, store: StoreT, on_failed: Callable[[BaseException], None]
+        self,
+        name: str,
+        store: StoreT,
+        on_failed: Callable[[BaseException], None],
+        after: Callable[[], None],
     ) -> None:
         self._store = store
+        self._after = after
         self._on_failed = on_failed
         self._executor = ThreadPoolExecutor(1, thread_name_prefix=f"coord-{name}")
         self._loop = asyncio.get_running_loop()
@@ -197,5 +202,6 @@ class StoreThread(Generic[StoreT]):
             return
         try:
             done(future.result())
+            self._after()
         except Exception as error:
             self._on_failed(error)

@@ -159,7 +159,7 @@ class SnapshotExchange:
     def log_is_too_large(self) -> bool:
         """True if only writes that do not make the state larger are accepted.
 
-        The log is held in memory and on disk until a snapshot replaces it."""
+        The log stays on disk until a snapshot replaces it."""
         return self._log.size_bytes >= self._settings.max_log_bytes
 
     @property
@@ -204,12 +204,14 @@ class SnapshotExchange:
 
     def _compact(self, index: int) -> None:
         """Drop the entries that the snapshot covers, except for a tail for peers that are a little
-        behind."""
-        keep_from = index - self._settings.keep_entries
-        for sender in self._account.current().snapshots.values():
-            keep_from = min(keep_from, sender.meta.index)
-        if self._log.bytes_after(keep_from) > self._settings.snapshot_bytes // 2:
-            keep_from = index  # large entries: the tail must not keep the log from shrinking
+        behind, and a longer one for peers that are catching up. Both are bounded in bytes, so that
+        large entries cannot keep the log from shrinking."""
+        settings, log = self._settings, self._log
+        tail = max(index - settings.keep_entries, log.start_of_tail(settings.snapshot_bytes // 2))
+        needed = [sender.meta.index for sender in self._account.current().snapshots.values()]
+        needed += map(self._engine.match_index, self._account.catching_up())
+        oldest = log.start_of_tail(settings.max_log_bytes // 2) if needed else index
+        keep_from = min([index, tail, *[one for one in needed if one >= oldest]])
         if self._log.term_at(keep_from) is not None:
             self._log.drop_before(keep_from)
         self._note_compacted(index)
