@@ -12,6 +12,7 @@ from chaos.sim.nodes.base import SimNode
 from chaos.sim.nodes.service import Outcome, item_of
 from chaos.sim.plan import LEADER, Fault
 from chaos.sim.stage import Stage
+from chaos.sim.values import ValueChecks
 from coord.codec.kv import KvKind
 from coord.pb import etcd_rpc_pb2
 
@@ -26,7 +27,8 @@ class FaultInjector:
     majority remains.
     """
 
-    def __init__(self, world: Stage) -> None:
+    def __init__(self, world: Stage, values: ValueChecks) -> None:
+        self._values = values
         self.rotten: set[str] = set()
         self._world = world
         self._rng = Random(f"faults/{world.plan.seed}")
@@ -48,12 +50,7 @@ class FaultInjector:
         world.note("everything is healed")
         world.network.heal()
         for node in world.nodes.values():
-            node.sync_delay_s = 0.001
-            node.stalled_until = 0.0
-            node.dies_at_send = None
-            node.disk.free_bytes = None
-            node.disk.fault = None
-            node.disk.crash_after(1 << 60)
+            node.heal()
             if node.run:
                 world.start(node)
 
@@ -241,6 +238,15 @@ class FaultInjector:
         """Note that the new disk of a node has all the data that it needs."""
         self._renewed.discard(node.node_id)
         self._founded.add(node.node_id)
+
+    # Values
+
+    def _harm_values(self, fault: Fault) -> None:
+        for node in self._nodes(fault):
+            self._values.inject(fault, node)
+
+    _lose_value = _tear_value = _damage_value = _lose_store = _harm_values
+    _crash_before_store = _crash_in_gc = _crash_in_transfer = _harm_values
 
     # Members
 

@@ -45,6 +45,7 @@ from coord.core.invariants import Marks, check_delta, check_state, mark
 from coord.core.locks.commands import LockReply
 from coord.core.tasks.commands.claim import Claimed
 from coord.core.tasks.commands.match import Matched, MatchTasks
+from coord.replication.engine.evicted import is_evicted
 from coord.replication.port import Member
 
 STAMP_SLACK_MS = 2.0
@@ -70,6 +71,7 @@ class Invariants:
         # index -> term by which it was committed; both rise together
         self.committed_in: dict[int, int] = {}
         self.results: dict[int, Applied] = {}
+        self.values: dict[bytes, bytes] = {}  # key -> stored form
         self.digests: dict[int, str] = {}
         self.acknowledged: dict[int, tuple[int, bytes]] = {}
         self.memberships: dict[int, tuple[int, tuple[Member, ...]]] = {}  # index -> term, members
@@ -213,6 +215,7 @@ class Invariants:
         self.committed_in[index] = max(known, node.term)
         batch = to_batch(data, decode_command=self._build.decode)
         self.results[index] = applied = self.machine.apply(batch)
+        self.values.update((ref.key, stored) for ref, stored in applied.values)
         self._time(data)
         commands = [request.command for request in batch.requests]
         wrong = self._revocations.check(batch.requests, applied.replies, self.machine.state.level)
@@ -328,11 +331,16 @@ def _mismatch(ours: list[Entry], theirs: list[Entry]) -> int:
     for one, other in zip(reversed(a), reversed(b), strict=True):
         if one[2] == other[2]:
             matching = True
-            if one[0] != other[0] and one[1] != start:
+            if _differ(one[0], other[0]) and one[1] != start:
                 return one[1]
         elif matching:
             return one[1]
     return 0
+
+
+def _differ(one: bytes, other: bytes) -> bool:
+    """Compare two commands. Of one that is only on disk, the length is known."""
+    return len(one) != len(other) if is_evicted(one) or is_evicted(other) else one != other
 
 
 def _matched(command: MatchTasks, matched: Matched) -> Iterator[tuple[int, tuple[Any, ...]]]:

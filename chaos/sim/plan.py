@@ -29,6 +29,10 @@ DISKS = ("slow_disk", "sync_fails", "disk_full", "bit_rot", "new_disk")
 TIMES = ("drift", "stall")
 MEMBERS = ("add_node", "add_node", "promote", "promote", "promote", "remove_node", "lost_change")
 POWER = ("power_cut", "power_cut_all", "power_at_write")
+VALUES = (
+    "lose_value", "tear_value", "damage_value", "lose_store", "disk_full",
+    "crash_before_store", "crash_in_gc", "crash_in_transfer",
+)  # fmt: skip
 EVERYTHING = (*KILLS, *LINKS, *LOAD, *DISKS, *TIMES, *POWER, "transfer")
 
 
@@ -69,6 +73,7 @@ class Profile:
     calm_s: float = 6.0
     spares: int = 0  # nodes that can be added
     large: bool = False  # whether requests and replies go up to every limit
+    values: bool = False  # whether most payloads and results are kept in the value store
     workflows: float = 0.0  # share of the operations that are kept for workflows and their tasks
     chunk_bytes: int = 700  # size of the pieces in which a snapshot is sent
     lease_s: float = 0.0  # of leaders
@@ -101,6 +106,10 @@ PROFILES: dict[str, Profile] = {
                 (1_000_000,), drift=False, clients=3, spares=2),
         Profile("sizes", EVERYTHING, (20_000, 300_000), late=0.1, calm_s=8.0, large=True,
                 chunk_bytes=64 * 1024),
+        Profile("values", (*VALUES, "kill", "kill_leader", "isolate", "isolate", "power_cut_all",
+                "slow_disk", "sync_fails", "reset"), (4_000, 20_000), (15, 40, 1_000_000), (1, 20),
+                late=0.1, think_s=0.1, heal=0.2, storm_s=6.0, values=True, workflows=0.3,
+                chunk_bytes=8_000),
         Profile("workflows", (*KILLS, *LINKS, *MEMBERS, *POWER, "transfer"), (600, 4_000),
                 (40, 120), late=0.1, think_s=0.05, storm_s=5.0, spares=2, workflows=0.8),
         Profile("children", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
@@ -133,6 +142,7 @@ PROFILES: dict[str, Profile] = {
 }  # fmt: skip
 MEMBERS_SHARE = 0.15  # share of the seeds
 SIZES_SHARE = 0.04
+VALUES_SHARE = 0.1
 WORKFLOWS_SHARE = 0.15
 # In other profiles, each seed draws the share of the operations that claim and complete tasks.
 # Workflows rarely get beyond their first nodes without it.
@@ -188,6 +198,7 @@ class SimPlan:
     think_s: float
     spares: int = 0
     large: bool = False
+    values: bool = False
     workflows: float = 0.0
     chunk_bytes: int = 700
     lease_s: float = 0.0
@@ -238,6 +249,8 @@ def make_plan(
     """Return the plan of a seed. Without a profile or a feature level, the seed chooses one."""
     rng = Random(f"plan/{seed}/{nodes}")
     mixed = rng.choice(MIXED)
+    if engine == HARDENED and Random(f"values/{seed}/{nodes}").random() < VALUES_SHARE:
+        mixed = "values"
     if engine == HARDENED and Random(f"workflows/{seed}/{nodes}").random() < WORKFLOWS_SHARE:
         mixed = "workflows"
     if engine == HARDENED and Random(f"sizes/{seed}/{nodes}").random() < SIZES_SHARE:
@@ -268,6 +281,7 @@ def make_plan(
         calm_s=chosen.calm_s,
         spares=chosen.spares,
         large=chosen.large,
+        values=chosen.values,
         workflows=chosen.workflows or _work_share(seed, nodes, level),
         chunk_bytes=chosen.chunk_bytes,
         lease_s=chosen.lease_s,

@@ -26,6 +26,7 @@ from chaos.sim.workloads.resumes import was_resumed
 from chaos.sim.workloads.rules import Credentials
 from chaos.sim.workloads.waits import Signals
 from chaos.sim.workloads.workflows import Flows
+from coord.core.base.values import same_content
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
 from coord.core.tasks.records import Task
@@ -125,11 +126,11 @@ class Promises:
             task = tasks.get(task_id)
             if task is None or task.type != payload.decode().rstrip():
                 raise Violation(f"the acknowledged task {task_id} was lost")
-            if task.payload != payload and not is_compact(state.task_tables, task):
+            if not same_content(task.payload, payload) and not is_compact(state.task_tables, task):
                 raise Violation(f"the payload of the acknowledged task {task_id} was lost")
         for task_id, result in self.completed.items():
             task = tasks[task_id]
-            if task.state is not TaskState.COMPLETED or task.result != result:
+            if task.state is not TaskState.COMPLETED or not same_content(task.result, result):
                 raise Violation(f"the acknowledged completion of {task_id} was lost")
         for task_id, revisions, violation in self._early:
             if not was_resumed(state, tasks[task_id], revisions):

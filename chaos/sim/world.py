@@ -25,6 +25,7 @@ from chaos.sim.nodes.hardened import HardenedNode
 from chaos.sim.nodes.service import THE_PRODUCT, Done, Outcome, Service, SimBuild
 from chaos.sim.plan import HARDENED, SimPlan
 from chaos.sim.promises import Promises, history_digest
+from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.rules import Warden
 from coord.core.batch import Applied
@@ -97,7 +98,8 @@ class World:
         ]
         if plan.guarded:
             Warden(plan, self.clock, self, self.promises.credentials)
-        self.faults = FaultInjector(self)
+        self.values = ValueChecks(plan.seed, self.invariants, self.nodes.values(), self.guard)
+        self.faults = FaultInjector(self, self.values)
         self._rng = Random(f"clients/{plan.seed}")
         self._failure: Exception | None = None
 
@@ -144,6 +146,12 @@ class World:
         while self.clock.now < end and not self._converged():
             self._run_until(self.clock.now + 0.1)
         self._check_end()
+        self.values.read_everything(self._members())
+        end = self.clock.now + PATIENCE_S
+        while self.values.unread or self._failure is not None:
+            if self.clock.now >= end:
+                raise Violation("a read of values has not ended")
+            self._run_until(self.clock.now + 0.1)
 
     def _run_until(self, end: float) -> None:
         while self.clock.now < end:
@@ -156,6 +164,7 @@ class World:
         """Run the checks that need to see all nodes."""
         running = [node for node in self.nodes.values() if node.alive]
         self.invariants.logs(running)
+        self.values.look()
         for node in self.nodes.values():
             self._watch_vote(node)
             self.ages.look(node, self.clock.now)

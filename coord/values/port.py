@@ -1,4 +1,4 @@
-"""The blocking interface of a value store, and its implementation in memory.
+"""The blocking interface of a value store, and what its implementations share.
 
 A store maps keys to *stored forms*. Both are opaque bytes here; the codec gives them meaning. Equal
 keys mean equal content, so writing a key twice is harmless.
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, Protocol
+from zlib import crc32
 
 
 class ValueStore(Protocol):
@@ -58,43 +59,6 @@ class ValueStore(Protocol):
         ...
 
 
-class MemoryStore:
-    """A `ValueStore` in memory."""
-
-    reusable_bytes = 0
-
-    def __init__(self) -> None:
-        self._values: dict[bytes, bytes] = {}
-        self.size_bytes = 0
-
-    def write(self, values: Mapping[bytes, bytes]) -> None:
-        """See `ValueStore.write`."""
-        for key, value in values.items():
-            self.size_bytes += len(value) - len(self._values.get(key, b""))
-            self._values[key] = value
-
-    def read(self, keys: Sequence[bytes], max_bytes: int | None = None) -> list[bytes | None]:
-        """See `ValueStore.read`."""
-        found = [self._values.get(key) for key in keys]
-        return found[: count_within([len(value or b"") for value in found], max_bytes)]
-
-    def delete(self, keys: Sequence[bytes]) -> None:
-        """See `ValueStore.delete`."""
-        for key in keys:
-            self.size_bytes -= len(self._values.pop(key, b""))
-
-    def keys(self) -> Iterator[bytes]:
-        """See `ValueStore.keys`."""
-        return iter(self._values)
-
-    def maintain(self, spare_bytes: int, *, complete: bool) -> bool:
-        """See `ValueStore.maintain`."""
-        return False
-
-    def close(self) -> None:
-        """See `ValueStore.close`."""
-
-
 class StoreWorker(Protocol):
     """Runs jobs on a store in order, away from the event loop. It then calls back on the event loop
     with the result or the exception of the job."""
@@ -109,3 +73,14 @@ def count_within(sizes: Sequence[int], max_bytes: int | None) -> int:
             if total >= max_bytes:
                 return count
     return len(sizes)
+
+
+def checksum(key: bytes, value: bytes) -> int:
+    """Return the checksum to store with a value. It covers the key, so that a damaged index cannot
+    lead to another key's value."""
+    return crc32(value, crc32(key))
+
+
+def verified(key: bytes, crc: object, value: object) -> bytes | None:
+    """Return what was read for a key if it is intact, else None."""
+    return value if type(value) is bytes and crc == checksum(key, value) else None

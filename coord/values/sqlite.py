@@ -16,10 +16,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, TypeVar
-from zlib import crc32
 
 from coord.values.errors import StoreReplacedError
-from coord.values.port import count_within
+from coord.values.port import checksum, count_within, verified
 from coord.wal.errors import (
     DiskFullError,
     StorageError,
@@ -89,7 +88,7 @@ class SqliteStore:
 
     def write(self, values: Mapping[bytes, bytes]) -> None:
         """See `ValueStore.write`."""
-        rows = [(key, _checksum(key, value), value) for key, value in values.items()]
+        rows = [(key, checksum(key, value), value) for key, value in values.items()]
         with self._changing() as db:
             db.execute("BEGIN")
             for group in _groups(rows):
@@ -106,13 +105,11 @@ class SqliteStore:
                 lengths = _select(db, "length(value)", keys)
                 sizes = [size or length or 0 for size, length in zip(sizes, lengths, strict=True)]
             keys = keys[: count_within(sizes, max_bytes)]
-        found: dict[bytes, bytes] = {}
+        found: dict[bytes, bytes | None] = {}
         for db in self._databases():
-            wanted = [key for key in keys if key not in found]
+            wanted = [key for key in keys if found.get(key) is None]
             crcs, values = _select(db, "crc", wanted), _select(db, "value", wanted)
-            for key, crc, value in zip(wanted, crcs, values, strict=True):
-                if type(value) is bytes and crc == _checksum(key, value):
-                    found[key] = value  # noqa: PERF403
+            found.update(zip(wanted, map(verified, wanted, crcs, values), strict=True))
         return [found.get(key) for key in keys]
 
     def delete(self, keys: Sequence[bytes]) -> None:
@@ -325,11 +322,6 @@ def _select(db: sqlite3.Connection, column: str, keys: Sequence[bytes]) -> list[
 
 def _groups(items: Sequence[T]) -> list[Sequence[T]]:
     return [items[start : start + _ROWS_AT_ONCE] for start in range(0, len(items), _ROWS_AT_ONCE)]
-
-
-def _checksum(key: bytes, value: bytes) -> int:
-    """It covers the key, so that a damaged index cannot lead to another key's value."""
-    return crc32(value, crc32(key))
 
 
 def _is_damage(error: Exception) -> bool:

@@ -136,6 +136,15 @@ class SimNode(ABC):
         else:
             self.disk.revive()
 
+    def heal(self) -> None:
+        """End the faults of this node and its disk, and cancel those that are set."""
+        self.sync_delay_s = 0.001
+        self.stalled_until = 0.0
+        self.dies_at_send = None
+        self.disk.free_bytes = None
+        self.disk.fault = None
+        self.disk.crash_after(1 << 60)
+
     def guard(self, action: Callable[[], Any]) -> Any:
         """Run an action inside the node. Any exception that it raises ends the run."""
         if not self.alive:

@@ -16,9 +16,9 @@ from chaos.sim.disk import SimDisk, SimulatedCrash
 from chaos.sim.nodes.base import DIRECTORY, Entry, NodeWatcher, SimNode, member_of
 from chaos.sim.nodes.scheduler import SimOutcome
 from chaos.sim.nodes.service import THE_PRODUCT, SimBuild
+from chaos.sim.nodes.value_store import SimValueStore, StoreJobs
 from chaos.sim.plan import SimPlan
 from coord.core.batch import Applied
-from coord.replication.errors import FatalReplicaError
 from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.membership import Membership
 from coord.replication.port import (
@@ -33,11 +33,14 @@ from coord.replication.raft.replica import Replica
 from coord.replication.raft.snapshots.loading import restore
 from coord.replication.settings import ReplicaSettings
 from coord.replication.storage.writes import WriteOp
+from coord.values.port import ValueStore
 from coord.wal import DiskFullError, SnapshotStore, VoteFile
 from coord.wal.vote import COPY_BYTES
 
 SEGMENT_BYTES = 4096
 DISK_RETRY_S = 0.2
+JOB_S = 0.0005
+LOG_MEMORY_BYTES = 24_000  # in runs with values
 SETTINGS = ReplicaSettings(snapshot_chunk_bytes=700, state_check_s=0.7)
 
 
@@ -66,6 +69,10 @@ class HardenedNode(SimNode):
             keep_entries=plan.keep_entries,
             max_pending_entries=plan.max_pending,
         )
+        if plan.values or plan.large:
+            self.settings = replace(self.settings, log_memory_bytes=LOG_MEMORY_BYTES)
+        self.value_store = SimValueStore(self.disk)
+        self.dies_at_values: int | None = None  # after so many more answers with values
         self._storage: OpenStorage | None = None
         self._queue: deque[tuple[int, WriteOp]] = deque()
         self._writing = False
@@ -92,10 +99,14 @@ class HardenedNode(SimNode):
             fs=self.disk,
             segment_bytes=SEGMENT_BYTES,
             reserve_bytes=SEGMENT_BYTES // 8,
+            memory_bytes=self.settings.log_memory_bytes // 2,
         )
         places = (DIRECTORY, f"{DIRECTORY}/journal")
         self.watcher.node_recovered(self, [one for at in places for one in self.disk.at_stake(at)])
         host = self.service.host
+        store: ValueStore = self.value_store
+        host.values.inventory.add_stored(store.keys())
+        host.values.attach(store, StoreJobs(self, store, lambda: self.sync_delay_s), self.fail)
         if storage.boot.snapshot is not None:
             restore(host, storage.snapshots, storage.boot.snapshot)
             self.watcher.node_restored(self, storage.boot.snapshot.index)
@@ -106,7 +117,7 @@ class HardenedNode(SimNode):
             storage.boot,
             host,
             self,
-            _SnapshotJobs(self, storage.snapshots),
+            StoreJobs(self, storage.snapshots, lambda: JOB_S),
             self._rng,
             self._levels,
         )
@@ -123,7 +134,20 @@ class HardenedNode(SimNode):
         replica.step_background()
 
     def receive(self, peer_id: str, message: Any) -> None:
+        if self.dies_at_values is not None and message["type"] == "values":
+            self.dies_at_values -= 1
+            if self.dies_at_values < 0:
+                self.dies_at_values, self.power_at_write = None, True
+                raise SimulatedCrash("while values were fetched")
         self._up().receive(peer_id, message)
+
+    def lose_disk(self) -> None:
+        super().lose_disk()
+        self.value_store = SimValueStore(self.disk)
+
+    def heal(self) -> None:
+        super().heal()
+        self.dies_at_values, self.value_store.crash_in = None, ""
 
     def connected(self, peer_id: str) -> None:
         self._levels.heard(peer_id, self.plan.level)
@@ -323,6 +347,11 @@ class HardenedNode(SimNode):
     # For the checks
 
     @property
+    def snapshot_store(self) -> SnapshotStore:
+        assert self._storage is not None
+        return self._storage.snapshots
+
+    @property
     def term(self) -> int:
         return self._up().engine.term
 
@@ -412,34 +441,3 @@ class HardenedNode(SimNode):
             bits = len(data[start : start + COPY_BYTES].rstrip(b"\0")) * 8
             self.disk.flip_bit(path, start * 8 + int(where * 7919 * bits) % bits)
         return both
-
-
-class _SnapshotJobs:
-    """A `SnapshotWorker` that runs jobs one after another, each after a short delay."""
-
-    def __init__(self, node: HardenedNode, store: SnapshotStore) -> None:
-        self._node = node
-        self._store = store
-        self._jobs: deque[tuple[Callable[[SnapshotStore], Any], Callable[[Any], None]]] = deque()
-
-    def run(self, job: Callable[[SnapshotStore], Any], done: Callable[[Any], None]) -> None:
-        self._jobs.append((job, done))
-        if len(self._jobs) == 1:
-            self._node.later(0.0005, self._next)
-
-    def _next(self) -> None:
-        self._node.guard(self._carry_out)
-
-    def _carry_out(self) -> None:
-        job, done = self._jobs[0]
-        result: Any
-        try:
-            result = job(self._store)
-        except (SimulatedCrash, FatalReplicaError):
-            raise
-        except Exception as error:
-            result = error
-        self._jobs.popleft()
-        if self._jobs:
-            self._node.later(0.0005, self._next)
-        done(result)

@@ -14,6 +14,7 @@ from typing import Any, Protocol
 
 from chaos.sim.nodes.claiming import Claiming
 from chaos.sim.nodes.scheduler import NodeScheduler, SimOutcome
+from chaos.sim.nodes.value_store import LIMITS as VALUE_LIMITS
 from chaos.sim.plan import SimPlan
 from coord.codec.commands import Decode, decode, request_id
 from coord.codec.envelope import BatchCache, EnvelopeItem
@@ -35,6 +36,7 @@ from coord.replication.port import (
     DigestSource,
     Member,
     NotLeaderError,
+    OnKey,
     ReplicationError,
     SnapshotSource,
 )
@@ -44,6 +46,7 @@ from coord.runtime.errors import CallError, level_too_low
 from coord.runtime.matches import ClaimRequest
 from coord.runtime.proposer import ProposerLimits
 from coord.runtime.state_machine import ReplicatedStateMachine
+from coord.values.front import Values
 
 CALL_S = 0.7  # time after which a client has given up a call
 
@@ -119,16 +122,17 @@ class ObservedHost:
         self, port: ServicePort, clock: ClusterClock, cache: BatchCache, build: SimBuild
     ) -> None:
         self._port = port
-        self.inner = ReplicatedStateMachine(clock, cache, build.domains, build.decode)
+        self.values = Values(VALUE_LIMITS)
+        self.inner = ReplicatedStateMachine(clock, cache, build.domains, build.decode, self.values)
 
     def apply(self, index: int, term: int, data: bytes) -> Applied:
         applied = self.inner.apply(index, term, data)
         self._port.machine_applied(index, term, data, applied)
         return applied
 
-    def begin_snapshot(self) -> SnapshotSource:
+    def begin_snapshot(self, on_key: OnKey | None = None) -> SnapshotSource:
         self._port.machine_froze()
-        return self.inner.begin_snapshot()
+        return self.inner.begin_snapshot(on_key)
 
     def begin_digest(self) -> DigestSource:
         return self.inner.begin_digest()
@@ -136,8 +140,8 @@ class ObservedHost:
     def restore(self, chunks: Iterable[bytes]) -> None:
         self.load(chunks)()
 
-    def load(self, chunks: Iterable[bytes]) -> Callable[[], None]:
-        put_in_place = self.inner.load(chunks)
+    def load(self, chunks: Iterable[bytes], on_key: OnKey | None = None) -> Callable[[], None]:
+        put_in_place = self.inner.load(chunks, on_key)
 
         def loaded() -> None:
             put_in_place()

@@ -22,6 +22,7 @@ from coord.codec.kinds import KIND_LEVEL
 from coord.codec.tasks.journal import JournalKind
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import same_content
 from coord.core.journal.commands import Written
 from coord.core.journal.queries import journal_of, read_journal
 from coord.core.journal.state import Entry, EntryState
@@ -111,7 +112,7 @@ def compare(task_id: str, outcomes: Mapping[tuple[bool, str], bytes], entries: E
     """Check that a journal has these outcomes."""
     for place, outcome in outcomes.items():
         entry = entries.get(place)
-        if entry is None or entry.outcome != outcome:
+        if entry is None or not same_content(entry.outcome, outcome):
             raise Violation(f"the recorded outcome of {place[1]} of {task_id} was lost")
 
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from random import Random
 
 from chaos.sim.plan import SimPlan
+from coord.core.base.limits import LIMITS
 
 MAX_REQUEST_BYTES = 3 * 1024 * 1024  # for one request; real nodes have such a bound too
 BULK_KEYS = 2_000  # keys that clients write in bulk
@@ -22,6 +23,7 @@ class Sizes:
         self._seed = plan.seed
         self._rng = Random(f"sizes/{plan.seed}/{number}")
         self.large = plan.large
+        self._values = plan.values
 
     def padded(self, value: int, limit: int) -> bytes:
         """Return the number as text, padded with spaces.
@@ -29,6 +31,8 @@ class Sizes:
         The same number always gives the same text, so that a client knows what it has written.
         """
         text = b"%d" % value
+        if self._values and limit == LIMITS.max_payload_bytes:
+            return text.ljust(LIMITS.min_referenced_bytes + value * 7919 % 500 - 50)
         if not self.large:
             return text
         rng = Random(f"padding/{self._seed}/{value}")

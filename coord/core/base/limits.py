@@ -18,7 +18,7 @@ class Limits:
     max_key_bytes: int = 4_096
     max_value_bytes: int = 1_048_576
     max_payload_bytes: int = 1_048_576
-    min_referenced_bytes: int = 1 << 62  # a value of this size is kept on disk (level 8)
+    min_referenced_bytes: int = 1_024  # a value of this size is kept on disk (level 8)
     max_error_bytes: int = 16_384
     max_batch_items: int = 1_000
     max_batch_labels: int = 1_000  # and idempotency keys, across one submission (level 1)

@@ -1,0 +1,134 @@
+"""The faults of the value stores, and the promises about values.
+
+A node's store has every value of its latest snapshot, unless a fault has destroyed a copy. No read
+returns other bytes than were written. After the healing, every member can read every value of the
+state. Faults never destroy the last copy of a value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from functools import partial
+from random import Random
+from typing import Any
+
+from chaos.sim.invariants import Invariants, Violation
+from chaos.sim.nodes.base import SimNode
+from chaos.sim.nodes.hardened import HardenedNode
+from chaos.sim.plan import Fault
+from coord.codec.snapshot import SnapshotEncoder, decode_snapshot
+from coord.values.errors import ValueUnavailableError
+from coord.values.front import Values
+
+READS_AT_ONCE = 3
+
+
+class ValueChecks:
+    """The values of one run. `guard` runs a check and keeps its Violation."""
+
+    def __init__(
+        self,
+        seed: int,
+        invariants: Invariants,
+        nodes: Iterable[SimNode],
+        guard: Callable[..., None],
+    ) -> None:
+        self._rng = Random(f"values/{seed}")
+        self._invariants = invariants
+        self._written = invariants.values
+        self._nodes = [node for node in nodes if isinstance(node, HardenedNode)]
+        self._guard = guard
+        self._harmed: set[bytes] = set()
+        self._snapshots: dict[int, list[bytes]] = {}  # the keys of each, by index
+        self.unread = 0  # members whose final read is not done
+
+    # Faults
+
+    def inject(self, fault: Fault, node: SimNode) -> None:
+        """Bring about a fault of the value store."""
+        if not isinstance(node, HardenedNode):
+            return
+        store = node.value_store
+        if fault.kind in ("crash_before_store", "crash_in_gc"):
+            node.power_at_write = True
+            store.crash_in = "delete" if fault.kind == "crash_in_gc" else "write"
+            store.crash_after_commit = self._rng.random() < 0.5
+        elif fault.kind == "crash_in_transfer":
+            node.dies_at_values = self._rng.randrange(3)
+        elif fault.kind == "lose_store":
+            live = self._live_keys()
+            if all(key not in live or self._is_elsewhere(key, node) for key in store.rows):
+                self._harmed.update(store.rows)
+                store.lose_all()
+        else:
+            spare = [key for key in store.rows if self._is_elsewhere(key, node)]
+            for key in self._rng.sample(spare, min(len(spare), 4)):
+                self._harmed.add(key)
+                crc, value = store.rows.pop(key)
+                if fault.kind != "lose_value":
+                    store.rows[key] = crc, self._spoiled(value, torn=fault.kind == "tear_value")
+
+    def _spoiled(self, value: bytes, *, torn: bool) -> bytes:
+        at = self._rng.randrange(len(value))
+        if torn:
+            return value[:at].ljust(len(value), b"\0")
+        return value[:at] + bytes([value[at] ^ 1]) + value[at + 1 :]
+
+    def _is_elsewhere(self, key: bytes, node: HardenedNode) -> bool:
+        return any(self._is_intact(key, other) for other in self._nodes if other is not node)
+
+    def _is_intact(self, key: bytes, node: HardenedNode) -> bool:
+        return node.value_store.rows.get(key, (0, None))[1] == self._written[key]
+
+    # Checks
+
+    def look(self) -> None:
+        """Check each running node's snapshot, and let the node read some values."""
+        if not self._written:
+            return
+        for node in self._nodes:
+            if node.replica is not None:
+                self._check_snapshot(node)
+                keys = self._rng.choices(list(self._written), k=READS_AT_ONCE)
+                node.guard(partial(self._read, node.replica.values, keys, node.node_id))
+
+    def read_everything(self, members: Iterable[SimNode]) -> None:
+        """Let the members read all values of the final state."""
+        keys = sorted(self._live_keys()) if self._written else []
+        for node in members:
+            if keys and isinstance(node, HardenedNode) and node.replica is not None:
+                self.unread += 1
+                node.guard(partial(self._read, node.replica.values, keys, node.node_id, final=True))
+
+    def _check_snapshot(self, node: HardenedNode) -> None:
+        meta = node.snapshot_store.latest()
+        if meta is None:
+            return
+        if meta.index not in self._snapshots:
+            keys = self._snapshots[meta.index] = []
+            chunks = node.snapshot_store.read_chunks(meta)
+            for _ in decode_snapshot(chunks, lambda ref: keys.append(ref.key)):
+                pass
+        for key in self._snapshots[meta.index]:
+            if key not in self._harmed and not self._is_intact(key, node):
+                raise Violation(f"{node.node_id} lacks a value of its snapshot {meta.index}")
+
+    def _read(self, values: Values, keys: list[bytes], node_id: str, final: bool = False) -> None:
+        def check(outcome: Any) -> None:
+            self.unread -= final
+            if not isinstance(outcome, ValueUnavailableError):
+                if outcome != [self._written[key] for key in keys]:
+                    raise Violation(f"{node_id} read other bytes than were written")
+            elif final:
+                raise Violation(f"{node_id} cannot read an acknowledged value: {outcome}")
+
+        values.request(keys, lambda outcome: self._guard(check, outcome))
+
+    def _live_keys(self) -> set[bytes]:
+        keys: set[bytes] = set()
+        view = self._invariants.machine.freeze()
+        with closing(SnapshotEncoder(view, lambda ref: keys.add(ref.key))) as encoder:
+            while encoder.next_chunk() is not None:
+                pass
+        return keys

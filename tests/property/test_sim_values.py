@@ -1,0 +1,100 @@
+"""The simulator's value faults: the product survives them, and a planted bug for each is caught."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from chaos.sim.plan import VALUES, make_plan
+from chaos.sim.runner import run_one
+from coord.replication.raft.snapshots.values import SnapshotValues
+from coord.values import port
+from coord.values.inventory import Inventory
+from coord.values.search import Searches
+from coord.values.writer import Writer
+from coord.wal import DiskFullError
+from tests.support.sim import run_seed, told
+
+Patch = Callable[[pytest.MonkeyPatch], None]
+
+
+def no_peer_is_asked(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Searches, "begin", lambda self, search: search.on_end(search))
+
+
+def no_checksum(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(port, "verified", lambda key, crc, value: value)
+
+
+def full_counts_as_written(patch: pytest.MonkeyPatch) -> None:
+    wrote = Writer._wrote
+
+    def forgiving(self: Writer, batch: dict[bytes, bytes], outcome: Any) -> None:
+        wrote(self, batch, None if isinstance(outcome, DiskFullError) else outcome)
+
+    patch.setattr(Writer, "_wrote", forgiving)
+
+
+def no_sync_before_snapshot(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(Writer, "sync", lambda self, done: done(None))
+
+
+def garbage_before_snapshot(patch: pytest.MonkeyPatch) -> None:
+    """What the running census has not marked is deleted, although its snapshot is not durable."""
+    patch.setattr(Inventory, "_floor", lambda self: self._current)
+
+
+def installed_before_values(patch: pytest.MonkeyPatch) -> None:
+    receive = SnapshotValues.receive
+    patch.setattr(SnapshotValues, "receive", lambda self, keys, *rest: receive(self, [], *rest))
+
+
+# By fault: the bug, the words of the check that catches it, and the seed that showed it last.
+PLANTED: dict[str, tuple[Patch, str, int]] = {
+    "lose_value": (no_peer_is_asked, "cannot read an acknowledged value", 0),
+    "lose_store": (no_peer_is_asked, "cannot read an acknowledged value", 0),
+    "tear_value": (no_checksum, "read other bytes", 0),
+    "damage_value": (no_checksum, "read other bytes", 0),
+    "disk_full": (full_counts_as_written, "lacks a value", 0),
+    "crash_before_store": (no_sync_before_snapshot, "lacks a value", 0),
+    "crash_in_gc": (garbage_before_snapshot, "lacks a value", 0),
+    "crash_in_transfer": (installed_before_values, "lacks a value", 0),
+}
+
+
+def test_every_fault_has_a_planted_bug() -> None:
+    assert set(PLANTED) == set(VALUES)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", PLANTED)
+def test_a_planted_bug_is_caught(kind: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    plant, words, first = PLANTED[kind]
+    plant(monkeypatch)
+    for seed in range(first, first + 20):
+        plan = replace(make_plan(seed, profile="values"), storm_s=3.0, calm_s=4.0)
+        faults = [
+            replace(fault, kind=kind, amount=1.0) if fault.kind in VALUES else fault
+            for fault in plan.faults
+            if fault.at_s < plan.storm_s
+            and (fault.kind in VALUES or kind == "crash_in_transfer")  # transfers need outages
+        ]
+        if words in (run_one(replace(plan, faults=tuple(faults))).failure or ""):
+            print(f"found with seed {seed}")
+            return
+    pytest.fail("not found")
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(seed, marks=pytest.mark.long if seed else pytest.mark.slow)
+        for seed in range(40)
+    ],
+)
+def test_no_value_is_lost_or_misread(seed: int) -> None:
+    report = run_seed(seed, profile="values")
+    assert report.failure is None, told(report)
