@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from chaos.sim.plan import ENGINES, EVERYTHING, MEMBERS, PROFILES, RELEASED_LEVELS, make_plan
+from chaos.sim.plan import (
+    ENGINES,
+    EVERYTHING,
+    MEMBERS,
+    PROFILES,
+    RELEASED_LEVELS,
+    VALUES,
+    make_plan,
+)
 from chaos.sim.shrink import shrink
 from chaos.sim.world import simulate
 from coord.core.base.levels import HIGHEST_LEVEL
@@ -31,7 +39,8 @@ def test_faults_come_in_order_within_the_storm(profile: str) -> None:
 
 def test_every_kind_of_fault_comes_about() -> None:
     kinds = {fault.kind for seed in range(60) for fault in make_plan(seed).faults}
-    assert kinds == {*EVERYTHING, *MEMBERS, "heal"}
+    kinds |= {f.kind for seed in range(20) for f in make_plan(seed, profile="values").faults}
+    assert kinds == {*EVERYTHING, *MEMBERS, *VALUES, "heal"}
 
 
 def test_most_seeds_run_the_highest_level_and_many_combine_all_features() -> None:
