@@ -83,8 +83,8 @@ async def test_a_full_state_refuses_growth_only() -> None:
         await ready(node)
         tasks, kv = node.stubs.tasks, node.stubs.kv
         session_id = await node.stubs.open_session()
-        await kv.Put(etcd.PutRequest(key=b"k", value=b"v" * 500_000))
-        await tasks.Submit(submit("q", b"x" * 500_000))
+        await kv.Put(etcd.PutRequest(key=b"k", value=b"v" * 1_000_000))
+        await tasks.Submit(submit("q", b"x" * 500_000))  # on disk
         quota = await node.stubs.cluster.SetQuota(cluster.SetQuotaRequest(limit_bytes=1 << 20))
         assert (quota.limit_bytes, quota.alarm, quota.automatic) == (1 << 20, False, False)
         await kv.Put(etcd.PutRequest(key=b"l", value=b"v" * 100_000))

@@ -34,7 +34,9 @@ from coord.core.tasks.commands.queues import PauseQueue, RedriveQueue
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks, FailItem, FailTasks
 from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.queries import TaskPage, list_tasks
+from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
+from tests.support.core_machine import new_machine
 from tests.support.identity_limits import IDENTITY_STATES
 from tests.support.sized_requests import CLAIM, LOCK, REFUSALS, SMALL, SPEC, Ask, txn
 from tests.support.sized_requests import REQUESTS as OTHER_REQUESTS
@@ -364,6 +366,13 @@ def journal_bytes() -> None:
     assert full == [False, False, True, True, False]
 
 
+def referenced_bytes() -> None:
+    machine, size = new_machine(), LIMITS.min_referenced_bytes
+    specs = [TaskSpec("q", bytes(size - 1)), TaskSpec("q", bytes(size))]
+    applied = machine.apply(Batch(0, 0, [Request(SubmitTasks(specs))]))
+    assert [new.ref.size for new in applied.values] == [size]
+
+
 def unread_signals() -> None:
     """One that was taken makes room for another."""
     world = World("max_unread_signals")
@@ -450,6 +459,7 @@ STATES: dict[str, Callable[[], None]] = {
     "max_waiters": waits,
     "max_keys": keys,
     "max_reply_bytes_per_session": reply_bytes,
+    "min_referenced_bytes": referenced_bytes,
     "min_quota_bytes": smallest_quota,
     "max_sessions": sessions,
     "max_replies_per_session": replies,
