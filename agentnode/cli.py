@@ -6,6 +6,7 @@ Exit codes: 0 ended as asked, 1 refused by the cluster, 2 wrong usage, 3 cluster
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import shutil
 import socket
@@ -138,6 +139,8 @@ _DEFAULT_CONNECT_TIMEOUT_MS = 30_000
 # With many handlers that compute, the event loop gets its turn after this time multiplied by their
 # number.
 _SWITCH_INTERVAL_S = 0.001
+_DEFAULT_GC_THRESHOLDS = (700, 2_000)  # of different versions of Python
+_GC_THRESHOLD = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -363,6 +366,14 @@ def _prepare(process: Process) -> None:
     logs.configure(process.log_format, process.log_level)
 
 
+def _collect_less_often() -> None:
+    """Raise the threshold of the garbage collector, unless the application has set its own. The
+    objects of concurrent steps outlive several collections at the default threshold."""
+    young, *older = gc.get_threshold()
+    if young in _DEFAULT_GC_THRESHOLDS:
+        gc.set_threshold(_GC_THRESHOLD, *older)
+
+
 def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
     if process.processes > 1:
         raise typer.Exit(asyncio.run(_supervise(config.name, process.processes)))
@@ -371,6 +382,7 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
         in_process = isinstance(runner, RegistryRunner)
         if in_process:
             sys.setswitchinterval(_SWITCH_INTERVAL_S)
+        _collect_less_often()
         with asyncio.Runner(loop_factory=new_loop) as loop:
             loop.run(
                 serve(

@@ -61,7 +61,9 @@ class HeldTask:
 
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim
+        self.key = claim.task_id, claim.fencing_token
         self.lease_start = lease_start
+        self._lease_s = claim.lease_ttl_ms / 1000 - margin_s(claim.lease_ttl_ms / 1000)
         self.spending = Spending(claim)
         self.arrived_s = clock.now_s()
         self.cancelled = threading.Event()
@@ -90,13 +92,7 @@ class HeldTask:
     def lease_expires(self) -> float:
         """The end of the lease on the local monotonic clock. Soon after it, somebody else may hold
         the task."""
-        ttl_s = self.claim.lease_ttl_ms / 1000
-        return self.lease_start + ttl_s - margin_s(ttl_s)
-
-    @property
-    def key(self) -> tuple[str, int]:
-        """The task, and the fencing token under which it is held."""
-        return self.claim.task_id, self.claim.fencing_token
+        return self.lease_start + self._lease_s
 
     @property
     def workflow_id(self) -> str | None:

@@ -27,6 +27,7 @@ __all__ = [
 ]
 
 MAX_RESULT_BYTES = 1_048_576
+_USUAL = frozenset({str, bytes, int, bool, dict, list, type(None)})  # none is awaitable
 
 
 def to_bytes(value: object) -> bytes:
@@ -45,7 +46,7 @@ def to_message(value: object) -> bytes:
 def encode(value: object, of: str, write: Callable[[object], bytes] = to_bytes) -> bytes:
     """Return a result in the form in which it is stored, which is that of `write`. `of` says what
     has returned it. Raises PermanentError when there is no such form, or when it is too large."""
-    if inspect.isawaitable(value):
+    if type(value) not in _USUAL and inspect.isawaitable(value):
         _close(value)
         raise PermanentError(
             f"{of} returned an awaitable instead of a result: declare it with `async def`, or "

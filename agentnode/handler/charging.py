@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections.abc import Mapping, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -49,11 +49,6 @@ class Reporter:
         return replace(
             services, journal=reporting, waits=reporting, limits=reporting, leases=reporting
         )
-
-    def unreported(self, task: ClaimedTask) -> HeldTask | None:
-        """Return the held task if it has something to report."""
-        held = self.held(task)
-        return held if held is not None and _is_due(held) else None
 
     def held(self, task: ClaimedTask) -> HeldTask | None:
         """Return the held task, unless it is settled."""
@@ -122,12 +117,13 @@ class _Reporting:
         self._reporter, self._services = reporter, services
         self.read, self.take = services.journal.read, services.limits.take
 
-    async def write(
+    def write(
         self, task: ClaimedTask, items: Sequence[JournalWrite]
-    ) -> Sequence[JournalResult]:
-        if (held := self._reporter.unreported(task)) is not None:
+    ) -> Coroutine[Any, Any, Sequence[JournalResult]]:
+        held = self._reporter.held(task)
+        if held is not None and _is_due(held):
             items = [items[0]._replace(charges=held.spending.report()), *items[1:]]
-        return await self._services.journal.write(task, items)
+        return self._services.journal.write(task, items)
 
     async def suspend(
         self, task: ClaimedTask, key: str, signals: Sequence[str], **options: Any

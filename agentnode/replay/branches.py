@@ -120,9 +120,8 @@ class Branches:
     def __iter__(self) -> Iterator[Branch]:
         return iter(self._others.values())
 
-    def current(self) -> Branch:
-        """Return the branch of the current task."""
-        task = asyncio.current_task()
+    def of(self, task: asyncio.Task[Any] | None) -> Branch:
+        """Return the branch of a task."""
         if task is self._root_task or task is None:
             return self.root
         return self._others.get(task) or self._add(task, Branch("", self.root, task.get_coro()))
@@ -155,7 +154,8 @@ class Branches:
         return recorded.branch == _THREAD or (hint, code) in self._seen
 
     def _note(self, hint: str, code: str) -> None:
-        self._seen.update(((hint, code), (stable_part(hint), code)))
+        if (hint, code) not in self._seen:
+            self._seen.update(((hint, code), (stable_part(hint), code)))
 
     def spawned(self, task: asyncio.Task[Any], work: Any) -> None:
         """Follow a task that the handler has started."""

@@ -19,11 +19,13 @@ import pydantic
 import pydantic_core
 
 from agentnode.base.outcome import text_of
+from agentnode.base.values import encode
 from agentnode.errors import PermanentError
 from agentnode.replay.outcomes import decode_outcome, encode_outcome, return_type
+from coord.client.serializer.plain import plain_json
 
 MAX_KEY_BYTES: Final = 1_024
-_IMMUTABLE: Final = (str, int, float, bool, bytes, type(None))
+_IMMUTABLE: Final = frozenset({str, int, float, bool, bytes, type(None)})
 _NO_KEYWORDS: Final[Mapping[str, Any]] = {}
 
 
@@ -61,9 +63,11 @@ class Call(NamedTuple):
 
     def round_trip(self, value: object) -> tuple[bytes, Any]:
         """Return an outcome as it is stored, and as every run will see it."""
-        outcome, kind = self.encode(value), type(value)
-        is_exact = kind in (str, int, bool) and (self.returns is Any or self.returns is kind)
-        return outcome, value if is_exact else self.decode(outcome)
+        kind = type(value)
+        if kind in (str, int, bool) and (self.returns is Any or self.returns is kind):
+            return encode(value, repr(self.identity), plain_json), value
+        outcome = self.encode(value)
+        return outcome, self.decode(outcome)
 
     def decode(self, data: bytes) -> Any:
         """Return a stored outcome as the declared type. Raises PermanentError if it does not
@@ -82,9 +86,8 @@ def step_of(
     if key is not None:
         name = identity = check_key(key)
     else:
-        name = _name_of(function)
         context = [{"keywords": kwargs, "inside": scope}] if kwargs or scope else []
-        identity = _identity(function, args, context, _without_defaults)
+        name, identity = _identity(function, args, context, _without_defaults)
     returns = return_type(function, name)
     return Call(Kind.STEP, identity, key is not None, returns, function, args, kwargs)
 
@@ -92,7 +95,7 @@ def step_of(
 def has_changed_arguments(call: Call, scope: str) -> bool:
     """Return whether the arguments of a step no longer give its identity."""
     assert call.function is not None
-    if call.named or all(type(one) in _IMMUTABLE for one in (*call.args, *call.kwargs.values())):
+    if call.named or _IMMUTABLE.issuperset(map(type, (*call.args, *call.kwargs.values()))):
         return False
     try:
         return step_of(call.function, call.args, call.kwargs, None, scope).identity != call.identity
@@ -139,7 +142,7 @@ def legacy_identities(call: Call) -> list[str]:
     found = []
     for fields in forms:
         try:
-            found.append(_identity(call.function, call.args, [], fields))
+            found.append(_identity(call.function, call.args, [], fields)[1])
         except PermanentError:
             continue  # a default value is not plain data
     return list(dict.fromkeys(found))
@@ -152,24 +155,19 @@ def check_key(key: str) -> str:
     return key
 
 
-def _name_of(function: Callable[..., Any]) -> str:
-    while isinstance(function, functools.partial):
-        function = function.func
-    name = getattr(function, "__name__", None) or type(function).__name__
-    return str(name)[:200]
-
-
 def _identity(
     function: Callable[..., Any],
     args: Sequence[Any],
     context: list[Any],
     fields: Callable[[Any], dict[str, Any]],
-) -> str:
-    """Return the function's name and a hash that every process computes for equal arguments."""
-    name, parts = _name_of(function), [args]
+) -> tuple[str, str]:
+    """Return the function's name, and the same with a hash that every process computes for equal
+    arguments."""
+    parts = [args]
     while isinstance(function, functools.partial):
         parts += [function.args, function.keywords]  # type: ignore[list-item]
         function = function.func
+    name = str(getattr(function, "__name__", None) or type(function).__name__)[:200]
     try:
         text = _ENCODERS[fields].encode(parts + context)
     except (TypeError, ValueError, RecursionError) as error:
@@ -177,7 +175,7 @@ def _identity(
             f"the arguments of {name!r} cannot identify the call ({text_of(error)}): give the "
             "call a key"
         ) from None
-    return f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:16]}"
+    return name, f"{name}:{hashlib.sha256(text.encode()).hexdigest()[:16]}"
 
 
 def _plain(fields: Callable[[Any], dict[str, Any]], value: object) -> object:

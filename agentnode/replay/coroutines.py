@@ -10,7 +10,7 @@ import contextlib
 import inspect
 import json
 import sys
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
 from agentnode.base.ports import CoordError, JournalEntry, JournalState, JournalWrite
@@ -65,13 +65,13 @@ class DurableCall:
         self._timeouts_at_start: dict[str, timeouts.Timer] = {}
         self._expired_at_start: list[str] = []
 
-    async def step(self) -> Any:
+    def step(self) -> Coroutine[Any, Any, Any]:
         """Return the outcome of a step."""
-        return await self._observe(self._decode, self._run_step)
+        return self._observe(self._decode, self._run_step)
 
-    async def once(self, repeatable: bool) -> Any:
+    def once(self, repeatable: bool) -> Coroutine[Any, Any, Any]:
         """Return the outcome of an effect."""
-        return await self._observe(self._decode, lambda: self._run_effect(repeatable))
+        return self._observe(self._decode, lambda: self._run_effect(repeatable))
 
     async def wait(self, signals: Sequence[str], options: WaitOptions) -> JournalEntry:
         """Return the entry that says how a wait has ended."""
@@ -93,7 +93,7 @@ class DurableCall:
         run.check()
         self._task = task = asyncio.current_task()
         self._cancels = 0 if task is None else task.cancelling()
-        self._branch = run.branches.current() if run.order.is_open else None
+        self._branch = run.branches.of(task) if run.order.is_open else None
         if self._branch is not None and self._branch.parent is not None:
             # A parent may leave the block of its timeout before this call learns of it.
             self._timeouts_at_start = timers = timeouts.around(self._branch.parent)
@@ -104,7 +104,10 @@ class DurableCall:
                 self._slot = found
             else:
                 await self._choose(found)
-            value = await self._replay_or(read, perform)
+            if self._slot.cancelled:
+                await self._expect_cancellation()
+            recorded = self._slot.failure or run.history.outcome(self._slot)
+            value = await (perform() if recorded is None else self._replay(recorded, read))
         except BaseException as error:
             if isinstance(error, asyncio.CancelledError):
                 await self._cancelled(error)
@@ -129,18 +132,11 @@ class DurableCall:
             request, self._request = self._request, None
             self._slot = self._run.choose(request)
 
-    async def _replay_or(
-        self, read: Callable[[JournalEntry], Any], perform: Callable[[], Awaitable[Any]]
-    ) -> Any:
+    async def _replay(self, recorded: Recorded, read: Callable[[JournalEntry], Any]) -> Any:
         run, slot = self._run, self._slot
-        if slot.cancelled:
-            await self._expect_cancellation()
         if slot.failure is not None:
-            await self._await_turn(slot.failure.position)
+            await self._await_turn(recorded.position)
             raise run.replayed_failure(self._call, slot)
-        recorded = run.history.outcome(slot)
-        if recorded is None:
-            return await perform()
         is_of_this_attempt = run.history.last_failed_attempt < recorded.position
         self._is_replayed = is_of_this_attempt and recorded.position <= run.journal.inherited
         await self._await_turn(recorded.position)
@@ -204,25 +200,25 @@ class DurableCall:
         self._run.check_arguments(self._call, self._origin)
         outcome, value = self._call.round_trip(value)
         item = JournalWrite(JournalState.STEP, self._slot.key, outcome)
-        if self._run.branches.alone and self._run.journal.is_idle and not self._was_cancelled:
-            await self._write_directly(item)
+        run = self._run
+        if run.branches.alone and run.journal.is_idle and not self._was_cancelled:
+            # Writing from the handler's own task saves a task and three iterations of the loop.
+            try:
+                known = await run.journal.write_exclusively(item)
+            except asyncio.CancelledError:
+                self._submit([item], self._succeeded)  # a repeat changes nothing if it has arrived
+                raise
+            if known is None and not self._call.named and run.order.is_free:
+                self._outcome = outcome  # no other call can refer to it, or come before it
+                return value
+            written = run.journal.place(item, known)
+            self._succeeded(written)
+            self._turn = Turn()
+            run.order.add(self._turn, written.recorded.position)
+            await self._turn.wait()
         else:
             await self._submit_outcome([item], self._succeeded).wait()
         return value if self._outcome == outcome else self._call.decode(self._outcome)
-
-    async def _write_directly(self, item: JournalWrite) -> None:
-        """Record an outcome from the handler's own task, which saves a task and three iterations
-        of the event loop. A write that is cut short is repeated, which changes nothing if it has
-        arrived."""
-        try:
-            written = await self._run.journal.write_exclusively(item)
-        except asyncio.CancelledError:
-            self._submit([item], self._succeeded)
-            raise
-        self._succeeded(written)
-        self._turn = Turn()
-        self._run.order.add(self._turn, written.recorded.position)
-        await self._turn.wait()
 
     def _succeeded(self, written: Written) -> None:
         self._outcome = written.recorded.entry.outcome

@@ -114,12 +114,13 @@ _codes: dict[int, Code] = {}
 
 def code_of(code: CodeType, names: dict[str, Any]) -> Code:
     """Return the digests of a code object whose globals are `names`."""
-    found = _codes.get(id(code))
-    if found is None:
+    try:
+        return _codes[id(code)]
+    except KeyError:
         if len(_codes) >= _MAX_CACHED:
             _codes.clear()
         found = _codes[id(code)] = Code(code, str(names.get("__name__", "")))
-    return found
+        return found
 
 
 def _behavior(code: CodeType) -> str:
@@ -135,21 +136,21 @@ def _constant(value: object) -> str:
 
 def call_site() -> tuple[str, list[Code]]:
     """Return the site of the current call, and the user's functions on the stack."""
-    frame: FrameType | None = sys._getframe(1)
-    parts: list[str] = []
+    frame: FrameType | None = sys._getframe(3)  # the frames up to there are those of `origin`
+    site = ""
     codes: list[Code] = []
     while frame is not None:
-        code = _codes.get(id(frame.f_code)) or code_of(frame.f_code, frame.f_globals)
+        code = code_of(frame.f_code, frame.f_globals)
         if code.is_entry_point:
             break
         if not code.is_library:
-            parts.append(code.frame(frame.f_lasti))
+            site = code.frame(frame.f_lasti) + site
             codes.append(code)
         frame = frame.f_back
-    parts.reverse()
-    if len(parts) > _MAX_FRAMES:
-        parts[_MAX_FRAMES - 1 :] = [digest("".join(parts[_MAX_FRAMES - 1 :]), _FRAME_CHARS)]
-    return "".join(parts), codes
+    if len(codes) > _MAX_FRAMES:
+        kept = (_MAX_FRAMES - 1) * _FRAME_CHARS
+        site = site[:kept] + digest(site[kept:], _FRAME_CHARS)
+    return site, codes
 
 
 def branch_hint(parent: str, scalars: str, objects: str) -> str:

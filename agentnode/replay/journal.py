@@ -54,7 +54,7 @@ class Journal:
         self._context = contextvars.copy_context()  # the handler's own tasks are being watched
         self._queue: deque[tuple[Sequence[JournalWrite], OnWritten]] = deque()
         self._sender: asyncio.Task[None] | None = None
-        self._sending: asyncio.Lock | None = None
+        self._lock = asyncio.Lock()
         left = held.claim.handover
         self.inherited = 0 if left is None else left.journal_length  # entries of earlier runs
         self.length_read = self._position = self.inherited
@@ -103,10 +103,19 @@ class Journal:
         """True if no ordered write is waiting or under way."""
         return self._sender is None and not self._lock.locked()
 
-    async def write_exclusively(self, item: JournalWrite) -> Written:
-        """Write an item while the journal `is_idle`, and hold back later writes until then."""
-        async with self._lock:
-            return await self.write(item)
+    async def write_exclusively(self, item: JournalWrite) -> JournalEntry | None:
+        """Write a step while the journal `is_idle`, and hold back later writes until then. Return
+        the entry that the journal already had under its key, if any."""
+        await self._lock.acquire()
+        try:
+            self.writes += 1
+            write = partial(self._api.write, self._held.claim, (item,))
+            ((known, refusal),) = await insist(self._held, write)
+        finally:
+            self._lock.release()
+        if refusal is not None:
+            raise _meaning(refusal)
+        return known
 
     async def write_in_order(self, *items: JournalWrite) -> Written:
         """Do the same as `submit`, and wait for the result."""
@@ -135,12 +144,6 @@ class Journal:
         """Return a position after those of all entries so far."""
         self._position += 1
         return self._position
-
-    @property
-    def _lock(self) -> asyncio.Lock:
-        if self._sending is None:
-            self._sending = asyncio.Lock()
-        return self._sending
 
     async def _read(self, after: int, omit_outcomes: bool) -> list[JournalEntry]:
         claim = self._held.claim
@@ -189,17 +192,17 @@ class Journal:
         for group in groups:
             at += len(group)
             known, refusal = answers[at]
-            if refusal is not None:
-                results.append(_meaning(refusal))
-            else:
-                entry = known or self._entry(items[at])
-                results.append(Written(Recorded(self.next_position(), entry), known is not None))
+            results.append(self.place(items[at], known) if refusal is None else _meaning(refusal))
         return results
 
-    def _entry(self, item: JournalWrite) -> JournalEntry:
+    def place(self, item: JournalWrite, known: JournalEntry | None) -> Written:
+        """Give the next position to an item that has just been written."""
+        if known is not None:
+            return Written(Recorded(self.next_position(), known), True)
         claim, (key, hint) = self._held.claim, split_key(item.key)
         writer = claim.fencing_token, claim.attempt, "", 0
-        return JournalEntry(0, item.state, key, item.outcome, len(item.outcome), *writer, "", hint)
+        entry = JournalEntry(0, item.state, key, item.outcome, len(item.outcome), *writer, "", hint)
+        return Written(Recorded(self.next_position(), entry), False)
 
 
 def _is_noted_end(items: Sequence[JournalWrite]) -> bool:

@@ -6,7 +6,7 @@ the call's own. Failing that, the wider groups are tried, in which order decides
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -60,12 +60,14 @@ class Matcher:
         self._history = history
         self._claim = claim
         self._is_of_another_branch = is_of_another_branch
-        self._counts: Counter[Hashable] = Counter()
+        self._counts: dict[Hashable, int] = defaultdict(int)
         self._firsts: dict[Hashable, Address] = {}
-        self._legacy_counts: Counter[str] = Counter()
+        self._legacy_counts: dict[str, int] = defaultdict(int)
         self._index: dict[tuple[Hashable, int], list[Slot]] = {}
-        self._left: Counter[Hashable] = Counter()  # slots that no call has taken, by identity
-        self._highest: Counter[Hashable] = Counter()  # count, by identity
+        self._left: dict[Hashable, int] = defaultdict(
+            int
+        )  # slots that no call has taken, by identity
+        self._highest: dict[Hashable, int] = defaultdict(int)  # count, by identity
         if claim.handover is not None and (found := address_in(claim.handover.wait_key)):
             history.slot(found[0])
         for slot in _current_slots(history):
@@ -86,7 +88,8 @@ class Matcher:
             first = self._firsts[who] = Address(*who, _ONCE[: 1 if call.named else None], hints)
             return self._open(call, self._history.slot(first))
         if (earlier := self._firsts.pop(who, None)) is not None:
-            counts.update(groups_of(earlier)[:-1])
+            for group in groups_of(earlier)[:-1]:
+                counts[group] += 1
         groups = groups_of(Address(*who, (), hints))
         address = Address(*who, tuple([counts[group] + 1 for group in groups]), hints)
         for slot in self._index.get((groups[0], address.counts[0]), ()):

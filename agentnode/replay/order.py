@@ -70,11 +70,16 @@ class Order:
         """Note that the handler is still reacting."""
         self._quiet = 0
 
+    @property
+    def is_free(self) -> bool:
+        """True if a new outcome need not wait for its turn."""
+        return not self.is_open or (self._branches.alone and not self._turns)
+
     def add(self, turn: Turn, position: int) -> None:
         """Release the turn when it has the lowest position."""
         if turn.done:
             return
-        if not self.is_open or (self._branches.alone and not self._turns and turn.blocked is None):
+        if not self.is_open or (self.is_free and turn.blocked is None):
             turn.finish()
             return
         heapq.heappush(self._turns, (position, next(self._numbers), turn))

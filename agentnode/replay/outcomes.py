@@ -79,17 +79,20 @@ def signal_value(entry: JournalEntry, returns: Any) -> Any:
 
 def return_type(function: Callable[..., Any], name: str) -> Any:
     """Return the annotation by which outcomes are read: Any for those that are plain JSON."""
-    is_plain = type(function) is FunctionType and not function.__dict__
-    one = function if is_plain else annotated(function)
-    written = getattr(one, "__annotations__", {}).get("return", Any)
+    if type(function) is FunctionType and not function.__dict__:
+        one, source, annotations = function, function.__code__, function.__annotations__
+    else:
+        one = annotated(function)
+        source, annotations = getattr(one, "__code__", one), getattr(one, "__annotations__", {})
+    written = annotations.get("return", Any)
     if written is Any:
         return Any
-    source = getattr(one, "__code__", one)
-    known = _return_types.get((id(source), id(written)))
+    key = id(source), id(written)
+    known = _return_types.get(key)
     if known is None:
         if len(_return_types) >= _MAX_CACHED:
             _return_types.clear()
-        known = _return_types[id(source), id(written)] = _resolved(one, name), (source, written)
+        known = _return_types[key] = _resolved(one, name), (source, written)
     return known[0]
 
 

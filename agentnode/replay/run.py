@@ -271,9 +271,9 @@ class Run:
 
     def observe(self, call: Call, origin: Origin, outcome: bytes | BaseException) -> None:
         """Report what the handler gets from a call to whoever checks the replay."""
-        if isinstance(outcome, TaskCancelledError):
-            return  # it ends the run, and is no outcome of the call
-        if self.services.observe is not None and origin.scope is None:
+        if self.services.observe is None or origin.scope is not None:
+            return
+        if not isinstance(outcome, TaskCancelledError):  # that ends the run, and is no outcome
             seen = outcome if isinstance(outcome, bytes) else failures.type_name(outcome)
             name = f"{call.kind} {call.identity!r}"
             self.services.observe(Observation(name, seen, origin.branch, origin.cleanup))

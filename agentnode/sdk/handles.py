@@ -44,11 +44,15 @@ class Handle(Generic[R]):
         """Wait for the result and return it, decoded to the function's return annotation. Raises
         TaskFailedError if the task finishes without a result, and DeadlineError if it has not
         finished within `timeout_ms` (default: no limit)."""
-        if self._end is None:
-            async for _ in as_completed([self], timeout_ms=timeout_ms):
-                pass
         end = self._end
-        assert end is not None
+        if end is None:
+            client = await self._connections.client()
+            ends = client.tasks.as_completed(
+                [self.task_id], wait_ms=to_ms(timeout_ms), omit_payload=True
+            )
+            with slot_lent():
+                (end,) = [task async for task in ends]
+            self._end = end
         if end.state is not TaskState.COMPLETED:
             self._end = None  # somebody may retry the task, so the next call asks again
         result: R = task_result(self._result_type, self.task_id, result_of(end))

@@ -55,6 +55,7 @@ class TaskSignature:
         self._parameters = parameters[self._takes_context :]
         self._signature = signature.replace(parameters=self._parameters)
         _check_kinds(self._parameters)
+        self._positional = [one.name for one in self._parameters if one.kind != one.KEYWORD_ONLY]
 
     @property
     def names(self) -> list[str]:
@@ -72,6 +73,8 @@ class TaskSignature:
     def given(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Mapping[str, Any]:
         """Return the arguments of a call by their names, with defaults. Raises TypeError if the
         function does not take them."""
+        if not kwargs and len(args) == len(self._positional) == len(self._parameters):
+            return dict(zip(self._positional, args, strict=True))
         bound = self._signature.bind(*args, **kwargs)
         bound.apply_defaults()
         return bound.arguments

@@ -9,6 +9,8 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
+_quoted = json.JSONEncoder(ensure_ascii=False).encode
+
 
 def grouped(parts: Iterable[tuple[str, bool, T]]) -> list[tuple[str, T | list[T]]]:
     """Return arguments by their names. A part is a name, whether it stands in a list, and a value;
@@ -33,10 +35,8 @@ def joined(arguments: Sequence[tuple[str, bytes]]) -> bytes:
         return arguments[0][1]
     if not all(name for name, _ in arguments):
         return json_list([value for _, value in arguments])
-    pairs = [(json.dumps(name, ensure_ascii=False), value) for name, value in arguments]
-    return b"{%b}" % b",".join(
-        [b"%b:%b" % (key.encode(), value or b"null") for key, value in pairs]
-    )
+    pairs = [b"%b:%b" % (_quoted(name).encode(), value or b"null") for name, value in arguments]
+    return b"{%b}" % b",".join(pairs)
 
 
 def json_list(values: Iterable[bytes | None]) -> bytes:

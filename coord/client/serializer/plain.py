@@ -46,7 +46,7 @@ def is_record(value: object) -> bool:
 def to_json(value: object) -> bytes:
     """Return the JSON form of a value. Raises an exception that says why if it has none."""
     data = pydantic_core.to_json(value)
-    if b"NaN" in data or b"Infinity" in data:
+    if type(value) is not str and (b"NaN" in data or b"Infinity" in data):
         json.loads(data, parse_constant=no_constant)
     return data
 

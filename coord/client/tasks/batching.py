@@ -51,6 +51,7 @@ Result = TypeVar("Result")
 @dataclass(slots=True, eq=False)
 class _Rider(Generic[Item, Result]):
     items: Sequence[Item]
+    count: int  # of the items
     size_bytes: int
     deadline: Deadline
     answer: asyncio.Future[Sequence[Result]]
@@ -85,7 +86,7 @@ class Batcher(Generic[Item, Result]):
         if loop is None:
             loop = self._loop = asyncio.get_running_loop()
         answer: asyncio.Future[Sequence[Result]] = loop.create_future()
-        rider: _Rider[Item, Result] = _Rider(items, size_bytes, deadline, answer)
+        rider: _Rider[Item, Result] = _Rider(items, len(items), size_bytes, deadline, answer)
         self._queue.append(rider)
         self._queued_bytes += size_bytes
         if self._driver is None or self._driver.done():
@@ -167,7 +168,7 @@ class Batcher(Generic[Item, Result]):
         items = size_bytes = 0
         while self._queue:
             rider = self._queue[0]
-            items += len(rider.items)
+            items += rider.count
             size_bytes += rider.size_bytes
             if riders and (items > MAX_BATCH_ITEMS or size_bytes > MAX_BATCH_BYTES):
                 break
@@ -212,15 +213,14 @@ def _fail_all(riders: Sequence[_Rider[Item, Result]], error: CoordError) -> None
 
 
 def _distribute(riders: Sequence[_Rider[Item, Result]], results: Sequence[Result]) -> None:
-    expected = sum([len(rider.items) for rider in riders])
+    expected = sum([rider.count for rider in riders])
     if len(results) != expected:
         raise RuntimeError(f"{len(results)} results for {expected} items")
-    start = 0
+    end = 0
     for rider in riders:
-        end = start + len(rider.items)
+        start, end = end, end + rider.count
         if not rider.answer.done():
             rider.answer.set_result(results[start:end])
-        start = end
 
 
 def _fail(rider: _Rider[Item, Result], error: BaseException) -> None:

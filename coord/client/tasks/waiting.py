@@ -117,6 +117,10 @@ class Ends:
     async def run(self, task_ids: Sequence[str]) -> AsyncGenerator[Task]:
         """Yield each task when it has ended. Raises NotFoundError, and DeadlineError."""
         left = {*task_ids}
+        if len(left) == 1:  # the usual case, which needs no asyncio task
+            for task in await self._next(left):
+                yield task
+            return
         chunks = [{*task_ids[at : at + WAIT_CHUNK]} for at in range(0, len(task_ids), WAIT_CHUNK)]
         calls = {asyncio.ensure_future(self._next(chunk)): chunk for chunk in chunks}
         try:
@@ -138,7 +142,8 @@ class Ends:
 
     async def _next(self, task_ids: set[str], pause_s: float = 0) -> list[Task]:
         """Return those of the tasks that have ended, once there are any."""
-        await asyncio.sleep(pause_s)
+        if pause_s:
+            await asyncio.sleep(pause_s)
         while True:
             left_ms = clock.poll_ms() if self._deadline is None else self._deadline.remaining_ms
             request = pb.WaitTasksRequest(

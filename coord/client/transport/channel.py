@@ -102,13 +102,13 @@ class Connection:
         """Make one attempt, which takes at most `timeout_s`. Raises CoordError, or CancelledError
         when the caller itself is cancelled; the outcome is unknown then. `on_trailing` is given the
         trailing metadata of an answer; such a call travels alone."""
-        access = self._access
+        access, raw = self._access, request.SerializeToString()
         version = access.version
         try:
             if not access.settled:
                 await access.prepare(self.address, timeout_s)
                 version = access.version
-            return await self._call(method, request, timeout_s, metadata, on_trailing)
+            return await self._call(method, raw, timeout_s, metadata, on_trailing)
         except UnavailableError as error:
             explained = await access.explained(self.address, error, timeout_s)
             self._refused = isinstance(explained, UnauthenticatedError)
@@ -117,31 +117,29 @@ class Connection:
             self._refused = True
             if not access.renewed(version):
                 raise
-        return await self._call(method, request, timeout_s, metadata, on_trailing)
+        return await self._call(method, raw, timeout_s, metadata, on_trailing)
 
     async def _call(
         self,
         method: ClientMethod[Req, Rep],
-        request: Req,
+        raw: bytes,
         timeout_s: float,
         metadata: Metadata,
         on_trailing: Callable[[Any], None] | None,
     ) -> Rep:
         share = self._streams and not self._refused
-        if share and not method.alone and on_trailing is None:
-            raw = request.SerializeToString()
-            if len(raw) <= MAX_CALL_BYTES:
-                try:
-                    answer = await self._open_stream().call(method.path, raw, timeout_s, metadata)
-                    return method.response.FromString(answer)
-                except NoStreamsError:
-                    self._streams = False
-        return await self._call_alone(method, request, timeout_s, metadata, on_trailing)
+        if share and not method.alone and on_trailing is None and len(raw) <= MAX_CALL_BYTES:
+            try:
+                answer = await self._open_stream().call(method.path, raw, timeout_s, metadata)
+                return method.response.FromString(answer)
+            except NoStreamsError:
+                self._streams = False
+        return await self._call_alone(method, raw, timeout_s, metadata, on_trailing)
 
     async def _call_alone(
         self,
         method: ClientMethod[Req, Rep],
-        request: Req,
+        raw: bytes,
         timeout_s: float,
         metadata: Metadata,
         on_trailing: Callable[[Any], None] | None,
@@ -151,7 +149,7 @@ class Connection:
             # gRPC keeps its own deadline. The outer one holds even if gRPC's poller is stuck.
             async with asyncio.timeout(timeout_s + 0.5):
                 shown = (*self._access.metadata, *metadata)
-                sent = self._callable(method)(request, timeout=timeout_s, metadata=shown)
+                sent = self._callable(method)(raw, timeout=timeout_s, metadata=shown)
                 reply: Rep = await sent
                 self._refused = False
                 if on_trailing is not None:
@@ -229,7 +227,7 @@ class Connection:
         if call is None:
             call = channel.unary_unary(
                 method.path,
-                request_serializer=method.request.SerializeToString,
+                request_serializer=bytes,
                 response_deserializer=method.response.FromString,
             )
             self._callables[method.path] = call
