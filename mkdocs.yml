@@ -117,6 +117,7 @@ nav:
       - internals/replication.md
       - internals/membership.md
       - internals/storage.md
+      - internals/values.md
       - internals/streams.md
       - internals/authentication.md
       - internals/simulator.md

@@ -4,6 +4,7 @@ Verified:
 
 - The final list has every acknowledged task, as committed, pending or dead, and no task that nobody
   submitted.
+- A claim returns the payload that was submitted.
 - Equal submissions create one task.
 - No task has two acknowledged commits, and the acknowledged one gave the result in the list.
 - No commit is acknowledged for a token after a newer token was handed out.
@@ -45,7 +46,7 @@ def check_queue(events: Sequence[HistoryEvent], bounds: CheckBounds) -> CheckRes
     made = list(calls(events))
     stories = _stories(made)
     final = next((c for c in reversed(made) if c.invoke.f == "list-tasks" and c.ok), None)
-    wrong: list[Wrong] = list(_submissions(made))
+    wrong: list[Wrong] = [*_submissions(made), *_claimed_payloads(made, stories)]
     for task, story in stories.items():
         for check in (_tokens_grow, _one_commit, _only_current_commits, _nothing_after_commit):
             wrong += [(f"{task}: {line}", shown) for line, shown in check(story)]
@@ -95,6 +96,14 @@ def _submissions(made: Sequence[Call]) -> Iterator[Wrong]:
             if other.result["task"] != call.result["task"]:
                 tasks = f"{other.result['task']} and {call.result['task']}"
                 yield f"{call.invoke.value} was accepted twice, as {tasks}", [other, call]
+
+
+def _claimed_payloads(made: Sequence[Call], stories: dict[str, _Story]) -> Iterator[Wrong]:
+    for call in made:
+        for claimed in call.result if call.invoke.f == "claim" and call.ok else ():
+            for submit in stories[claimed["task"]].submits[:1]:
+                if (payload := claimed.get("payload")) not in (None, submit.invoke.value):
+                    yield f"{claimed['task']}: claimed with the payload {payload!r}", [submit, call]
 
 
 def _tokens_grow(story: _Story) -> Iterator[Wrong]:

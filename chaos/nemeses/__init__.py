@@ -19,6 +19,7 @@ from chaos.nemeses.processes import (
     RollingRestart,
 )
 from chaos.nemeses.snapshots import Snapshots
+from chaos.nemeses.values import ValueCrash, ValueDamage
 
 # To add a nemesis, write a module for it and add a line here.
 NEMESES: dict[str, type[Nemesis]] = {
@@ -45,6 +46,8 @@ NEMESES: dict[str, type[Nemesis]] = {
         PowerCut,
         TornWrite,
         Damage,
+        ValueDamage,
+        ValueCrash,
         WallJump,
         WallDrift,
         MonotonicJump,

@@ -5,11 +5,13 @@ from __future__ import annotations
 import sys
 import threading
 import time
+from functools import partial
 from pathlib import Path
 
 from chaos.nodes.clocks import BentClock, BentEventLoop
 from chaos.nodes.control import MachineFaults, add_note, read_faults, write_seen
 from chaos.nodes.disk import FaultyDisk
+from chaos.nodes.values import FaultyStore
 from coord.node.config import load_config
 from coord.node.node import Hardware
 from coord.node.serve import run
@@ -59,7 +61,13 @@ def main(folder: Path) -> int:
     """Serve until told to stop. Return an exit code of `coord serve`."""
     steered = SteeredMachine(folder)
     now_ns = steered.monotonic.now_ns
-    machine = Hardware(steered.disk, now_ns, steered.wall.now_ns, lambda: now_ns() / 1e9)
+    machine = Hardware(
+        steered.disk,
+        now_ns,
+        steered.wall.now_ns,
+        lambda: now_ns() / 1e9,
+        partial(FaultyStore, steered.disk),
+    )
     return run(load_config(config_file=folder / "node.toml"), machine, steered.make_loop)
 
 

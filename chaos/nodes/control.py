@@ -31,6 +31,7 @@ class MachineFaults:
     sync_fails: bool = False
     disk_full: bool = False
     power_cut_permille: int | None = None
+    dies_in_store: str = ""  # during the next "write" or "delete" of values
     monotonic_ahead_ms: int = 0
     monotonic_permille: int = NORMAL_PERMILLE
     wall_ahead_ms: int = 0

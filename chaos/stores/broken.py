@@ -125,6 +125,17 @@ class CommitsTwice(MemoryStore):
 
 
 @dataclass(slots=True)
+class TearsValues(_Counting):
+    """A store that sometimes keeps only the first half of a payload."""
+
+    def submit(self, payload: bytes, needs: StoredNeeds = NO_NEEDS) -> tuple[StoredTask, bool]:
+        task, existed = MemoryStore.submit(self, payload, needs)
+        if self.now_and_then():
+            task.payload = payload[: len(payload) // 2]
+        return task, existed
+
+
+@dataclass(slots=True)
 class ForgetsTasks(_Counting):
     """A store that sometimes loses an acknowledged task."""
 
@@ -287,6 +298,7 @@ BROKEN: Mapping[str, tuple[Callable[[], MemoryStore], tuple[str, ...]]] = {
     "locks without fencing": (LocksWithoutFencing, ("locks",)),
     "commits twice": (CommitsTwice, ("tasks", "agents")),
     "forgets acknowledged tasks": (ForgetsTasks, ("tasks", "agents")),
+    "tears values": (TearsValues, ("tasks",)),
     "hands out committed tasks": (HandsOutCommitted, ("tasks",)),
     "no idempotency": (NoIdempotency, ("tasks",)),
     "one token for all": (OneTokenForAll, ("tasks",)),

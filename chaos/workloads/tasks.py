@@ -1,12 +1,15 @@
 """A task queue: some clients submit tasks, and others claim, renew, complete and fail them.
 
-Some workers exceed their lease and still try to commit, and some vanish with their tasks.
+Some workers exceed their lease and still try to commit, and some vanish with their tasks. Payloads
+and results are large enough for the value store. The history has their names, or what was read
+instead.
 """
 
 from __future__ import annotations
 
 import itertools
 import random
+from hashlib import shake_128
 from typing import Any, ClassVar
 
 from chaos.histories.recorder import Process
@@ -19,6 +22,7 @@ WAIT_MS = 300
 MAX_ATTEMPTS = 50
 LIST_LIMIT = 1_000_000
 REPEAT_SHARE = 0.05
+PADDING_BYTES = 1_500
 FATES = {
     "complete": 0.70,
     "beat": 0.10,
@@ -80,7 +84,7 @@ class TasksWorkload(Workload):
             payload,
             lambda: client.tasks.submit(
                 self._queue,
-                payload.encode(),
+                padded(payload),
                 idempotency_key=payload,
                 max_attempts=MAX_ATTEMPTS,
                 backoff_initial_ms=50,
@@ -110,7 +114,9 @@ class TasksWorkload(Workload):
             lambda: client.tasks.claim(
                 [self._queue], max_tasks=rng.randint(1, 3), lease_ttl_ms=LEASE_MS, wait_ms=WAIT_MS
             ),
-            shown=lambda tasks: [_named(task) for task in tasks],
+            shown=lambda tasks: [
+                {**_named(task), "payload": _name_in(task.payload)} for task in tasks
+            ],
             allowance_s=WAIT_MS / 1_000,
         )
         if tasks is None:
@@ -147,7 +153,7 @@ class TasksWorkload(Workload):
             "complete",
             None,
             named,
-            lambda: client.tasks.complete(task, named["result"].encode()),
+            lambda: client.tasks.complete(task, padded(named["result"])),
             shown=lambda _: named,
         )
 
@@ -176,6 +182,16 @@ class TasksWorkload(Workload):
         )
 
 
+def padded(name: str) -> bytes:
+    """Return the value that a name stands for. Its padding does not compress."""
+    return name.encode() + b" " + shake_128(name.encode()).digest(PADDING_BYTES)
+
+
+def _name_in(value: bytes) -> str:
+    name = value.partition(b" ")[0][:40].decode(errors="replace")
+    return name if value == padded(name) else f"{len(value)} damaged bytes ({name})"
+
+
 def _named(task: ClaimedTask) -> dict[str, Any]:
     return {"task": task.task_id, "token": task.fencing_token}
 
@@ -184,7 +200,7 @@ def _listed(task: Task) -> dict[str, Any]:
     return {
         "task": task.task_id,
         # A completed task no longer has its payload, but its idempotency key is the same text.
-        "payload": task.idempotency_key if task.payload_dropped else task.payload.decode(),
+        "payload": task.idempotency_key if task.payload_dropped else _name_in(task.payload),
         "state": task.state.name,
-        "result": task.result.decode(),
+        "result": _name_in(task.result) if task.result else "",
     }

@@ -35,6 +35,8 @@ from coord.runtime.logs import set_up_logs
 from coord.runtime.proposer import ProposerLimits
 from coord.runtime.state_quota import DiskSpace
 from coord.security.node_files import CertificateError
+from coord.values.port import ValueStore
+from coord.values.sqlite import SqliteStore
 from coord.wal.errors import StorageError
 from coord.wal.filesystem import FileSystem, OsFileSystem
 
@@ -64,6 +66,7 @@ class Hardware:
     monotonic_ns: Callable[[], int] = time.monotonic_ns
     wall_ns: Callable[[], int] = time.time_ns
     lease_clock: Callable[[], float] = seconds_passed  # for the leader lease and stale reads
+    open_values: Callable[[str], ValueStore] = SqliteStore
 
 
 class Node:
@@ -215,6 +218,7 @@ class Node:
             _replication_config(config),
             machine,
             fs=own.fs,
+            open_values=own.open_values,
             clock=lambda: own.monotonic_ns() / 1e9,
             lease_clock=own.lease_clock,
             wall=lambda: own.wall_ns() / 1e9,

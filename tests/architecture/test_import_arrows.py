@@ -154,7 +154,13 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "chaos.handlers": ("agentnode", "coord.client"),
     # Runs in the node's process: `coord serve`'s node, on a disk and clocks that can be hurt.
-    "chaos.nodes": ("coord.wal", "coord.node", "coord.node.config", "coord.node.serve"),
+    "chaos.nodes": (
+        "coord.values",
+        "coord.wal",
+        "coord.node",
+        "coord.node.config",
+        "coord.node.serve",
+    ),
     "chaos.sim": (
         "coord.values",
         "coord.core",

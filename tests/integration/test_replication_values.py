@@ -3,11 +3,14 @@
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from coord.replication.election import ElectionTimes
+from coord.replication.engine.evicted import can_evict
+from coord.replication.host.replicator import PySyncObjReplicator
 from coord.replication.settings import ReplicaSettings
 from coord.values.errors import ValueUnavailableError
 from coord.values.front import Values
@@ -16,6 +19,7 @@ from tests.support.replication import RealCluster
 from tests.support.value_machine import DROP, ValueMachine, key_of, value_of
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.integration
 SETTINGS = ReplicaSettings(
     heartbeat_s=0.05, election=ElectionTimes(0.3, 0.5), snapshot_entries=10, keep_entries=1
 )
@@ -125,3 +129,30 @@ async def test_an_idle_cluster_collects_its_garbage_except_what_is_pinned(
         await eventually(lambda: set(values.inventory) == {KEYS[0], *KEYS[3:]})
         assert await values.read(KEYS[:1]) == VALUES[:1]
     await eventually(lambda: set(values.inventory) == set(KEYS[3:]))
+
+
+async def test_a_log_that_has_left_memory_serves_catch_up_and_replay(tmp_path: Path) -> None:
+    settings = replace(SETTINGS, snapshot_entries=1_000, log_memory_bytes=12_000)
+    async with RealCluster(tmp_path, settings=settings, machine=ValueMachine) as cluster:
+        await cluster.leader()
+        await cluster.propose(DROP)
+        await eventually(lambda: all(machine.digest for machine in cluster.machines.values()))
+        away = follower(cluster)
+        await cluster.stop(away)
+        for value in VALUES:
+            await cluster.propose(value)
+        leader = await cluster.leader()
+        await eventually(lambda: log_bytes_in_memory(leader) <= 9_000)
+        for _ in ("catches up", "replays"):
+            node = await cluster.start(away)
+            assert log_bytes_in_memory(node) <= 12_000
+            await cluster.converged()
+            assert await values_of(cluster, away).read(KEYS) == VALUES
+            assert node.status().snapshot_index == 0
+            await cluster.stop(away)
+        assert not cluster.failures
+
+
+def log_bytes_in_memory(node: PySyncObjReplicator) -> int:
+    assert node._driver.replica is not None
+    return sum(len(command) for command, _, _ in node._driver.replica.log[:] if can_evict(command))

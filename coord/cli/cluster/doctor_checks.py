@@ -33,6 +33,8 @@ _MAX_QUEUES_SHOWN: Final = 10
 
 _ALARM_ADVICE: Final = {
     "DISK_FULL": "Free disk space. The node resumes automatically.",
+    "VALUES_MISSING": "Check the node's disk, and start any nodes that are down.",
+    "VALUES_LOST": "Restore a backup, or delete the tasks, workflows or blobs that lost a value.",
     "SNAPSHOT_FAILED": "Look for replica_snapshot_failed in the node's log.",
     "LOG_TOO_LARGE": "Wait for a snapshot, or fix what prevents it; see the node's log.",
 }

@@ -18,6 +18,7 @@ from scripts.lib.mutate.mutants import (
     scheduling,
     sdk,
     testing,
+    value_store,
     waits,
     wal,
 )
@@ -29,6 +30,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *ordering.MUTANTS,
     *keys.MUTANTS,
     *wal.MUTANTS,
+    *value_store.MUTANTS,
     *waits.MUTANTS,
     *identity.MUTANTS,
     *replication.MUTANTS,

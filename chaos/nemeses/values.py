@@ -1,0 +1,120 @@
+"""Faults of the value store: damage, and crashes at the moments when it is behind the log.
+
+They need a workload with large values, such as `tasks`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+import sqlite3
+from collections.abc import Mapping
+from pathlib import Path
+from typing import ClassVar
+
+from chaos.nemeses.base import Nemesis, pick
+from chaos.nemeses.snapshots import Snapshots
+from coord.client import CoordError
+from coord.localcluster.launch import Setting
+
+LEADS_WITHIN_S = 5.0
+DIES_WITHIN_S = 5.0
+# Each hits every other row, and leaves the checksums as they were.
+DAMAGE = {
+    "lost": "DELETE FROM stored",
+    "torn": "UPDATE stored SET value = substr(value, 1, length(value) / 2)",
+    "changed": "UPDATE stored SET value = zeroblob(length(value))",
+}
+
+
+class ValueDamage(Nemesis):
+    """Damage the value store of a node while it is down, then make it lead, so that it has to read.
+
+    The victim is always the same node: damage that nobody has read yet stays, and the other nodes
+    must keep their copies.
+    """
+
+    name: ClassVar[str] = "value-damage"
+    variants: ClassVar[tuple[str, ...]] = (*DAMAGE, "truncated", "deleted")
+    often: ClassVar[tuple[str, ...]] = variants
+    settings: ClassVar[Mapping[str, Setting]] = Snapshots.settings
+
+    async def begin(self) -> str:
+        if len(self.cluster.node_ids) == 1:
+            return "a single node has the only copy of its values"
+        victim = self.cluster.node_ids[-1]
+        await self.cluster.kill(victim)
+        await asyncio.to_thread(self._damage, self.cluster.data_directory(victim) / "values")
+        await self.cluster.start(victim)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(LEADS_WITHIN_S):
+                await self._make_leader(victim)
+        return f"values of {victim} are {self.variant}"
+
+    async def end(self) -> None:
+        return
+
+    def _damage(self, directory: Path) -> None:
+        path = directory / "values.db"
+        if not path.exists():
+            return
+        if self.variant == "deleted":
+            shutil.rmtree(directory)
+        elif self.variant == "truncated":
+            with path.open("r+b") as file:
+                file.truncate(path.stat().st_size // 2)
+        else:
+            # The file may still be damaged from the last time.
+            with (
+                contextlib.closing(sqlite3.connect(path)) as db,
+                contextlib.suppress(sqlite3.Error),
+            ):
+                db.execute(f"{DAMAGE[self.variant]} WHERE rowid % 2 = 0")
+                db.commit()
+
+    async def _make_leader(self, node_id: str) -> None:
+        async with self.cluster.client("nemesis", use_session=False) as client:
+            while await self.cluster.leader() != node_id:
+                with contextlib.suppress(CoordError):  # it has not caught up yet
+                    await client.cluster.transfer_leader(node_id, timeout_ms=1_500)
+                await asyncio.sleep(0.1)
+
+
+class ValueCrash(Snapshots):
+    """Kill a node in the middle of a transaction of its value store, while snapshots are frequent.
+
+    write: values that are in the log are being stored. gc: garbage is being deleted. transfer: the
+    node was away, and is storing the values of a snapshot that it receives.
+    """
+
+    name: ClassVar[str] = "value-crash"
+    variants: ClassVar[tuple[str, ...]] = ("write", "gc", "transfer")
+    often: ClassVar[tuple[str, ...]] = variants
+    steers: ClassVar[bool] = True
+    _victim = ""
+
+    async def begin(self) -> str:
+        self.victims = await pick(self.cluster, self.rng.choice(["one", "leader"]), self.rng)
+        (self._victim,) = self.victims
+        self.cluster.hardware.excused.add(self._victim)
+        if self.variant == "transfer":
+            await self.cluster.kill(self._victim)
+        else:
+            await self._arm("delete" if self.variant == "gc" else "write")
+        return f"{self._victim} will die during a {self.variant} of values"
+
+    async def end(self) -> None:
+        if not self._victim:
+            return
+        if self.variant == "transfer":
+            await self._arm("write")
+            await self.cluster.start(self._victim)
+            await self.cluster.until_down(self._victim, DIES_WITHIN_S)
+        await self._arm("")
+        await self.cluster.kill(self._victim)  # it may be just about to die
+        await self.cluster.start(self._victim)
+        self.cluster.hardware.excused.discard(self._victim)
+
+    async def _arm(self, change: str) -> None:
+        await self.cluster.hardware.set(self._victim, dies_in_store=change)

@@ -1,0 +1,50 @@
+"""The value store on a faulty disk. SQLite has its own file access, so the faults apply to each of
+its transactions as a whole."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+
+from chaos.nodes.disk import FaultyDisk
+from coord.values.sqlite import SqliteStore
+from coord.wal import DiskFullError, SyncFailedError
+
+
+class FaultyStore(SqliteStore):
+    """A value store that shares the faults of `disk`."""
+
+    def __init__(self, disk: FaultyDisk, directory: str) -> None:
+        super().__init__(directory)
+        self._disk = disk
+
+    def write(self, values: Mapping[bytes, bytes]) -> None:
+        with self._faulty("write"):
+            super().write(values)
+
+    def delete(self, keys: Sequence[bytes]) -> None:
+        with self._faulty("delete"):
+            super().delete(keys)
+
+    @contextmanager
+    def _faulty(self, change: str) -> Iterator[None]:
+        path, faults = str(self._path), self._disk.faults()
+        if faults.disk_full:
+            raise DiskFullError(path)
+        try:
+            self._disk.before_sync(path)
+        except OSError as error:
+            raise SyncFailedError(path, "sync", str(error)) from error
+        if faults.dies_in_store == change:
+            if self._db is None:
+                self._die(change)
+            else:  # with a tiny cache, the transaction has changed the file before it commits
+                self._db.execute("PRAGMA cache_size = 1")
+                self._db.set_trace_callback(lambda sql: sql == "COMMIT" and self._die(change))
+        yield
+
+    def _die(self, change: str) -> None:
+        self._disk.note(f"killed during a {change} in the value store")
+        os.kill(os.getpid(), signal.SIGKILL)
