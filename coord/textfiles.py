@@ -114,6 +114,11 @@ def open_descriptor(path: str) -> int:
     return os.open(path, os.O_RDONLY | getattr(os, "O_BINARY", 0))
 
 
+def open_binary(source: Source) -> AbstractContextManager[IO[bytes]]:
+    """Open a file whose bytes are streamed unchanged. Raises OSError."""
+    return _opened(source)
+
+
 def encoding_of(data: bytes) -> str:
     """Return the encoding that the first bytes of a text indicate."""
     return next((name for name, start in _WIDE_ENCODINGS if start.match(data)), "utf-8")

@@ -35,6 +35,7 @@ from coord.pb.workflow_pb2 import Commit, WorkflowDefinition
 
 __all__ = [
     "AuthApi",
+    "BlobsApi",
     "Charges",
     "ChargesApi",
     "ClaimedTask",
@@ -246,6 +247,12 @@ class NamedLimitsApi(Protocol):
 
 class WorkerLimitsApi(LimitsApi, ChargesApi, NamedLimitsApi, Protocol):
     """The part of `Client.limits` that a worker uses."""
+
+
+class BlobsApi(Protocol):
+    """The call that uploads a large result."""
+
+    async def upload_value(self, data: bytes, *, task_id: str) -> bytes: ...
 
 
 class KvApi(Protocol):

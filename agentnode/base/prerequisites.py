@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
-from agentnode.base.ports import CoordError, DefinitionsApi, NamedLimitsApi
+from agentnode.base.ports import BlobsApi, CoordError, DefinitionsApi, NamedLimitsApi
 from agentnode.base.spending import BUDGET
 from coord.client import Budget, NotFoundError, Rate
 from coord.pb.workflow_pb2 import WorkflowDefinition
@@ -24,6 +24,8 @@ class Client(Protocol):
     def limits(self) -> NamedLimitsApi: ...
     @property
     def workflows(self) -> DefinitionsApi: ...
+    @property
+    def blobs(self) -> BlobsApi: ...
 
 
 @dataclass(frozen=True, slots=True)

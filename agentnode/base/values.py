@@ -12,8 +12,10 @@ from typing import Any
 
 from agentnode.base.outcome import text_of
 from agentnode.errors import PermanentError
+from coord.client.blobs.large_values import too_large
 from coord.client.serializer.plain import no_constant, plain_json
 from coord.client.serializer.typed import UNUSABLE, ValueType, write_by_class
+from coord.pointers import MAX_VALUE_BYTES
 
 __all__ = [
     "MAX_RESULT_BYTES",
@@ -26,8 +28,8 @@ __all__ = [
     "to_message",
 ]
 
-MAX_RESULT_BYTES = 1_048_576
 _USUAL = frozenset({str, bytes, int, bool, dict, list, type(None)})  # none is awaitable
+MAX_RESULT_BYTES = MAX_VALUE_BYTES - 1  # a journal adds a byte to an outcome
 
 
 def to_bytes(value: object) -> bytes:
@@ -57,10 +59,7 @@ def encode(value: object, of: str, write: Callable[[object], bytes] = to_bytes) 
     except Exception as error:
         raise PermanentError(f"the result of {of} cannot be stored: {text_of(error)}") from None
     if len(data) > MAX_RESULT_BYTES:
-        raise PermanentError(
-            f"the result of {of} has {len(data)} bytes, but the limit is {MAX_RESULT_BYTES}: "
-            "store it elsewhere and return a reference"
-        )
+        raise PermanentError(too_large(f"the result of {of}", len(data)))
     return data
 
 

@@ -22,6 +22,7 @@ from coord.client import (
 )
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.workflows import Workflows
+from coord.pointers import MAX_INLINE_BYTES
 from coord.workflow.arguments import json_list
 from coord.workflow.bundle import Bundle
 
@@ -119,6 +120,9 @@ class ChildTask(Generic[R]):
         spec = replace(self.spec, idempotency_key=token)
         if copy:  # it starts now, and not on the worker of the straggler by preference
             spec = replace(spec, delay_ms=0, affinity_key="", affinity_wait_ms=0)
+        if len(spec.payload) > MAX_INLINE_BYTES:
+            pointer = await client.blobs.upload_value(spec.payload, task_id=parent.task_id)
+            spec = replace(spec, payload=pointer)
         try:
             async with limits_defined(client, self.prerequisites):
                 (task,) = await client.tasks.submit_many(
@@ -171,11 +175,12 @@ class ChildWorkflow(Generic[R]):
 
     async def submit(self, client: Client, token: str, parent: Parent, *, copy: bool) -> str:
         child_id = f"{parent.task_id}-{token}"
+        payload = await client.blobs.upload_value(self.payload, task_id=parent.task_id)
         try:
             async with limits_defined(client, self.prerequisites):
                 await client.workflows.start(
                     self.definition,
-                    self.payload,
+                    payload,
                     workflow_id=child_id,
                     parent=parent,
                     version=self.version,

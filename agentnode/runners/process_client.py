@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from agentnode.base import identity, logs
 
-MAX_LINE_BYTES: Final = 8 * 1024 * 1024
+MAX_LINE_BYTES: Final = 2**31  # a claim can carry several large values, in base64
 
 
 class HandlerProcess:

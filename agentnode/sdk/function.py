@@ -16,11 +16,13 @@ from agentnode.handler.results import Result, Results
 from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.handles import Handle, task_result
+from agentnode.sdk.large_arguments import in_batches
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
 from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import groups, spec_message
+from coord.pointers import MAX_INLINE_BYTES
 from coord.workflow.expressions import Field, Item, Items, Placeholder
 
 P = ParamSpec("P")
@@ -197,7 +199,12 @@ class TaskFunction(Generic[P, R]):
     async def _submit_all(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:
         client = await self._connections.client()
         async with limits_defined(client, Prerequisites(rates=rates_of(self._options))):
-            tasks = await _submit(client, specs, self._version)
+            if max([len(spec.payload) for spec in specs], default=0) <= MAX_INLINE_BYTES:
+                tasks = await _submit(client, specs, self._version)
+            else:
+                tasks = []
+                async for batch in in_batches(client, specs):
+                    tasks += await _submit(client, batch, self._version)
         return [
             Handle(
                 task.task_id, self._connections, self._signature.result_type, existed=task.existed

@@ -60,7 +60,8 @@ class Handle(Generic[R]):
 
     async def status(self) -> TaskState:
         """Return the state of the task."""
-        return (await self.info()).state
+        client = await self._connections.client()
+        return (await client.tasks.get(self.task_id, omit_payload=True, omit_large=True)).state
 
     async def info(self) -> Task:
         """Return the task's details, including its progress, worker and last error."""

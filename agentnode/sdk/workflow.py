@@ -149,7 +149,7 @@ class WorkflowFunction(Generic[P, R]):
             start = functools.partial(
                 client.workflows.start,
                 bundle,
-                payload,
+                await client.blobs.upload_value(payload, definition=self.name),
                 workflow_id=id,
                 attributes=attributes,
                 retention_ms=to_ms(retention_ms),

@@ -65,7 +65,7 @@ class WorkflowHandle(Generic[R]):
         again.
         """
         workflows = await self._workflows()
-        async with progress_shown(progress, workflows.watch(self.workflow_id)):
+        async with progress_shown(progress, workflows.watch(self.workflow_id, omit_large=True)):
             with slot_lent():
                 end = await workflows.wait(self.workflow_id, wait_ms=to_ms(timeout_ms))
         data = await result_data(workflows, end, partial(packed, self._result_type))
@@ -89,7 +89,7 @@ class WorkflowHandle(Generic[R]):
     async def status(self) -> WorkflowState:
         """Return the state of the workflow."""
         workflows = await self._workflows()
-        return (await workflows.get(self.workflow_id, without_nodes=True)).state
+        return (await workflows.get(self.workflow_id, without_nodes=True, omit_large=True)).state
 
     async def info(self) -> Workflow:
         """Return the details of the workflow and its nodes."""

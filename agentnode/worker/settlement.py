@@ -38,6 +38,7 @@ from agentnode.base.ports import (
 from agentnode.base.prerequisites import Client, with_prerequisites
 from agentnode.base.quota import is_cluster_full
 from agentnode.worker.heartbeat import Heartbeats
+from coord.pointers import MAX_INLINE_BYTES
 
 _BACKOFF_FIRST_S = 0.05
 _BACKOFF_MAX_S = 2.0
@@ -135,7 +136,10 @@ class Settlement:
     async def _complete(self, held: HeldTask, outcome: Done, **given: Any) -> None:
         if outcome.commit is not None:
             given["commit"] = outcome.commit
-        complete = partial(self._tasks.complete, held.claim, outcome.result, **given)
+        result = outcome.result
+        if len(result) > MAX_INLINE_BYTES:
+            result = await self._client.blobs.upload_value(result, task_id=held.claim.task_id)
+        complete = partial(self._tasks.complete, held.claim, result, **given)
         await with_prerequisites(self._client, outcome.prerequisites, complete)
 
     async def _report_failure(self, held: HeldTask, failed: Failed) -> Ending:

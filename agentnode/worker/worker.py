@@ -28,6 +28,7 @@ from agentnode.base.outage import Outage
 from agentnode.base.outcome import Failed, Outcome, Stopped, describe
 from agentnode.base.ports import (
     AuthApi,
+    BlobsApi,
     CoordError,
     EndingTask,
     JournalApi,
@@ -71,6 +72,8 @@ class WorkerClient(Protocol):
     def workflows(self) -> WorkflowsApi: ...
     @property
     def auth(self) -> AuthApi: ...
+    @property
+    def blobs(self) -> BlobsApi: ...
     def report_stuck(self, task_ids: Sequence[str]) -> None: ...
 
 

@@ -52,6 +52,7 @@ MODULES: Final = {
     "session": "tasks.session",
     "lock": "keys.lock",
     "kv": "keys.kv",
+    "blob": "keys.blob",
     "cluster": "cluster.cluster",
     "leader": "cluster.leader",
     "member": "cluster.member",

@@ -29,6 +29,7 @@ from coord.client.auth_types import (
     TokenInfo,
     User,
 )
+from coord.client.blob_types import BlobInfo
 from coord.client.client import Client
 from coord.client.cluster_types import (
     BackupStatus,
@@ -166,6 +167,7 @@ __all__ = [
     "BackupStatus",
     "Between",
     "Binding",
+    "BlobInfo",
     "Blocker",
     "Breaker",
     "Budget",

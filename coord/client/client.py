@@ -11,6 +11,7 @@ from typing import Final
 
 from coord.client.auth import Auth
 from coord.client.backups import Backups
+from coord.client.blobs.blobs import Blobs
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.deployments import Deployments
@@ -107,6 +108,7 @@ class Client:
         self.deployments = Deployments(self._core)
         self.locks = Locks(self._core)
         self.kv = Kv(self._core)
+        self.blobs = Blobs(self._core)
         self.sessions = Sessions(self._core)
         self.cluster = Cluster(self._core)
         self.backups = Backups(self._core)

@@ -6,6 +6,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import cast
 
+from coord.client.blobs.large_values import upload_value, whole_entry
+from coord.client.blobs.transfer import Owner
 from coord.client.context import ClientContext
 from coord.client.journal_types import JournalEntry, JournalResult, JournalState, JournalWrite
 from coord.client.limits import charges_message
@@ -17,6 +19,7 @@ from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
 from coord.pb import common_pb2
 from coord.pb import journal_pb2 as pb
+from coord.pointers import MAX_INLINE_BYTES, is_pointer
 
 _SERVICE = "/coord.v1.Journal/"
 WRITE = ClientMethod(_SERVICE + "Write", pb.WriteJournalRequest, pb.WriteJournalResponse)
@@ -90,12 +93,13 @@ class Journal:
         after: int = 0,
         limit: int = 0,
         omit_outcomes: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> list[JournalEntry]:
         """Return a task's journal entries in order, starting after entry number `after`. With a
         `limit`, return at most that many and only as many as fit in one response, but at least one
-        if any exist.
+        if any exist. With `omit_large`, a short note replaces each outcome of more than 1 MiB.
 
         Raises NotFoundError if the task does not exist or was purged. With a `fencing_token`,
         raises StaleFencingTokenError if that token no longer holds the task.
@@ -111,11 +115,19 @@ class Journal:
                 after_number=found[-1].number if found else after,
                 limit=limit or PAGE_ENTRIES,
                 omit_outcomes=omit_outcomes,
+                accept_pointers=True,
             )
             reply = await self._core.ask(READ, request, deadline, stale)
             found += [journal_entry(entry) for entry in reply.entries]
             if limit or not reply.more or not reply.entries:
-                return found
+                break
+        for at, entry in enumerate(found):
+            if is_pointer(entry.outcome):
+                owner = Owner(task_id, fencing_token=fencing_token)
+                found[at] = await whole_entry(self._core, entry, owner, timeout_ms, omit=omit_large)
+                if limit and not omit_large:
+                    return found[: at + 1]
+        return found
 
     async def write(
         self,
@@ -138,14 +150,26 @@ class Journal:
             )
             for item in items
         ]
-        size, deadline = sum(map(size_of, messages)), self._core.deadline(timeout_ms)
+        size = sum(map(size_of, messages))
+        if size > MAX_INLINE_BYTES:
+            size = await self._upload_outcomes(messages, timeout_ms)
+        deadline = self._core.deadline(timeout_ms)
         results = list(await self._writes.ask(messages, size, deadline))
         for at, (known, _) in enumerate(results):
-            if known is not None and len(known.outcome) < known.outcome_bytes:
+            if known is not None and (
+                len(known.outcome) < known.outcome_bytes or is_pointer(known.outcome)
+            ):
                 # The outcomes that were asked for together were too large for one response.
                 (whole,) = await self.read(task.task_id, after=known.number - 1, limit=1)
                 results[at] = JournalResult(whole, None)
         return results
+
+    async def _upload_outcomes(self, items: list[pb.JournalItem], timeout_ms: int | None) -> int:
+        """Replace large outcomes by pointers, and return the new size of the items."""
+        for item in items:
+            owner = item.task_id
+            item.outcome = await upload_value(self._core, item.outcome, timeout_ms, task_id=owner)
+        return sum(map(size_of, items))
 
     async def _write(
         self, task: ClaimedTask | TaskHandle, item: JournalWrite, timeout_ms: int | None

@@ -12,7 +12,7 @@ from coord.client.transport.errors import CoordError
 HINT_MARK: Final = "\x1f"
 """Separates the key of an entry from the hint that a worker stores with it."""
 
-JOURNAL_FORMAT: Final = 2
+JOURNAL_FORMAT: Final = 3
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
 
 

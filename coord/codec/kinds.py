@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from coord.codec import auth, backups, cluster, deployments, kv, locks, scheduling, sessions
+from coord.codec import auth, backups, blobs, cluster, deployments, kv, locks, scheduling, sessions
 from coord.codec.row import Kind, KindError, KindRow
 from coord.codec.tasks import commands as tasks
 from coord.codec.tasks import journal, waits
@@ -32,6 +32,7 @@ DOMAIN_ROWS: Final = (
     workflows.ROWS,
     deployments.ROWS,
     backups.ROWS,
+    blobs.ROWS,
 )
 
 

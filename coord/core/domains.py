@@ -13,6 +13,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Command
+from coord.core.blobs.commands import BLOBS
 from coord.core.children.jobs import CHILDREN
 from coord.core.cluster.commands import CLUSTER
 from coord.core.conversion.domain import conversion_of
@@ -43,6 +44,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     CHILDREN,
     DEPLOYMENTS,
     BACKUPS,
+    BLOBS,
 )
 
 DOMAINS: Final[tuple[Domain, ...]] = (*_WITH_COMMANDS, conversion_of(_WITH_COMMANDS))

@@ -36,6 +36,9 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_LOCK_NOT_FOUND: _ClassVar[Reason]
     REASON_VERSION_NOT_FOUND: _ClassVar[Reason]
     REASON_LOCK_NOT_HELD: _ClassVar[Reason]
+    REASON_BLOB_NOT_FOUND: _ClassVar[Reason]
+    REASON_BLOB_CHANGED: _ClassVar[Reason]
+    REASON_LARGE_VALUE: _ClassVar[Reason]
     REASON_LIMIT_NOT_FOUND: _ClassVar[Reason]
     REASON_INFEASIBLE: _ClassVar[Reason]
     REASON_KEY_NOT_FOUND: _ClassVar[Reason]
@@ -109,6 +112,9 @@ REASON_ALREADY_DECIDED: Reason
 REASON_LOCK_NOT_FOUND: Reason
 REASON_VERSION_NOT_FOUND: Reason
 REASON_LOCK_NOT_HELD: Reason
+REASON_BLOB_NOT_FOUND: Reason
+REASON_BLOB_CHANGED: Reason
+REASON_LARGE_VALUE: Reason
 REASON_LIMIT_NOT_FOUND: Reason
 REASON_INFEASIBLE: Reason
 REASON_KEY_NOT_FOUND: Reason

@@ -96,18 +96,20 @@ class WriteJournalResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[JournalResult, _Mapping]]] = ...) -> None: ...
 
 class ReadJournalRequest(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "after_number", "limit", "omit_outcomes")
+    __slots__ = ("task_id", "fencing_token", "after_number", "limit", "omit_outcomes", "accept_pointers")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     AFTER_NUMBER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     OMIT_OUTCOMES_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     after_number: int
     limit: int
     omit_outcomes: bool
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: bool = ...) -> None: ...
+    accept_pointers: bool
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., after_number: _Optional[int] = ..., limit: _Optional[int] = ..., omit_outcomes: bool = ..., accept_pointers: bool = ...) -> None: ...
 
 class ReadJournalResponse(_message.Message):
     __slots__ = ("header", "entries", "more")

@@ -185,7 +185,7 @@ class Gang(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., index: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class ClaimedTask(_message.Message):
-    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "resources", "gang", "handover", "workflow", "payload_form", "feature_level", "cluster_time_ms", "claimed_unix_ms")
+    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "resources", "gang", "handover", "workflow", "payload_form", "feature_level", "cluster_time_ms", "claimed_unix_ms", "has_pointers")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -222,6 +222,7 @@ class ClaimedTask(_message.Message):
     FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     CLAIMED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    HAS_POINTERS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     queue: str
     type: str
@@ -244,7 +245,8 @@ class ClaimedTask(_message.Message):
     feature_level: int
     cluster_time_ms: int
     claimed_unix_ms: int
-    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ...) -> None: ...
+    has_pointers: bool
+    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: bool = ...) -> None: ...
 
 class ClaimResponse(_message.Message):
     __slots__ = ("header", "tasks")
@@ -461,12 +463,14 @@ class TaskInfo(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ...) -> None: ...
 
 class GetTaskRequest(_message.Message):
-    __slots__ = ("task_id", "omit_payload")
+    __slots__ = ("task_id", "omit_payload", "accept_pointers")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     OMIT_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     omit_payload: bool
-    def __init__(self, task_id: _Optional[str] = ..., omit_payload: bool = ...) -> None: ...
+    accept_pointers: bool
+    def __init__(self, task_id: _Optional[str] = ..., omit_payload: bool = ..., accept_pointers: bool = ...) -> None: ...
 
 class GetTaskResponse(_message.Message):
     __slots__ = ("header", "task")
@@ -477,16 +481,18 @@ class GetTaskResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., task: _Optional[_Union[TaskInfo, _Mapping]] = ...) -> None: ...
 
 class WaitTasksRequest(_message.Message):
-    __slots__ = ("task_ids", "wait_ms", "omit_payload", "until_any")
+    __slots__ = ("task_ids", "wait_ms", "omit_payload", "until_any", "accept_pointers")
     TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     OMIT_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     UNTIL_ANY_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     task_ids: _containers.RepeatedScalarFieldContainer[str]
     wait_ms: int
     omit_payload: bool
     until_any: bool
-    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: bool = ..., until_any: bool = ...) -> None: ...
+    accept_pointers: bool
+    def __init__(self, task_ids: _Optional[_Iterable[str]] = ..., wait_ms: _Optional[int] = ..., omit_payload: bool = ..., until_any: bool = ..., accept_pointers: bool = ...) -> None: ...
 
 class WaitTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "all_done", "unknown_task_ids")
@@ -501,18 +507,20 @@ class WaitTasksResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[TaskInfo, _Mapping]]] = ..., all_done: bool = ..., unknown_task_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ListTasksRequest(_message.Message):
-    __slots__ = ("queue", "states", "limit", "after_task_id", "omit_payload")
+    __slots__ = ("queue", "states", "limit", "after_task_id", "omit_payload", "accept_pointers")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     STATES_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     AFTER_TASK_ID_FIELD_NUMBER: _ClassVar[int]
     OMIT_PAYLOAD_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     queue: str
     states: _containers.RepeatedScalarFieldContainer[TaskState]
     limit: int
     after_task_id: str
     omit_payload: bool
-    def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: bool = ...) -> None: ...
+    accept_pointers: bool
+    def __init__(self, queue: _Optional[str] = ..., states: _Optional[_Iterable[_Union[TaskState, str]]] = ..., limit: _Optional[int] = ..., after_task_id: _Optional[str] = ..., omit_payload: bool = ..., accept_pointers: bool = ...) -> None: ...
 
 class ListTasksResponse(_message.Message):
     __slots__ = ("header", "tasks", "more")

@@ -704,16 +704,18 @@ class StartWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., id: _Optional[str] = ..., existed: bool = ...) -> None: ...
 
 class GetWorkflowRequest(_message.Message):
-    __slots__ = ("id", "without_nodes", "after_node", "limit")
+    __slots__ = ("id", "without_nodes", "after_node", "limit", "accept_pointers")
     ID_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_NODES_FIELD_NUMBER: _ClassVar[int]
     AFTER_NODE_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     id: str
     without_nodes: bool
     after_node: str
     limit: int
-    def __init__(self, id: _Optional[str] = ..., without_nodes: bool = ..., after_node: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+    accept_pointers: bool
+    def __init__(self, id: _Optional[str] = ..., without_nodes: bool = ..., after_node: _Optional[str] = ..., limit: _Optional[int] = ..., accept_pointers: bool = ...) -> None: ...
 
 class GetWorkflowResponse(_message.Message):
     __slots__ = ("header", "workflow", "more_nodes")
@@ -726,18 +728,20 @@ class GetWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflow: _Optional[_Union[WorkflowInfo, _Mapping]] = ..., more_nodes: bool = ...) -> None: ...
 
 class WaitWorkflowRequest(_message.Message):
-    __slots__ = ("id", "after_revision", "wait_ms", "without_nodes", "for_handlers")
+    __slots__ = ("id", "after_revision", "wait_ms", "without_nodes", "for_handlers", "accept_pointers")
     ID_FIELD_NUMBER: _ClassVar[int]
     AFTER_REVISION_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     WITHOUT_NODES_FIELD_NUMBER: _ClassVar[int]
     FOR_HANDLERS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     id: str
     after_revision: int
     wait_ms: int
     without_nodes: bool
     for_handlers: bool
-    def __init__(self, id: _Optional[str] = ..., after_revision: _Optional[int] = ..., wait_ms: _Optional[int] = ..., without_nodes: bool = ..., for_handlers: bool = ...) -> None: ...
+    accept_pointers: bool
+    def __init__(self, id: _Optional[str] = ..., after_revision: _Optional[int] = ..., wait_ms: _Optional[int] = ..., without_nodes: bool = ..., for_handlers: bool = ..., accept_pointers: bool = ...) -> None: ...
 
 class FactRange(_message.Message):
     __slots__ = ("low", "high")
@@ -788,20 +792,22 @@ class ListWorkflowsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., workflows: _Optional[_Iterable[_Union[WorkflowInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class NodeResultsRequest(_message.Message):
-    __slots__ = ("id", "node", "first", "limit", "task_id", "fencing_token")
+    __slots__ = ("id", "node", "first", "limit", "task_id", "fencing_token", "accept_pointers")
     ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     FIRST_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_POINTERS_FIELD_NUMBER: _ClassVar[int]
     id: str
     node: str
     first: int
     limit: int
     task_id: str
     fencing_token: int
-    def __init__(self, id: _Optional[str] = ..., node: _Optional[str] = ..., first: _Optional[int] = ..., limit: _Optional[int] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
+    accept_pointers: bool
+    def __init__(self, id: _Optional[str] = ..., node: _Optional[str] = ..., first: _Optional[int] = ..., limit: _Optional[int] = ..., task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., accept_pointers: bool = ...) -> None: ...
 
 class NodeResult(_message.Message):
     __slots__ = ("index", "result")

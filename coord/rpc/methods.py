@@ -12,6 +12,7 @@ from coord.codec.kinds import ROWS
 from coord.codec.row import PROTO_METHODS
 from coord.rpc.call import Method, Service
 from coord.rpc.services.context import Backend
+from coord.rpc.services.old_readers import guarded
 
 
 class UnservedMethodError(Exception):
@@ -25,7 +26,7 @@ def method_table(backend: Backend, services: Iterable[Service]) -> dict[str, Met
         for row in ROWS.values()
         if row.path
     }
-    methods.update({one.path: one for service in services for one in service.methods()})
+    methods.update({one.path: guarded(one) for service in services for one in service.methods()})
     unary = {path for path, one in PROTO_METHODS.items() if not one.client_streaming}
     if unserved := unary - methods.keys():
         raise UnservedMethodError(

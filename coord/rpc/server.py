@@ -40,6 +40,7 @@ from coord.rpc.methods import method_table
 from coord.rpc.own_commands import RENEW, OwnCommands
 from coord.rpc.services.auth import AuthService
 from coord.rpc.services.backups import BackupService
+from coord.rpc.services.blobs import BlobService
 from coord.rpc.services.cluster import ClusterService
 from coord.rpc.services.context import Backend, numeric_id
 from coord.rpc.services.deployments import DeploymentService
@@ -84,6 +85,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     SchedulingService,
     WorkflowService,
     DeploymentService,
+    BlobService,
     AuthService,
     OutputService,
     ClusterService,

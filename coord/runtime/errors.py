@@ -58,6 +58,7 @@ class ServiceReason(StrEnum):
     UNKNOWN_FORWARDER = "UNKNOWN_FORWARDER"
     NO_AUTHORITY = "NO_AUTHORITY"
     VALUE_LOST = "VALUE_LOST"
+    LARGE_VALUE = "LARGE_VALUE"
     INTERNAL = "INTERNAL"
 
 
@@ -304,6 +305,16 @@ def no_authority(node_id: str) -> CallError:
         ServiceReason.NO_AUTHORITY,
         f"the leader {node_id} has no matching CA key, so it cannot issue certificates to joining "
         "nodes: create the new node's files with `coord init --add` (docs/operations/security.md)",
+    )
+
+
+def large_value() -> CallError:
+    """Return the error for a client that cannot resolve the pointer in a response."""
+    return CallError(
+        Code.FAILED_PRECONDITION,
+        ServiceReason.LARGE_VALUE,
+        "the response has a value of more than 1 MiB, which this client cannot read: upgrade the "
+        "client, or fetch the value with `coord blob list --owned` and `coord blob get`",
     )
 
 

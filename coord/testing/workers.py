@@ -141,7 +141,7 @@ class _ExposedClient:
         self.limits = Exposed(client.limits, pass_point)
         self.workers, self.kv = client.workers, client.kv
         self.workflows, self.report_stuck = client.workflows, client.report_stuck
-        self.auth = client.auth
+        self.auth, self.blobs = client.auth, client.blobs
 
 
 class Fleet:

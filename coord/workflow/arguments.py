@@ -3,9 +3,10 @@ this way."""
 
 from __future__ import annotations
 
+import base64
 import json
 from collections.abc import Iterable, Sequence
-from typing import TypeVar
+from typing import NoReturn, TypeVar
 
 T = TypeVar("T")
 
@@ -57,3 +58,16 @@ def field_of(data: bytes, name: str) -> bytes | None:
         return json.dumps(value[name]).encode()
     except (ValueError, LookupError, TypeError, RecursionError):
         return None
+
+
+def input_members(data: bytes) -> bytes:
+    """Return the members of a JSON object that give a workflow's input to its exit handlers."""
+    try:
+        json.loads(data.decode() or "null", parse_constant=_refuse_constant)
+    except (ValueError, RecursionError):
+        return b'"input_base64":"%b","input":null' % base64.b64encode(data)
+    return b'"input":%b' % (data or b"null")
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not JSON")

@@ -14,7 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = ("coord", "agentnode", "chaos", "bench")
 
 # Any room may import these.
-SHARED = ("coord.escapes", "coord.pb", "coord.task_options", "coord.textfiles")
+SHARED = ("coord.escapes", "coord.pb", "coord.pointers", "coord.task_options", "coord.textfiles")
 # Longest prefix wins. A room may import itself, the shared ones, and what is listed.
 ROOMS: dict[str, tuple[str, ...]] = {
     "coord": (),
@@ -22,6 +22,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.audit_chain": (),
     "coord.core": ("coord.audit_chain",),
     "coord.pb": (),
+    "coord.pointers": (),
     "coord.ratelimit": (),
     "coord.task_options": (),
     "coord.textfiles": (),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import io
 import itertools
 import tempfile
 from collections.abc import Awaitable, Callable
@@ -428,6 +429,27 @@ async def _(face: Face, cluster: Cluster) -> None:
         info = await face.call("backups.create", directory)
     assert info.manifest.revision >= revision
     assert (await face.call("cluster.status")).backup.last_revision == info.manifest.revision
+
+
+# ---- blobs
+
+
+@sample("blobs.put")
+@sample("blobs.get")
+@sample("blobs.stream")
+@sample("blobs.download")
+@sample("blobs.list")
+@sample("blobs.delete")
+@sample("blobs.upload_value")
+async def _(face: Face, cluster: Cluster) -> None:
+    name, copy = new("blob") + "/", io.BytesIO()
+    stored = await face.call("blobs.put", name, iter([b"a", b"b"]))
+    assert await face.call("blobs.list", name) == [stored]
+    assert await face.call("blobs.get", name) == b"ab"
+    assert await face.call("blobs.stream", name) == [b"ab"]
+    assert (await face.call("blobs.download", name, copy), copy.getvalue()) == (2, b"ab")
+    assert await face.call("blobs.delete", name)
+    assert await face.call("blobs.upload_value", b"small", queue="q") == b"small"
 
 
 # ---- locks

@@ -16,6 +16,7 @@ from coord.core.backups.commands import AdvanceBackupSchedule, RecordBackup
 from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
 from coord.core.batch import Command
+from coord.core.blobs.commands import DeleteBlob, WriteBlob
 from coord.core.cluster.commands import RaiseLevel, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.journal.commands import JournalItem, WriteJournal
@@ -60,6 +61,7 @@ from coord.core.workflows.operations.upgrade import UpgradeWorkflow
 from coord.pb import (
     auth_pb2,
     backup_pb2,
+    blob_pb2,
     cluster_pb2,
     common_pb2,
     deployment_pb2,
@@ -360,6 +362,16 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.MOVE_RUNS: (
         deployment_pb2.MoveRunsRequest(header=HEADER, source="2", target="1", workflow_id="w"),
         MoveRuns("2", "1", "w"),
+    ),
+    K.WRITE_BLOB: (
+        blob_pb2.WriteBlobRequest(
+            header=HEADER, upload=3, offset=4, data=b"d", last=True, name="n"
+        ),
+        WriteBlob(3, 4, b"d", True, "n"),
+    ),
+    K.DELETE_BLOB: (
+        blob_pb2.DeleteBlobRequest(header=HEADER, name="n", task_id="t1"),
+        DeleteBlob("n", "t1"),
     ),
     K.CHARGE: (
         scheduling_pb2.ChargeRequest(
@@ -773,6 +785,20 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
         deployment_pb2.SetDeploymentRequest(header=HEADER, version="2", unset=True),
         SetDeployment("2", None),
     ),
+    *[
+        (
+            K.WRITE_BLOB,
+            blob_pb2.WriteBlobRequest(header=HEADER, last=True, **{target: "x"}),
+            WriteBlob(0, 0, b"", True, **{target: "x"}),
+        )
+        for target in ("queue", "definition", "task_id")
+    ],
+    (
+        K.DELETE_BLOB,
+        blob_pb2.DeleteBlobRequest(header=HEADER, name="n", workflow_id="w"),
+        DeleteBlob("n", workflow_id="w"),
+    ),
+    (K.DELETE_BLOB, blob_pb2.DeleteBlobRequest(header=HEADER, upload=3), DeleteBlob("", upload=3)),
     (
         K.MOVE_RUNS,
         deployment_pb2.MoveRunsRequest(header=HEADER, source="2", task_id="t1"),

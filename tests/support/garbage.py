@@ -15,6 +15,7 @@ from google.protobuf.message_factory import GetMessageClass
 from coord.pb import (
     auth_pb2,
     backup_pb2,
+    blob_pb2,
     cluster_pb2,
     deployment_pb2,
     etcd_rpc_pb2,
@@ -34,6 +35,7 @@ from coord.rpc.streams import backup, calls, output, work
 _FILES = (
     backup_pb2,
     *(auth_pb2, cluster_pb2, deployment_pb2, etcd_rpc_pb2, journal_pb2, lock_pb2, output_pb2),
+    blob_pb2,
     *(scheduling_pb2, session_pb2, stream_pb2, task_pb2, wait_pb2, work_pb2, workflow_pb2),
 )
 F = FieldDescriptor

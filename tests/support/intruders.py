@@ -114,6 +114,7 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         await ask(admin, "Scheduling/SetLimit", name="money", budget={"amount": 1_000})
         await ask(admin, "Scheduling/SetLimit", name="each", slots=1, by="tenant")
         await ask(admin, "Tasks/Submit", tasks=[{"queue": "q", "payload": SECRET}] * 3)
+        await ask(admin, "Blobs/Write", name="key", data=SECRET, last=True)
         held, dead = await claim("q"), await claim("q")
         await ask(admin, "Tasks/Fail", items=[{**dead, "error": SECRET.decode()}])
         begun = {**held, "key": "pay", "state": EntryState.BEGUN}
@@ -219,6 +220,21 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Scheduling/DrainWorker", {"session_id": k.session, "draining": True}),
         ("Scheduling/ListWorkers", {}),
         ("Scheduling/ExplainWorker", {"session_id": k.session}),
+        ("Blobs/Write", {"name": "key", "last": True}),
+        ("Blobs/Write", {"queue": "q", "last": True}),
+        ("Blobs/Write", {"definition": "pay", "last": True}),
+        ("Blobs/Write", {"task_id": k.task, "last": True}),
+        ("Blobs/Read", {"name": "key"}),
+        ("Blobs/Read", {"name": "x", "task_id": k.task}),
+        ("Blobs/Read", {"name": "x", "task_id": k.task, "fencing_token": k.token}),
+        ("Blobs/Read", {"name": "x", "workflow_id": "run"}),
+        ("Blobs/List", {}),
+        ("Blobs/List", {"task_id": k.task}),
+        ("Blobs/List", {"workflow_id": "run"}),
+        ("Blobs/List", {"owned": True}),
+        ("Blobs/Delete", {"name": "key"}),
+        ("Blobs/Delete", {"name": "x", "task_id": k.dead}),
+        ("Blobs/Delete", {"name": "x", "workflow_id": "run"}),
         ("Deployments/List", {}),
         ("Deployments/Set", {"version": "1"}),
         ("Deployments/Move", {"source": "1"}),

@@ -50,7 +50,7 @@ async def journal(
     An effect that has only begun has an unknown outcome, unless its handler is still running it."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        entries = await client.journal.read(task_id, stale=allowed)
+        entries = await client.journal.read(task_id, omit_large=not cli.out.is_json, stale=allowed)
     if cli.out.is_json:
         shown = [_entry_json(entry) for entry in entries]
         cli.out.json({"task_id": task_id, "entries": shown, **age_json(allowed)})

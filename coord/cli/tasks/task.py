@@ -73,7 +73,7 @@ async def get(
     """Show one task."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        task = await client.tasks.get(task_id, stale=allowed)
+        task = await client.tasks.get(task_id, omit_large=not cli.out.is_json, stale=allowed)
     if cli.out.is_json:
         cli.out.json({**task_json(task), **age_json(allowed)})
     else:
@@ -104,7 +104,12 @@ async def list_tasks(
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
         tasks = await client.tasks.list(
-            queue=queue, states=states, limit=limit, after=after, stale=allowed
+            queue=queue,
+            states=states,
+            limit=limit,
+            after=after,
+            omit_large=not cli.out.is_json,
+            stale=allowed,
         )
     if cli.out.is_json:
         cli.out.json({"tasks": [task_json(task) for task in tasks], **age_json(allowed)})
@@ -231,7 +236,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
     async with cli.client() as client:
         found = await client.tasks.explain(task_id)
         dead = found.state in {TaskState.DEAD, TaskState.CANCELLED}
-        task = await client.tasks.get(task_id, omit_payload=True) if dead else None
+        task = await client.tasks.get(task_id, omit_payload=True, omit_large=True) if dead else None
     if cli.out.is_json:
         cli.out.json(explanation_json(task_id, found, task))
     else:

@@ -125,7 +125,7 @@ async def decide(
         await client.workflows.decide(
             workflow_id, node, approve=approve, answer=data, by=by or _who_is_logged_in()
         )
-        found = (await client.workflows.get(workflow_id)).node(node)
+        found = (await client.workflows.get(workflow_id, omit_large=True)).node(node)
     if cli.out.is_json:
         shown = {"state": str(found.state), "approved": found.facts.get("approved")}
         cli.out.json({"id": workflow_id, "node": node, **shown, "decisions": found.decisions})

@@ -83,7 +83,7 @@ async def graph(
         nodes = nodes_of(found.definition)
     else:
         async with cli.client() as client:
-            nodes = (await client.workflows.get(workflow)).nodes
+            nodes = (await client.workflows.get(workflow, omit_large=True)).nodes
     if cli.out.is_json:
         cli.out.json(graph_json(nodes))
     elif form is GraphFormat.TEXT:

@@ -22,7 +22,7 @@ async def watch(cli: Remote, workflow_id: WorkflowId) -> None:
     If standard output is not a terminal, each change is printed as a line. With -o json, each line
     is the whole workflow. Exit with 1 if the workflow does not complete."""
     async with cli.client() as client:
-        changes = client.workflows.watch(workflow_id)
+        changes = client.workflows.watch(workflow_id, omit_large=not cli.out.is_json)
         try:
             workflow = await _show(cli, changes)
         except asyncio.CancelledError:

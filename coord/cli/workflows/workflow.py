@@ -135,7 +135,9 @@ async def get(
     """Show a workflow and its nodes."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        workflow = await client.workflows.get(workflow_id, stale=allowed)
+        workflow = await client.workflows.get(
+            workflow_id, omit_large=not cli.out.is_json, stale=allowed
+        )
     if cli.out.is_json:
         cli.out.json({**whole_json(workflow), **age_json(allowed)})
     else:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from coord.client import client as _async
 from coord.client.sync.auth import Auth
 from coord.client.sync.backups import Backups
+from coord.client.sync.blobs import Blobs
 from coord.client.sync.by_hand.client import BlockingClient
 from coord.client.sync.by_hand.locks import LockGrant, LostSignal
 from coord.client.sync.cluster import Cluster
@@ -99,6 +100,7 @@ class Client(BlockingClient):
         self.deployments = Deployments(self._loop, self._inner.deployments)
         self.locks = Locks(self._loop, self._inner.locks)
         self.kv = Kv(self._loop, self._inner.kv)
+        self.blobs = Blobs(self._loop, self._inner.blobs)
         self.sessions = Sessions(self._loop, self._inner.sessions)
         self.cluster = Cluster(self._loop, self._inner.cluster)
         self.backups = Backups(self._loop, self._inner.backups)

@@ -82,12 +82,13 @@ class Journal:
         after: int = 0,
         limit: int = 0,
         omit_outcomes: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> list[JournalEntry]:
         """Return a task's journal entries in order, starting after entry number `after`. With a
         `limit`, return at most that many and only as many as fit in one response, but at least one
-        if any exist.
+        if any exist. With `omit_large`, a short note replaces each outcome of more than 1 MiB.
 
         Raises NotFoundError if the task does not exist or was purged. With a `fencing_token`,
         raises StaleFencingTokenError if that token no longer holds the task."""
@@ -98,6 +99,7 @@ class Journal:
                 after=after,
                 limit=limit,
                 omit_outcomes=omit_outcomes,
+                omit_large=omit_large,
                 stale=stale,
                 timeout_ms=timeout_ms,
             )

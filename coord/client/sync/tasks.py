@@ -269,12 +269,20 @@ class Tasks:
         task_id: str,
         *,
         omit_payload: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Task:
-        """Return a task. Raises NotFoundError if it does not exist or was purged."""
+        """Return a task. Raises NotFoundError if it does not exist or was purged. With
+        `omit_large`, a short note replaces a payload or result of more than 1 MiB."""
         return self._loop.run(
-            self._inner.get(task_id, omit_payload=omit_payload, stale=stale, timeout_ms=timeout_ms)
+            self._inner.get(
+                task_id,
+                omit_payload=omit_payload,
+                omit_large=omit_large,
+                stale=stale,
+                timeout_ms=timeout_ms,
+            )
         )
 
     def list(
@@ -285,11 +293,12 @@ class Tasks:
         after: str = "",
         *,
         omit_payload: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[Task]:
         """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
-        empty filter matches all tasks."""
+        empty filter matches all tasks. `omit_large` works as in `get`."""
         return self._loop.run(
             self._inner.list(
                 queue,
@@ -297,6 +306,7 @@ class Tasks:
                 limit,
                 after,
                 omit_payload=omit_payload,
+                omit_large=omit_large,
                 stale=stale,
                 timeout_ms=timeout_ms,
             )

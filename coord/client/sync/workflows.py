@@ -184,14 +184,20 @@ class Workflows:
         workflow_id: str,
         *,
         without_nodes: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Workflow:
         """Return a workflow with its nodes. Raises NotFoundError if it does not exist or was
-        purged."""
+        purged. With `omit_large`, an input or result of more than 1 MiB is not downloaded, and a
+        short note takes its place."""
         return self._loop.run(
             self._inner.get(
-                workflow_id, without_nodes=without_nodes, stale=stale, timeout_ms=timeout_ms
+                workflow_id,
+                without_nodes=without_nodes,
+                omit_large=omit_large,
+                stale=stale,
+                timeout_ms=timeout_ms,
             )
         )
 
@@ -244,16 +250,23 @@ class Workflows:
         )
 
     def watch(
-        self, workflow_id: str, *, interval_ms: int = 200, timeout_ms: int | None = None
+        self,
+        workflow_id: str,
+        *,
+        interval_ms: int = 200,
+        omit_large: bool = False,
+        timeout_ms: int | None = None,
     ) -> Iterator[Workflow]:
         """Yield a workflow with its nodes, first in its current state and then after each change,
         until it finishes. Raises NotFoundError if the workflow does not exist.
 
         Changes within `interval_ms` are combined; for a large workflow, the interval grows to one
         millisecond per node. If the workflow is deleted as soon as it finishes, the final update
-        has the last known state of its nodes."""
+        has the last known state of its nodes. `omit_large` works as in `get`."""
         yield from self._loop.iterate(
-            self._inner.watch(workflow_id, interval_ms=interval_ms, timeout_ms=timeout_ms)
+            self._inner.watch(
+                workflow_id, interval_ms=interval_ms, omit_large=omit_large, timeout_ms=timeout_ms
+            )
         )
 
     def result(
@@ -284,8 +297,8 @@ class Workflows:
         failed or have not finished.
 
         `timeout_ms` applies to each underlying request. If you pass a claimed `task` that consumes
-        the results, the work permission is sufficient. Raises NotFoundError if the workflow or node
-        does not exist."""
+        the results, the work permission is sufficient; with a `limit` too, the list then ends after
+        a result of more than 1 MiB. Raises NotFoundError if the workflow or node does not exist."""
         return self._loop.run(
             self._inner.results(
                 workflow_id,

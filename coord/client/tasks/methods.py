@@ -13,3 +13,4 @@ COMPLETE = ClientMethod(_SERVICE + "Complete", pb.CompleteRequest, pb.CompleteRe
 FAIL = ClientMethod(_SERVICE + "Fail", pb.FailRequest, pb.FailResponse)
 RELEASE = ClientMethod(_SERVICE + "Release", pb.ReleaseRequest, pb.ReleaseResponse)
 EMIT = ClientMethod("/coord.v1.Output/Emit", output_pb2.EmitRequest, output_pb2.EmitResponse)
+GET_TASK = ClientMethod("/coord.v1.Tasks/Get", pb.GetTaskRequest, pb.GetTaskResponse)

@@ -10,10 +10,12 @@ from contextlib import aclosing
 from typing import Unpack
 from weakref import WeakSet, WeakValueDictionary
 
+from coord.client.blobs.large_values import has_pointers, whole_task, whole_tasks
 from coord.client.context import ClientContext
 from coord.client.family_types import Parent
 from coord.client.output_types import OutputChunk, OutputEvent
 from coord.client.task_spec import TaskOptions, TaskSpec
+from coord.client.tasks import loading
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.claims import ClaimLine, ClaimTerms
 from coord.client.tasks.convert import (
@@ -29,6 +31,7 @@ from coord.client.tasks.convert import (
 )
 from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
+from coord.client.tasks.methods import GET_TASK
 from coord.client.tasks.waiting import Ends, Waiting
 from coord.client.tasks.work import MAX_SLOTS, Work
 from coord.client.tasks.work_link import WorkTerms
@@ -52,7 +55,6 @@ from coord.pb import task_pb2 as pb
 
 _SERVICE = "/coord.v1.Tasks/"
 SUBMIT = ClientMethod(_SERVICE + "Submit", pb.SubmitRequest, pb.SubmitResponse)
-GET_TASK = ClientMethod(_SERVICE + "Get", pb.GetTaskRequest, pb.GetTaskResponse)
 LIST_TASKS = ClientMethod(_SERVICE + "List", pb.ListTasksRequest, pb.ListTasksResponse, alone=True)
 CANCEL_TASK = ClientMethod(_SERVICE + "Cancel", pb.CancelTaskRequest, pb.CancelTaskResponse)
 RETRY_TASK = ClientMethod(_SERVICE + "Retry", pb.RetryTaskRequest, pb.RetryTaskResponse)
@@ -184,10 +186,17 @@ class Tasks(HeldTasks):
             self._claims[terms] = line
         try:
             timeout_ms = self._core.timeout_ms if timeout_ms is None else timeout_ms
-            return await line.claim(max_tasks, wait_ms, timeout_ms)
+            tasks = await line.claim(max_tasks, wait_ms, timeout_ms)
         finally:
             if line.idle:
                 self._claims.pop(terms, None)
+        if not any(map(loading.has_pointers, tasks)):
+            return tasks
+        try:
+            return await loading.loaded(self._core, self, tasks)
+        except asyncio.CancelledError:
+            await self._give_back(tasks)
+            raise
 
     def work(
         self,
@@ -226,12 +235,19 @@ class Tasks(HeldTasks):
         task_id: str,
         *,
         omit_payload: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Task:
-        """Return a task. Raises NotFoundError if it does not exist or was purged."""
-        request = pb.GetTaskRequest(task_id=task_id, omit_payload=omit_payload)
-        return task_from((await self._core.read(GET_TASK, request, timeout_ms, stale=stale)).task)
+        """Return a task. Raises NotFoundError if it does not exist or was purged. With
+        `omit_large`, a short note replaces a payload or result of more than 1 MiB."""
+        request = pb.GetTaskRequest(
+            task_id=task_id, omit_payload=omit_payload, accept_pointers=True
+        )
+        task = task_from((await self._core.read(GET_TASK, request, timeout_ms, stale=stale)).task)
+        if has_pointers(task):
+            return await whole_task(self._core, task, timeout_ms, omit=omit_large)
+        return task
 
     async def list(
         self,
@@ -241,11 +257,12 @@ class Tasks(HeldTasks):
         after: str = "",
         *,
         omit_payload: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[Task]:
         """Return up to `limit` tasks in submission order, starting after the task ID `after`. An
-        empty filter matches all tasks."""
+        empty filter matches all tasks. `omit_large` works as in `get`."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -257,12 +274,13 @@ class Tasks(HeldTasks):
                 limit=limit - len(found),
                 after_task_id=found[-1].task_id if found else after,
                 omit_payload=omit_payload,
+                accept_pointers=True,
             )
             reply = await self._core.ask(LIST_TASKS, request, deadline, stale)
             found += [task_from(task) for task in reply.tasks]
             # A page is also cut where it would be too large for one message.
             if not reply.more or not reply.tasks or len(found) >= limit:
-                return found
+                return await whole_tasks(self._core, found, timeout_ms, omit=omit_large)
 
     async def wait(
         self,
@@ -279,7 +297,8 @@ class Tasks(HeldTasks):
         it still fetches the remaining batches, which takes additional time.
         """
         waiting = Waiting(self._core, omit_payload, self._core.deadline(timeout_ms))
-        found = {task.task_id: task for task in await waiting.run(list(dict.fromkeys(task_ids)))}
+        tasks = await waiting.run(list(dict.fromkeys(task_ids)))
+        found = {task.task_id: task for task in await whole_tasks(self._core, tasks, None)}
         return [found[task_id] for task_id in task_ids]
 
     async def as_completed(
@@ -296,12 +315,12 @@ class Tasks(HeldTasks):
         ends = Ends(self._core, omit_payload, wait_ms, timeout_ms)
         async with aclosing(ends.run(list(dict.fromkeys(task_ids)))) as tasks:
             async for task in tasks:
-                yield task
+                yield await whole_task(self._core, task, timeout_ms) if has_pointers(task) else task
 
     async def result(self, task_id: str, timeout_ms: int | None = None) -> bytes:
         """Wait for a task's result and return it. Raises TaskFailedError if the task is dead or
         cancelled, and DeadlineError on timeout."""
-        (task,) = await self.wait([task_id], timeout_ms=timeout_ms)
+        (task,) = await self.wait([task_id], omit_payload=True, timeout_ms=timeout_ms)
         if task.finished:
             return result_of(task)
         message = f"timed out waiting for task {task_id} to finish ({task.state.name.lower()})"

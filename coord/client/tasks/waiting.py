@@ -92,7 +92,10 @@ class Waiting:
         self, task_ids: Sequence[str], wait_ms: int, deadline: Deadline
     ) -> pb.WaitTasksResponse:
         request = pb.WaitTasksRequest(
-            task_ids=task_ids, wait_ms=wait_ms, omit_payload=self._omit_payload
+            task_ids=task_ids,
+            wait_ms=wait_ms,
+            omit_payload=self._omit_payload,
+            accept_pointers=True,
         )
         method = _method(task_ids)
         return await self._core.caller.call(method, request, deadline, wait_ms=wait_ms)
@@ -151,6 +154,7 @@ class Ends:
                 wait_ms=max(0, min(clock.poll_ms(), left_ms)),
                 omit_payload=self._omit_payload,
                 until_any=True,
+                accept_pointers=True,
             )
             reply = await self._core.read(
                 _method(task_ids), request, self._timeout_ms, wait_ms=request.wait_ms

@@ -19,6 +19,7 @@ from coord.client.session import Session
 from coord.client.tasks.claims import claimed_task
 from coord.client.tasks.emitting import Emitter
 from coord.client.tasks.held import HeldTasks
+from coord.client.tasks.loading import loaded
 from coord.client.tasks.methods import EMIT, HEARTBEAT
 from coord.client.tasks.slots import Key, Slots
 from coord.client.tasks.work_link import Listener, WorkLink, WorkTerms
@@ -73,6 +74,7 @@ class Work(HeldTasks):
         self._leases: dict[Key, int] = {}  # the session under which each task is held
         self._emitter = Emitter(lambda: self._leases, self._send_output)
         self._arrived: dict[Key, ClaimedTask] = {}  # and not taken yet
+        self._loading: dict[Key, tuple[ClaimedTask, asyncio.Task[None]]] = {}  # large values
         self._endings: dict[Key, EndingTask] = {}  # of those that have arrived
         self._takers: dict[asyncio.Future[None], None] = {}  # wait for a task, in order
         self._news = asyncio.Event()
@@ -143,6 +145,8 @@ class Work(HeldTasks):
         self._changed()
         while not self._link.quiet and self._error is None:
             await self._next_news()
+        if unloaded := self._stop_loading():
+            await self._give_back(unloaded)
 
     def emit(self, task: ClaimedTask | TaskHandle, chunk: Any, *, number: int = 0) -> None:
         """Append a chunk to a claimed task's output, for readers of `Tasks.stream`. A chunk is
@@ -217,12 +221,13 @@ class Work(HeldTasks):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(_STOP_TIMEOUT_S):
                     await self.stop()
-            await self._give_back(list(self._arrived.values()))
+            await self._give_back([*self._arrived.values(), *self._stop_loading()])
         finally:
             await self._close()
 
     async def _close(self) -> None:
         """End at once. The client calls this too."""
+        self._stop_loading()
         if self._unsubscribe is not None:
             self._unsubscribe()
         if self._error is None:
@@ -304,22 +309,46 @@ class Work(HeldTasks):
     def _arrive(self, task: pb.ClaimedTask, session_id: int, since_s: float) -> None:
         key = (task.task_id, task.fencing_token)
         self._leases[key] = session_id
-        self._arrived[key] = claimed_task(task, session_id, since_s)
+        claim = claimed_task(task, session_id, since_s)
+        if task.has_pointers:
+            self._loading[key] = claim, asyncio.ensure_future(self._load(key, claim))
+            return
+        self._arrived[key] = claim
         self._wake_taker()
+
+    async def _load(self, key: Key, claim: ClaimedTask) -> None:
+        whole = await loaded(self._core, self, [claim])
+        del self._loading[key]
+        if whole:
+            self._arrived[key] = whole[0]
+            self._wake_taker()
+        else:
+            self._endings.pop(key, None)
+            self.free_slot(claim)
+
+    def _stop_loading(self) -> list[ClaimedTask]:
+        """Cancel the downloads of large values, and return their tasks."""
+        loading, self._loading = self._loading, {}
+        for _, download in loading.values():
+            download.cancel()
+        return [claim for claim, _ in loading.values()]
 
     def _lose(self, lost: LostTask) -> None:
         key = (lost.task_id, lost.fencing_token)
         if not self._forget(key):
             return
         self._endings.pop(key, None)
-        if self._arrived.pop(key, None) is not None:
+        loading = self._loading.pop(key, None)
+        if loading is not None:
+            loading[1].cancel()
+        if loading is not None or self._arrived.pop(key, None) is not None:
             self.free_slot(TaskHandle(*key))  # nobody has seen this task yet
         elif self._on_lost is not None:
             self._on_lost(lost)
 
     def _warn(self, ending: EndingTask) -> None:
         key = (ending.task_id, ending.fencing_token)
-        if key in self._arrived:
+        if key in self._arrived or key in self._loading:
             self._endings[key] = ending
         elif key in self._leases and self._on_ending is not None:
             self._on_ending(ending)

@@ -44,7 +44,9 @@ _T = TypeVar("_T")
 
 
 class _Workflows(Protocol):
-    async def get(self, workflow_id: str, *, timeout_ms: int | None) -> Workflow: ...
+    async def get(
+        self, workflow_id: str, *, omit_large: bool, timeout_ms: int | None
+    ) -> Workflow: ...
 
     async def wait(
         self, workflow_id: str, *, wait_ms: int | None, timeout_ms: int | None, for_handlers: bool
@@ -90,7 +92,7 @@ async def redrive(
     except CoordError as error:
         if error.reason not in {"LEVEL_TOO_LOW", "UNIMPLEMENTED"}:
             raise
-        found = await workflows.get(workflow_id, timeout_ms=timeout_ms)
+        found = await workflows.get(workflow_id, omit_large=True, timeout_ms=timeout_ms)
         if found.state in {WorkflowState.FAILED, WorkflowState.TIMED_OUT}:
             raise
     for node in found.nodes:

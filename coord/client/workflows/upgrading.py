@@ -47,7 +47,9 @@ class _Workflows(Protocol):
         self, definition: str, *, timeout_ms: int | None
     ) -> DefinitionInfo: ...
 
-    async def get(self, workflow_id: str, *, timeout_ms: int | None) -> Workflow: ...
+    async def get(
+        self, workflow_id: str, *, omit_large: bool, timeout_ms: int | None
+    ) -> Workflow: ...
 
     async def list(
         self,
@@ -124,7 +126,7 @@ class Upgrade:
 
     async def _places(self, workflow_id: str) -> list[tuple[str, bool]]:
         """Return the nodes of a workflow in their order, and whether each has begun."""
-        found = await self._workflows.get(workflow_id, timeout_ms=self._timeout_ms)
+        found = await self._workflows.get(workflow_id, omit_large=True, timeout_ms=self._timeout_ms)
         return [(node.name, node.state is not NodeState.BLOCKED) for node in found.nodes]
 
     async def _apply(

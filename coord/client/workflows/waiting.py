@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from coord import clock
@@ -59,6 +60,7 @@ class Waiter:
 
     async def approval(self, get: Get, name: str, wait_ms: int | None) -> WorkflowNode:
         """Return an approval once it is open. Raises DeadlineError after `wait_ms`."""
+        get = partial(get, omit_large=True)
         end, found = end_of_wait(wait_ms), await get(self.workflow_id, timeout_ms=self.timeout_ms)
         while (approval := _open_approval(found, name)) is None:
             if end is not None and end.remaining_ms <= 0:
@@ -79,6 +81,7 @@ class Waiter:
             wait_ms=wait_ms,
             without_nodes=True,
             for_handlers=for_handlers,
+            accept_pointers=True,
         )
         read = self.core.read(WAIT_WORKFLOW, request, self.timeout_ms, wait_ms=wait_ms)
         return workflow_from((await read).workflow)

@@ -5,9 +5,12 @@ from __future__ import annotations
 import builtins
 import uuid
 from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
 
+from coord.client.blobs.large_values import resolved, whole_workflow
+from coord.client.blobs.transfer import Owner
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
@@ -53,6 +56,7 @@ from coord.client.workflows.upgrading import Upgrade
 from coord.client.workflows.waiting import Waiter
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
+from coord.pointers import MARK, MAX_INLINE_BYTES
 from coord.workflow.bundle import Bundle
 
 _SERVICE = "/coord.v1.Workflows/"
@@ -159,11 +163,13 @@ class Workflows(Controls):
         workflow_id: str,
         *,
         without_nodes: bool = False,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Workflow:
         """Return a workflow with its nodes. Raises NotFoundError if it does not exist or was
-        purged."""
+        purged. With `omit_large`, an input or result of more than 1 MiB is not downloaded, and a
+        short note takes its place."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
@@ -174,11 +180,13 @@ class Workflows(Controls):
                 without_nodes=without_nodes,
                 after_node=nodes[-1].name if nodes else "",
                 limit=_PAGE,
+                accept_pointers=True,
             )
             reply = await self._core.ask(GET_WORKFLOW, request, deadline, stale)
             nodes += reply.workflow.nodes
             if not reply.more_nodes:
-                return workflow_from(reply.workflow, nodes)
+                found = workflow_from(reply.workflow, nodes)
+                return await whole_workflow(self._core, found, timeout_ms, omit=omit_large)
 
     async def list(
         self,
@@ -232,24 +240,31 @@ class Workflows(Controls):
         `finished`. `timeout_ms` limits how long a node may take to respond. Raises NotFoundError if
         the workflow does not exist.
         """
-        return await Waiter(self._core, workflow_id, timeout_ms).end(wait_ms, for_handlers)
+        found = await Waiter(self._core, workflow_id, timeout_ms).end(wait_ms, for_handlers)
+        return await whole_workflow(self._core, found, timeout_ms)
 
     async def watch(
-        self, workflow_id: str, *, interval_ms: int = 200, timeout_ms: int | None = None
+        self,
+        workflow_id: str,
+        *,
+        interval_ms: int = 200,
+        omit_large: bool = False,
+        timeout_ms: int | None = None,
     ) -> AsyncGenerator[Workflow]:
         """Yield a workflow with its nodes, first in its current state and then after each change,
         until it finishes. Raises NotFoundError if the workflow does not exist.
 
         Changes within `interval_ms` are combined; for a large workflow, the interval grows to one
         millisecond per node. If the workflow is deleted as soon as it finishes, the final update
-        has the last known state of its nodes.
+        has the last known state of its nodes. `omit_large` works as in `get`.
         """
         waiter = Waiter(self._core, workflow_id, timeout_ms)
-        found = await self.get(workflow_id, timeout_ms=timeout_ms)
+        get = partial(self.get, omit_large=omit_large)
+        found = await get(workflow_id, timeout_ms=timeout_ms)
         while not found.finished:
             yield found
-            found = await waiter.next_state(self.get, found, interval_ms)
-        yield found
+            found = await waiter.next_state(get, found, interval_ms)
+        yield await whole_workflow(self._core, found, timeout_ms, omit=omit_large)
 
     async def result(
         self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
@@ -282,8 +297,8 @@ class Workflows(Controls):
         failed or have not finished.
 
         `timeout_ms` applies to each underlying request. If you pass a claimed `task` that consumes
-        the results, the work permission is sufficient. Raises NotFoundError if the workflow or node
-        does not exist.
+        the results, the work permission is sufficient; with a `limit` too, the list then ends after
+        a result of more than 1 MiB. Raises NotFoundError if the workflow or node does not exist.
         """
         found = self.each_result(
             workflow_id,
@@ -294,7 +309,15 @@ class Workflows(Controls):
             stale=stale,
             timeout_ms=timeout_ms,
         )
-        return [one async for one in found]
+        if task is None or limit is None:
+            return [one async for one in found]
+        page: builtins.list[bytes | None] = []
+        async with aclosing(found):
+            async for one in found:
+                page.append(one)
+                if one is not None and len(one) > MAX_INLINE_BYTES:
+                    break
+        return page
 
     async def each_result(
         self,
@@ -310,7 +333,7 @@ class Workflows(Controls):
         """Like `results`, but yield the results and keep only one page in memory at a time."""
         if not node:
             shown = await self.get(
-                workflow_id, without_nodes=True, stale=stale, timeout_ms=timeout_ms
+                workflow_id, without_nodes=True, omit_large=True, stale=stale, timeout_ms=timeout_ms
             )
             node = shown.output
             if not node:
@@ -324,10 +347,17 @@ class Workflows(Controls):
                 limit=_PAGE if end is None else min(_PAGE, end - first),
                 task_id="" if task is None else task.task_id,
                 fencing_token=0 if task is None else task.fencing_token,
+                accept_pointers=True,
             )
             reply = await self._core.read(NODE_RESULTS, request, timeout_ms, stale=stale)
             for one in reply.results:
-                yield one.result if one.HasField("result") else None
+                result = one.result if one.HasField("result") else None
+                if result is not None and MARK in result:
+                    owner = Owner(
+                        request.task_id, "" if task else workflow_id, request.fencing_token
+                    )
+                    result = await resolved(self._core, result, owner, timeout_ms)
+                yield result
             first += len(reply.results)
             if not reply.more or not reply.results:
                 return

@@ -21,6 +21,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done, RequestId
 from coord.core.base.values import Read
+from coord.core.blobs.queries import may_have_pointers
 from coord.core.domains import shown_metadata, text_of
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.policies import MAX_SPEEDS
@@ -263,6 +264,8 @@ class ClaimResponse:
             claimed.cluster_time_ms, claimed.claimed_unix_ms = state.now_ms, state.wall_ms
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow)
+        if state.task_tables.blobs.owners and may_have_pointers(state, task):
+            claimed.has_pointers = True
         if task.options.payload_form:
             claimed.payload_form = task.options.payload_form  # type: ignore[assignment]
         if _has_more(task):

@@ -6,9 +6,8 @@ composed here whenever a task is claimed or shown."""
 
 from __future__ import annotations
 
-import base64
 import json
-from typing import Final, NoReturn
+from typing import Final
 
 from coord.codec.workflows.definitions import put_argument
 from coord.core.base.limits import LIMITS
@@ -22,7 +21,8 @@ from coord.core.workflows.queries.views import workflow_info
 from coord.core.workflows.state.records import FlowNode, Part, Parts, Workflow, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables
 from coord.pb import workflow_pb2 as pb
-from coord.workflow.arguments import field_of, grouped, joined, json_list
+from coord.pointers import MARK, TOO_LARGE_TO_SHOW, pick_of
+from coord.workflow.arguments import field_of, grouped, input_members, joined, json_list
 
 _RESULTS_A_NODE: Final = 8  # to look at a node takes as long as to read so many results
 _JSON_BYTES_A_RESULT: Final = 100  # to parse so many bytes takes as long as to read a result
@@ -38,6 +38,8 @@ def composed(parts: Parts) -> bytes:
 
 def _value(part: Part) -> bytes:
     data = part.value if isinstance(part.value, bytes) else composed(part.value)
+    if part.field and MARK in data:
+        return pick_of(part.field, data)
     return (field_of(data, part.field) if part.field else data) or b"null"
 
 
@@ -51,22 +53,8 @@ def _handler_payload(state: State, workflow: Workflow) -> bytes:
         "error": info.error,
     }
     data = composed(workflow.parts) if workflow.parts else workflow.input
-    if data and not _is_json(data):
-        texts["input_base64"], data = base64.b64encode(data).decode(), b""
-    fields = [(name, json.dumps(text).encode()) for name, text in texts.items()]
-    return joined([*fields, ("input", data)])
-
-
-def _is_json(data: bytes) -> bool:
-    try:
-        json.loads(data.decode(), parse_constant=_refuse_constant)
-    except (ValueError, RecursionError):
-        return False
-    return True
-
-
-def _refuse_constant(name: str) -> NoReturn:
-    raise ValueError(f"{name} is not JSON")
+    fields = joined([(name, json.dumps(text).encode()) for name, text in texts.items()])
+    return b"%b,%b}" % (fields[:-1], pick_of("", data) if MARK in data else input_members(data))
 
 
 def show_place(place: TaskPlace, message: pb.WorkflowPart) -> None:
@@ -124,7 +112,7 @@ def input_shown(state: State, task: Task) -> bytes:
 
 def bounded(data: bytes) -> bytes:
     """Return an input that was put together from parts, or a note if that exceeds a payload."""
-    return data if len(data) <= LIMITS.max_payload_bytes else b'"(too large to show)"'
+    return data if len(data) <= LIMITS.max_payload_bytes else TOO_LARGE_TO_SHOW
 
 
 def _task_input(state: State, task: Task) -> bytes:
@@ -133,6 +121,8 @@ def _task_input(state: State, task: Task) -> bytes:
         return b""
     part = pb.WorkflowPart()
     payload, _ = part_of(state, task, part, node)
+    if MARK in payload or MARK in part.SerializeToString():
+        return TOO_LARGE_TO_SHOW
     if part.items:
         payload = json_list(part.items)
     given = {one.node: _results(one) for one in part.inputs}

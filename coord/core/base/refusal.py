@@ -27,6 +27,8 @@ class Reason(StrEnum):
     QUEUE_BEING_DELETED = "QUEUE_BEING_DELETED"
     QUOTA_EXCEEDED = "QUOTA_EXCEEDED"  # metadata: scope (cluster, namespace or queue), limit, used
     IDEMPOTENCY_CONFLICT = "IDEMPOTENCY_CONFLICT"  # the key belongs to a task with other content
+    BLOB_NOT_FOUND = "BLOB_NOT_FOUND"  # or an upload
+    BLOB_CHANGED = "BLOB_CHANGED"  # while it was being read
     LOCK_NOT_FOUND = "LOCK_NOT_FOUND"
     LIMIT_NOT_FOUND = "LIMIT_NOT_FOUND"  # a named limit
     VERSION_NOT_FOUND = "VERSION_NOT_FOUND"  # of an application

@@ -25,6 +25,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
+from coord.core.blobs.attaching import OUTCOME, check_upload, take_upload, use_up
 from coord.core.domain import Chore, CommandSpec, Domain, Steps, Trim, ValueTable, under_way
 from coord.core.journal import legacy
 from coord.core.journal.forking import FORK, SENTENCES
@@ -63,6 +64,7 @@ from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm
+from coord.pointers import POINTER_BYTES
 
 _STEP: Final = int(EntryState.STEP)
 _BEGUN: Final = int(EntryState.BEGUN)
@@ -156,7 +158,25 @@ def _settle_held(ctx: Context, tables: JournalTables, command: WriteJournal) -> 
 
 
 def _write_journal(ctx: Context, tables: JournalTables, command: WriteJournal) -> JournalWritten:
-    return JournalWritten(tuple([_write(ctx, tables, item) for item in command.items]))
+    written = [
+        (_write_pointer if len(item.outcome) == POINTER_BYTES else _write)(ctx, tables, item)
+        for item in command.items
+    ]
+    return JournalWritten(tuple(written))
+
+
+def _write_pointer(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
+    """Write an entry whose outcome may point to an upload, and give that to the task."""
+    blobs = tables.tasks.blobs
+    missing = check_upload(ctx, blobs, item.outcome)
+    if missing is not None:
+        return Written(0, False, missing)
+    written = _write(ctx, tables, item)
+    if written.known or written.rejected is not None:
+        use_up(ctx, blobs, item.outcome)
+    else:
+        take_upload(ctx, blobs, item.outcome, serial_of(item.task_id), OUTCOME)
+    return written
 
 
 def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:

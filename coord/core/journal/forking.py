@@ -15,15 +15,10 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.base.values import Value
+from coord.core.blobs.attaching import OUTCOME, PAYLOAD, check_upload, pass_on, take_upload
 from coord.core.domain import CommandSpec, always
 from coord.core.journal.queries import journal_of
-from coord.core.journal.state import (
-    ENTRY_US,
-    Entry,
-    EntryState,
-    JournalTables,
-    add_entry,
-)
+from coord.core.journal.state import ENTRY_US, Entry, EntryState, JournalTables, add_entry
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
 from coord.core.tasks.commands.shared import limits_of_task, span_of_task, task_id_in
@@ -101,7 +96,8 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
         return task_not_found(command.task_id)
     journal = tables.journals.get(source.serial)
     length = 0 if journal is None else journal.last
-    refused = _check(tables, source, length, command)
+    blobs = tables.tasks.blobs
+    refused = _check(tables, source, length, command) or check_upload(ctx, blobs, command.payload)
     if refused is not None:
         return refused
     entries = [tables.entries[source.serial, number] for number in range(1, length + 1)]
@@ -110,7 +106,11 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
     if isinstance(submitted, Rejected) or submitted.tasks[0][2]:
         return submitted
     fork = tables.tasks.tasks.edit(submitted.tasks[0][1])
+    if command.payload is None:
+        pass_on(blobs, source.serial, fork.serial, fork.payload, PAYLOAD)
+    take_upload(ctx, blobs, command.payload, fork.serial, PAYLOAD)
     for entry in _copied(entries, command.after):
+        pass_on(blobs, source.serial, fork.serial, entry.outcome, OUTCOME)
         add_entry(ctx, tables, fork, entry)
     if fork.journal_size:  # its first worker gets the journal like one that takes over a task
         fork.token = token

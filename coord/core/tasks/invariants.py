@@ -16,7 +16,7 @@ from coord.core.tasks.accounting import is_compact, task_size, tombstone_size
 from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, attempts_allowed
 from coord.core.tasks.queues.indexes import KeyedTasks
-from coord.core.tasks.queues.quota import kept_tasks, taken_by
+from coord.core.tasks.queues.quota import kept_tasks, taken_by_tasks
 from coord.core.tasks.queues.ranks import is_in_views, rank_of
 from coord.core.tasks.queues.records import Queue, Retained
 from coord.core.tasks.queues.turns import blocks_key, is_in_line, line_name
@@ -346,7 +346,7 @@ def _check_namespaces(state: State, sizes: dict[Name, int]) -> None:
         tasks, before = found.get(name[0], (0, 0))
         found[name[0]] = (tasks + kept_tasks(state.queues[name]), before + size)
     for namespace, taken in found.items():
-        counted = tuple(taken_by(tables, namespace))
+        counted = tuple(taken_by_tasks(tables, namespace))
         invariant(counted == taken, "use of a namespace", (namespace, counted, taken))
     others = found.keys() - {DEFAULT_NAMESPACE}
     invariant(others == tables.uses.keys(), "namespaces with queues", (others, tables.uses))

@@ -21,6 +21,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.invariants import invariant
 from coord.core.base.timers import Timers
+from coord.core.blobs.attaching import drop_payload
 from coord.core.tasks.accounting import (
     add_size,
     is_compact,
@@ -95,6 +96,8 @@ def _compact(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None
     if task.journal_size and ctx.level >= _FORK_LEVEL:
         task.last_attempt = UNKNOWN_ATTEMPT  # see `has_payload`
     else:
+        if task.serial in tables.blobs.owners:
+            drop_payload(tables.blobs, task.serial, task.payload)
         ctx.refs.drop(task.queue[0], task.payload)
         task.payload, task.last_attempt = b"", None
     resize(tables, queue, task, task_size(task, compact=True))
@@ -185,6 +188,8 @@ def forget_first(
     take_off(ctx, tables, queue, task)
     leave_journal(tables, task)
     tables.family.remove(serial)
+    if serial in tables.blobs.owners:
+        tables.blobs.left_owners.add(serial)
     if early:
         queue.forgotten_early_total += 1
     if not task.idempotency_key:

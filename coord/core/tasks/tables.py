@@ -12,6 +12,7 @@ from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
+from coord.core.blobs.store import BlobStore
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import SessionTables
@@ -50,6 +51,7 @@ class TaskTables:
 
     __slots__ = (
         "_shared",
+        "blobs",
         "compact_after",
         "elsewhere",
         "family",
@@ -102,6 +104,7 @@ class TaskTables:
             "namespace_quotas", encode_namespace_quota, decode_namespace_quota, place=220
         )
         self.family = Family()  # `coord.core.children` lists its tables
+        self.blobs = BlobStore()  # and `coord.core.blobs` these
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace
         self.elsewhere = NamespaceUse()  # of all of them together

@@ -210,6 +210,8 @@ def forget(ctx: Context, tables: TaskTables, serial: int) -> None:
     elif task.state is COMPLETED:
         queue.kept_by_flows -= 1
     tables.family.remove(serial)
+    if serial in tables.blobs.owners:
+        tables.blobs.left_owners.add(serial)
     if task.state is not COMPLETED:
         tables.family.visit_children(JobKind.RELEASE, serial)
     ctx.timers.disarm(TASK_TIMER, serial)

@@ -18,7 +18,12 @@ RENAMED: Final = "renamed"
 OTHERS: Final = "others"
 BYPASS: Final = "bypass"
 OPTION: Final = "option"
-_OF_PROBLEMS: Final = {"missing": Why.NO_VALUE, "key": Why.BAD_KEY, "delay": Why.BAD_DELAY}
+_OF_PROBLEMS: Final = {
+    "missing": Why.NO_VALUE,
+    "key": Why.BAD_KEY,
+    "delay": Why.BAD_DELAY,
+    "large": Why.LARGE_OPTION,
+}
 RESUME: Final = "resume"
 FORK: Final = "fork"
 
@@ -131,8 +136,8 @@ def guard_met(guard: str, limit: int) -> Rejected:
 
 
 def bad_option(option: str, source: str, problem: str) -> Rejected:
-    """The refusal of data that gives a computed option no value. `problem`: "missing", or that the
-    value is no "key" or no "delay"."""
+    """The refusal of data that gives a computed option no value. `problem`: "missing", "large",
+    or that the value is no "key" or no "delay"."""
     return refuse(
         Reason.INVALID_ARGUMENT,
         ("field", "input"),
@@ -403,6 +408,12 @@ def _bad_commit(values: Values) -> str:
 
 
 def _bad_option(values: Values) -> str:
+    if values["problem"] == "large":
+        return (
+            f"the workflow was not started: it takes its {values['option']} from"
+            f" {values['source']!a}, but the cluster does not read an input of more than 1 MiB;"
+            " store the large part as a blob and pass its name"
+        )
     is_missing = values["problem"] == "missing"
     problem = "is missing" if is_missing else "is not a short line of text or a whole number"
     return (

@@ -135,6 +135,8 @@ def test_numbers_are_for_ever() -> None:
         "ADVANCE_BACKUP_SCHEDULE": 206,
         "SET_DEPLOYMENT": 175,
         "MOVE_RUNS": 176,
+        "WRITE_BLOB": 235,
+        "DELETE_BLOB": 236,
         "REDRIVE_WORKFLOW": 170,
         "FORK_WORKFLOW": 171,
         "FORK_TASK": 172,

@@ -21,6 +21,7 @@ from coord.core.base.bounds import (
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.blobs.attaching import RESULT, check_upload, take_upload
 from coord.core.domain import CommandSpec
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
@@ -40,6 +41,7 @@ from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, finish, requeue
 from coord.core.tasks.versioning import clear_rejections, reject_payload
 from coord.core.workflows.definitions.validation import check_commit
+from coord.pointers import POINTER_BYTES
 
 _MAX_REASON: Final = 1_024
 _NODE_US: Final = 50  # that a commit adds
@@ -173,6 +175,9 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     if isinstance(held, ItemOutcome):
         return held
     task, lease = held
+    may_point = len(item.result) == POINTER_BYTES
+    if may_point and (missing := check_upload(ctx, tables.blobs, item.result)):
+        return ItemOutcome(int(task.state), task.mod_revision, missing)
     if task.flow is not None:
         refused = item.commit and tables.flows.check_commit(ctx, task, item.commit)
         if refused:
@@ -183,6 +188,9 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     task.result = (
         ctx.refs.hold(task.queue[0], item.result) if holds_references(task.flow) else item.result
     )
+    if may_point:
+        owner = task.serial if task.flow is None else task.flow.workflow
+        take_upload(ctx, tables.blobs, item.result, owner, RESULT)
     lease.result, lease.charges = Result.SUCCESS, item.charges
     finish(ctx, tables, tables.queues.edit(task.queue), task, COMPLETED)
     return _done(task)

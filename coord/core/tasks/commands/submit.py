@@ -11,6 +11,7 @@ from coord.core.base.bounds import check_items, check_utf8_size, invalid, too_la
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.blobs.attaching import NO_UPLOAD, PAYLOAD, attach, find_upload, use_up
 from coord.core.domain import CommandSpec, always
 from coord.core.scheduling.gangs import in_gang
 from coord.core.scheduling.versions import AppVersion
@@ -45,6 +46,7 @@ from coord.core.tasks.states import CANCELLED, DEAD
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import cancel, revive, unblock_key
 from coord.core.tasks.versioning import pinned_needs, version_of_parent
+from coord.pointers import POINTER_BYTES
 
 _TASK_US: Final = 12
 _VIEW_US: Final = 5  # for each task and each speed of its queue but the first
@@ -231,6 +233,33 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
     return Submitted(tuple(submitted))
 
 
+def _submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Submitted:
+    for spec in command.tasks:
+        if isinstance(spec.payload, bytes) and len(spec.payload) == POINTER_BYTES:
+            return _submit_with_blobs(ctx, tables, command)
+    return submit(ctx, tables, command)
+
+
+def _submit_with_blobs(
+    ctx: Context, tables: TaskTables, command: SubmitTasks
+) -> Rejected | Submitted:
+    """Submit tasks, and give the new ones the uploads that their payloads point to."""
+    uploads = []
+    for spec in command.tasks:
+        upload = find_upload(ctx, tables.blobs, spec.payload)
+        if isinstance(upload, Rejected):
+            return upload
+        uploads.append(upload)
+    reply = submit(ctx, tables, command)
+    if isinstance(reply, Submitted):
+        for upload, (_, serial, existed) in zip(uploads, reply.tasks, strict=True):
+            if upload != NO_UPLOAD and not existed and serial in tables.tasks:
+                attach(ctx, tables.blobs, upload, serial, PAYLOAD)
+        for spec in command.tasks:
+            use_up(ctx, tables.blobs, spec.payload)
+    return reply
+
+
 def _admit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected | Digests:
     """Return why a submit is refused, or the digests of its new tasks that have a key."""
     specs, refuse_infeasible = command.tasks, command.refuse_infeasible
@@ -274,7 +303,7 @@ def _continues(state: State, namespace: str, command: SubmitTasks) -> bool:
 
 SUBMIT: Final = CommandSpec(
     SubmitTasks,
-    submit,
+    _submit,
     access=Access(
         "coord.v1.Tasks/Submit",
         (

@@ -297,7 +297,13 @@ class Taken(NamedTuple):
 
 
 def taken_by(tables: TaskTables, namespace: str) -> Taken:
-    """Return the usage of a namespace."""
+    """Return the usage of a namespace: its tasks and its blobs."""
+    tasks, size = taken_by_tasks(tables, namespace)
+    return Taken(tasks, size + tables.blobs.bytes_in.get(namespace, 0))
+
+
+def taken_by_tasks(tables: TaskTables, namespace: str) -> Taken:
+    """Return what the tasks of a namespace use."""
     if namespace != DEFAULT_NAMESPACE:
         use = tables.uses.get(namespace)
         return Taken(0, 0) if use is None else Taken(use.tasks, use.size)

@@ -15,7 +15,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.conditions import fact_of
-from coord.core.workflows.data.json_text import MISSING, Reader
+from coord.core.workflows.data.json_text import LARGE, MISSING, Reader
 from coord.core.workflows.data.results import has_list, single_result
 from coord.core.workflows.definitions.model import (
     DELAY,
@@ -99,6 +99,8 @@ def task_of_node(
 def _converted(options: tuple[Argument, ...], found: list[Any]) -> Values | Rejected:
     values = {}
     for one, value in zip(options, found, strict=True):
+        if value is LARGE:
+            return bad_option(one.name, _source_of(one), "large")
         if value is MISSING:
             return bad_option(one.name, _source_of(one), "missing")
         is_delay = one.name in {DELAY, SLEEP}

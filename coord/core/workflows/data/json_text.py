@@ -16,8 +16,11 @@ from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.workflows.state.records import Part, Parts
+from coord.pointers import MARK
 
 MISSING: Final = object()
+LARGE: Final = object()
+"""In place of a value that contains pointers, and of everything within it."""
 
 MAX_DEPTH: Final = 100
 _DECODER: Final = JSONDecoder(parse_int=float)
@@ -45,6 +48,8 @@ class Reader:
         return _at(self._parse(data) if isinstance(data, bytes) else self._composed(data), path)
 
     def _parse(self, data: bytes) -> Any:
+        if MARK in data:
+            return LARGE
         if data not in self._parsed:
             self._ctx.steps_left -= len(data) // _BYTES_A_STEP
             try:
@@ -85,7 +90,7 @@ def _is_too_deep(data: bytes) -> bool:
 
 def _at(value: Any, path: str) -> Any:
     """Follow a path as `coord.workflow.arguments.field_of` does."""
-    while path:
+    while path and value is not LARGE:
         if isinstance(value, dict) and path in value:
             return value[path]
         step, _, path = path.partition(".")

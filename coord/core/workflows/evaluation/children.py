@@ -7,6 +7,7 @@ from typing import Final
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.blobs.attaching import INPUT, RESULT, pass_on
 from coord.core.workflows.data.conditions import note_doubts_of_loop
 from coord.core.workflows.data.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
 from coord.core.workflows.data.results import (
@@ -92,7 +93,9 @@ def start_child(
     start.parts, start.retention_ms = parts, workflow.retention_ms
     start.parent, start.depth = (workflow.serial, place, max(0, unit)), workflow.depth + 1
     start.limits = tuple(sorted({**dict(workflow.limits), **dict(does.limits)}.items()))
-    return create_workflow(ctx, tables, stored, start)
+    child = create_workflow(ctx, tables, stored, start)
+    pass_on(tables.tasks.blobs, workflow.serial, child.serial, (given, parts), INPUT)
+    return child
 
 
 def _name_of(ctx: Context, tables: FlowTables, workflow: Workflow, place: int, unit: int) -> Name:
@@ -146,6 +149,9 @@ def child_ended(
         tables.nodes.edit((workflow.serial, place)),
         child.state is WorkflowState.COMPLETED,
     )
+    if is_done and child.serial in tables.tasks.blobs.owners:
+        results = workflow_results(tables, child)
+        pass_on(tables.tasks.blobs, child.serial, workflow.serial, results, RESULT)
     if node.tasks is not None:
         unit = child.parent[2]
         if (workflow.serial, place, unit) not in tables.outcomes:

@@ -40,6 +40,7 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import FlowTables, lists_size, parts_size
+from coord.pointers import MARK
 
 _STRIDE: Final = 1 << 20  # a cursor is the index of a list times this, plus that of a task
 _BYTES_A_STEP: Final = 1_024  # of `Context.steps_left`: reading so much JSON takes as long
@@ -177,6 +178,8 @@ def _flattened(
 
 def _split(ctx: Context, data: bytes | None, name: str) -> Items:
     """Return the elements of a JSON list as items. Null counts as an empty list."""
+    if data is not None and MARK in data:
+        raise _UnusableError(Why.LARGE_LIST, name)
     if data is not None and is_null(data):
         return ()
     found = None if data is None else elements_of(data, ctx.limits.max_map_items + 1)
@@ -187,11 +190,12 @@ def _split(ctx: Context, data: bytes | None, name: str) -> Items:
 
 
 def _value_at(value: bytes | Parts, path: str) -> bytes | None:
-    """Return the value at a path of JSON text, or of an input in parts; "": all of it."""
+    """Return the value at a path of JSON text, or of an input in parts; "": all of it. Text with
+    pointers is returned whole, for `_split` to refuse."""
     if not isinstance(value, bytes):
         wanted = tuple([one for one in value if one.name and one.name == path.partition(".")[0]])
         value = _composed(wanted or value)
-    return value_at(value, path) if path else value
+    return value_at(value, path) if path and MARK not in value else value
 
 
 def _composed(parts: Parts) -> bytes:

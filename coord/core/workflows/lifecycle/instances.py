@@ -218,6 +218,8 @@ def purge_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> int:
         return most // _ROWS_A_STEP
     tables.size -= workflow_size(workflow)
     tables.workflows.remove(workflow.serial)
+    if workflow.serial in tables.tasks.blobs.owners:
+        tables.tasks.blobs.left_owners.add(workflow.serial)
     release_definition(tables, workflow)
     return max(1, (most - left) // _ROWS_A_STEP)
 

@@ -15,6 +15,7 @@ from coord.core.base.bounds import check_bytes, validate_name
 from coord.core.base.context import Caller, Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.blobs.attaching import pass_on
 from coord.core.domain import CommandSpec, always
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
@@ -194,6 +195,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     _note_source(ctx, tables, source, fork, command, later)
     for name, one in inherited.items():
         _put_node(ctx, tables, fork, graph.places[name], one)
+    pass_on(tables.tasks.blobs, source.serial, fork.serial, (fork.input, fork.parts, inherited))
     _copy_signals(tables, source, fork, inherited)
     promise_tasks(tables, fork, tasks)
     _take_over_key(ctx, tables, source, fork)

@@ -68,6 +68,8 @@ _FINAL: Final[dict[int, Obstacle]] = {
     Why.NO_VALUE: Obstacle.OPTION,
     Why.BAD_KEY: Obstacle.OPTION,
     Why.BAD_DELAY: Obstacle.OPTION,
+    Why.LARGE_OPTION: Obstacle.OPTION,
+    Why.LARGE_LIST: Obstacle.LISTS,
     Why.NOT_A_LIST: Obstacle.LISTS,
     Why.UNEQUAL_LISTS: Obstacle.LISTS,
     Why.TOO_MANY_ITEMS: Obstacle.LISTS,

@@ -18,6 +18,7 @@ from coord.core.base.bounds import (
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.blobs.attaching import INPUT, check_upload, take_upload, use_up
 from coord.core.domain import CommandSpec, always
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.versions import AppVersion, check_app_version
@@ -135,10 +136,14 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     stored = definition_here(ctx, tables, command.definition)
     known = workflow_here(ctx, tables, command.id) if command.id else None
     if isinstance(known, Workflow):
-        return _known(tables, known, stored, command)
+        repeated = _known(tables, known, stored, command)
+        if not isinstance(repeated, Rejected):
+            use_up(ctx, tables.tasks.blobs, command.input)
+        return repeated
     if isinstance(stored, Rejected):
         return stored
     refused = check_workflow_room(ctx, tables) or check_tasks(ctx, tables, stored)
+    refused = refused or check_upload(ctx, tables.tasks.blobs, command.input)
     if refused is not None:
         return refused
     caller = serial_of(command.parent.task_id) if command.parent and command.parent.called else 0
@@ -156,6 +161,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     start.version = version
     start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
     workflow = create_workflow(ctx, tables, stored, start)
+    take_upload(ctx, tables.tasks.blobs, command.input, workflow.serial, INPUT)
     if command.parent is not None:
         workflow.kept = True
         link = link_to(tables.tasks, command.parent, is_workflow=True)

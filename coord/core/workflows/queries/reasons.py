@@ -41,6 +41,14 @@ _TEXTS: Final = {
     Why.KEY_IN_USE: "its concurrency key was in use by workflow {}",
     Why.MADE_WAY: "it was superseded by workflow {}, which has the same concurrency key",
     Why.NOT_A_LIST: "the map needs a list, but {} is missing or is not a JSON list",
+    Why.LARGE_OPTION: (
+        "cannot set {}: the cluster does not read values of more than 1 MiB, so take it from a"
+        " fact or a smaller result"
+    ),
+    Why.LARGE_LIST: (
+        "the map needs {}, but the cluster does not read values of more than 1 MiB: map over"
+        " small items, such as the names of blobs"
+    ),
     Why.UNEQUAL_LISTS: "the lists of the map have different lengths ({}), so no item was run",
     Why.TOO_MANY_ITEMS: (
         "{} exceeds a map's limit of 10,000 items or 4 MiB: use fewer items or smaller ones"

@@ -130,6 +130,8 @@ class Why(IntEnum):
     NOT_A_LIST = 60  # what a map is to work on, with this name
     UNEQUAL_LISTS = 61  # the lists of a map, with their lengths
     TOO_MANY_ITEMS = 62  # in the list with this name
+    LARGE_OPTION = 235  # as NO_VALUE, but the source is behind a pointer
+    LARGE_LIST = 236  # as NOT_A_LIST, but it is behind a pointer
 
 
 Reason = tuple[int, str]

@@ -3,6 +3,7 @@
     format 0   agents of 0.1.0 record effects in the key-value store, and ignore the journal
     format 1   agents of 0.2.0 read entries under plain keys
     format 2   keys may carry hints: steps without a key, recorded failures, concurrent waits
+    format 3   outcomes, payloads and inputs may be pointers to large values
 
 Every agent reads the formats before its own. The leader releases a task that the log has assigned
 to a worker which is too old, before that worker hears of it. This is no rule of the state machine,
@@ -16,6 +17,7 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import Final
 
+from coord.core.blobs.queries import needs_pointers
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import WORKER_KIND
@@ -27,8 +29,9 @@ from coord.pb import task_pb2 as pb
 _NO_JOURNAL: Final = 0
 _PLAIN_KEYS: Final = 1
 _HINTS: Final = 2
+_POINTERS: Final = 3
 _HINT: Final = re.compile("\x1f[a-z]*;")  # see `agentnode.replay.slots`
-_FIRST_READER: Final = {_PLAIN_KEYS: "0.2.0", _HINTS: "0.3.0"}
+_FIRST_READER: Final = {_PLAIN_KEYS: "0.2.0", _HINTS: "0.3.0", _POINTERS: "0.3.0"}
 
 # A released task waits briefly, then goes to the next worker in line. The delays grow with the
 # number of such tasks, so that they neither flood the log nor starve the tasks after them.
@@ -47,7 +50,7 @@ class OldWorkers:
         self, state: State, session_id: int, declared_format: int, tasks: Sequence[HandedOut]
     ) -> dict[str, pb.ReleaseItem]:
         """Return the items that release these tasks, by task id."""
-        if declared_format >= _HINTS:
+        if declared_format >= _POINTERS:
             return {}
         readable = declared_format or _inferred_format(state, session_id)
         found = {}
@@ -61,7 +64,7 @@ class OldWorkers:
                     task_id=task_id,
                     fencing_token=token,
                     delay_ms=self._next_delay_ms(),
-                    reason=_reason(task, _FIRST_READER[needed]),
+                    reason=_reason(task, needed),
                 )
         return found
 
@@ -72,8 +75,14 @@ class OldWorkers:
         return round(delay_s * 1000)
 
 
-def _reason(task: Task, release: str) -> str:
+def _reason(task: Task, needed: int) -> str:
     """Return why a task was withheld, for `explain`."""
+    release = _FIRST_READER[needed]
+    if needed == _POINTERS:
+        return (
+            "the task has a value of more than 1 MiB, which the worker cannot read, so the task"
+            f" waits for a worker of {release} or later"
+        )
     if task.needs is not None and task.needs.affinity_key and not task.needs.affinity_over:
         # Each release pins it to the same worker again, so no newer worker ever gets it.
         return (
@@ -99,6 +108,8 @@ def _inferred_format(state: State, session_id: int) -> int:
 
 def _format_of(state: State, task: Task) -> int:
     """Return the format that a worker must read to continue a task."""
+    if needs_pointers(state, task):
+        return _POINTERS
     if task.wait is not None and _HINT.search(task.wait.key):
         return _HINTS
     journal = journal_of(state).journals.get(task.serial)

@@ -21,6 +21,7 @@ from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.queries.views import schema_of_input
 from coord.core.workflows.state.tables import flow_tables
+from coord.pointers import is_pointer
 from coord.rpc.call import Call
 from coord.rpc.services.context import Backend, checked
 from coord.runtime import errors
@@ -50,7 +51,7 @@ class WorkflowSchemas:
         definition has for it."""
         if isinstance(command, PutDefinition):
             await self._check_schemas(command.definition)
-        elif isinstance(command, StartWorkflow):
+        elif isinstance(command, StartWorkflow) and not is_pointer(command.input):
             names = (command.id, command.definition, call.namespace)
             schema = schema_of_input(self._backend.state, *names)
             await self._compare("input", schema, command.input)

@@ -1,0 +1,145 @@
+"""Blobs: byte strings of up to 1 GiB."""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from typing import Final
+
+from coord.client.blob_types import BlobInfo
+from coord.client.blobs.chunks import BlobSource, BlobTarget, write_to
+from coord.client.blobs.large_values import upload_value
+from coord.client.blobs.transfer import DELETE, LIST, Owner, download, download_whole, upload
+from coord.client.context import ClientContext
+from coord.client.transport.errors import FailedPreconditionError
+from coord.pb import blob_pb2 as pb
+from coord.pb import common_pb2
+
+_RESTARTS: Final = 3  # of a read whose blob was replaced
+
+
+class Blobs:
+    """Store and read byte strings of up to 1 GiB under a name. The large values of tasks and
+    workflows are blobs too: pass `task_id` or `workflow_id` to read, list or delete those.
+
+    Blobs travel in chunks, and `timeout_ms` applies to each chunk. A transfer continues when the
+    leader changes. A named blob has the access rules of the key with the same name."""
+
+    def __init__(self, core: ClientContext) -> None:
+        self._core = core
+
+    async def put(self, name: str, data: BlobSource, *, timeout_ms: int | None = None) -> BlobInfo:
+        """Store a blob, replacing any blob of this name atomically once all data has arrived.
+
+        `data` is bytes, a `pathlib.Path`, a binary file, or an iterable or async iterable of bytes.
+        Files and plain iterables are read in another thread, one chunk at a time. Raises
+        InvalidArgumentError (TOO_LARGE) above 1 GiB.
+        """
+        reply, size = await upload(self._core, data, timeout_ms, name=name)
+        return BlobInfo(name, size, reply.upload, reply.written_unix_ms)
+
+    async def get(
+        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+    ) -> bytes:
+        """Return a whole blob. Raises NotFoundError (BLOB_NOT_FOUND) if it does not exist. Use
+        `stream` or `download` to read it with bounded memory."""
+        owner = Owner(task_id, workflow_id)
+        for _ in range(_RESTARTS):
+            try:
+                return await download_whole(self._core, name, owner, timeout_ms)
+            except FailedPreconditionError as error:
+                if error.reason != "BLOB_CHANGED":
+                    raise
+        return await download_whole(self._core, name, owner, timeout_ms)
+
+    async def stream(
+        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+    ) -> AsyncGenerator[bytes]:
+        """Yield a blob in chunks. If it is replaced meanwhile, the stream raises
+        FailedPreconditionError (BLOB_CHANGED), and if it is deleted, NotFoundError."""
+        owner = Owner(task_id, workflow_id)
+        async with aclosing(download(self._core, name, owner, timeout_ms)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+
+    async def download(
+        self,
+        name: str,
+        target: BlobTarget,
+        *,
+        task_id: str = "",
+        workflow_id: str = "",
+        timeout_ms: int | None = None,
+    ) -> int:
+        """Write a blob to a path or a binary file, and return its size. A path is replaced only
+        once the whole blob has arrived. Raises the same errors as `stream`."""
+        owner = Owner(task_id, workflow_id)
+        async with aclosing(download(self._core, name, owner, timeout_ms)) as chunks:
+            return await write_to(target, chunks)
+
+    async def list(
+        self,
+        prefix: str = "",
+        *,
+        task_id: str = "",
+        workflow_id: str = "",
+        owned: bool = False,
+        limit: int | None = None,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[BlobInfo]:
+        """Return the named blobs with a prefix, sorted by name, up to `limit` (default: all).
+
+        With `task_id` or `workflow_id`, return that owner's large values instead. With `owned`,
+        return those of all tasks and workflows.
+        """
+        request = pb.ListBlobsRequest(
+            prefix=prefix, task_id=task_id, workflow_id=workflow_id, owned=owned
+        )
+        found: builtins.list[BlobInfo] = []
+        while limit is None or len(found) < limit:
+            request.limit = 1_000 if limit is None else min(limit - len(found), 1_000)
+            reply = await self._core.read(LIST, request, timeout_ms)
+            found += [_info(one) for one in reply.blobs]
+            if not reply.next:
+                break
+            request.after = reply.next
+        return found
+
+    async def delete(
+        self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
+    ) -> bool:
+        """Delete a blob, and return whether it existed. A large value can be deleted only after its
+        task or workflow has finished; reading it then raises NotFoundError."""
+
+        def build(header: common_pb2.RequestHeader) -> pb.DeleteBlobRequest:
+            return pb.DeleteBlobRequest(
+                header=header, name=name, task_id=task_id, workflow_id=workflow_id
+            )
+
+        return (await self._core.write(DELETE, build, timeout_ms)).deleted
+
+    async def upload_value(
+        self,
+        data: bytes,
+        *,
+        queue: str = "",
+        definition: str = "",
+        task_id: str = "",
+        timeout_ms: int | None = None,
+    ) -> bytes:
+        """Upload a value of up to 64 MiB, and return a short pointer to pass in its place. The SDK
+        does this for you. A value of up to 1 MiB is returned unchanged.
+
+        Name its purpose: the payload of a task in `queue`, the input of a workflow with the name
+        `definition`, or the result of the claimed task `task_id`. The pointer is valid for one such
+        call by the same user within 10 minutes. Readers receive the value, not the pointer.
+        """
+        target = {"queue": queue, "definition": definition, "task_id": task_id}
+        return await upload_value(self._core, data, timeout_ms, **target)
+
+
+def _info(one: pb.BlobInfo) -> BlobInfo:
+    return BlobInfo(
+        one.name, one.size, one.version, one.written_unix_ms, one.task_id, one.workflow_id, one.role
+    )

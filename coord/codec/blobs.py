@@ -1,0 +1,24 @@
+"""Blobs: requests to commands, replies to responses."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.codec.row import Kind, row_of
+from coord.core.blobs.commands import BlobDeleted, BlobWritten, DeleteBlob, WriteBlob
+from coord.core.blobs.store import BLOBS_LEVEL
+
+
+class BlobKind(Kind):
+    """The commands about blobs."""
+
+    WRITE_BLOB = 235
+    DELETE_BLOB = 236
+
+
+K = BlobKind
+
+ROWS: Final = (
+    row_of(K.WRITE_BLOB, WriteBlob, reply=BlobWritten, level=BLOBS_LEVEL),
+    row_of(K.DELETE_BLOB, DeleteBlob, reply=BlobDeleted, level=BLOBS_LEVEL),
+)
