@@ -29,6 +29,7 @@ nav:
           - guides/agents.md
           - guides/workers.md
           - guides/values.md
+          - guides/large-values.md
           - guides/retries.md
           - guides/steps.md
           - guides/side-effects.md

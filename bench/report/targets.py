@@ -32,6 +32,7 @@ from bench.report.results import Row
 from bench.report.text import number
 from bench.scenarios import (
     agent_storage,
+    blobs,
     fairness,
     floor,
     limits,
@@ -46,6 +47,7 @@ DEEP = "1,000,000 pending"
 DEFAULT_LOAD = "default settings, 200 s"
 STEADY_LOAD = "retention of 60 s, 600 s"
 SUSPENDED = (agent_storage.SUSPENDED, "10,000 tasks", "memory_mb")
+BLOB_DELAY = (blobs.NAME, blobs.ONE_UPLOAD, "delay_p99_ms")
 SUSTAINED_S = 1_800
 SUSTAINED_RATE = 1_157
 KILLS = 100
@@ -229,6 +231,7 @@ CLAIMS: tuple[Claim, ...] = (
     _agent_load("memory growth", STEADY_LOAD, "memory_growth_mb_per_min", 5, "MB/min"),
     _agent_load("disk growth", STEADY_LOAD, "disk_growth_mb_per_min", 20, "MB/min"),
     _value(0, "Memory with 10,000 suspended tasks of 320 KB", SUSPENDED, 400, "MB"),
+    _value(0, "Delay of small writes by an upload, p99", BLOB_DELAY, 50, "ms"),
     *FLOOR_CLAIMS.values(),
     _ratio(1, CYCLE, "postgres", 4),
     _ratio(1, CYCLE, "etcd", 9),

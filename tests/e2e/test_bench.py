@@ -159,6 +159,12 @@ def test_agent_runs_and_their_storage_are_measured(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+def test_blobs_are_measured(tmp_path: Path) -> None:
+    found = medians(tmp_path, "--scenario", "blobs")["blobs"]
+    assert [row["upload_mb_s"] > 0 < row["download_mb_s"] for row in found] == [True] * 2
+
+
+@pytest.mark.long
 def test_scheduling_is_measured(tmp_path: Path) -> None:
     found = medians(tmp_path, "--scenario", "fairness,limits,placement")
     (fairness,) = found["fairness"]

@@ -20,6 +20,7 @@ from agentnode.handler.context import TaskContext
 from agentnode.handler.registry import Registry
 from agentnode.runners.loop import VARIABLE, guarded, new_loop
 from coord.client import TaskState
+from coord.pointers import MAX_INLINE_BYTES
 from tests.support.agentnode import FakeClient, FakeTasks, running_worker
 from tests.support.waiting import eventually
 
@@ -156,10 +157,9 @@ ESCAPES: dict[str, tuple[Callable[[], object], str]] = {
     "Infinity": (lambda: {"a": float("-inf")}, "PermanentError: the result of handler 'work'"),
     "coroutine": (coroutine, "PermanentError: handler 'work' returned an awaitable"),
     "one byte too many": (
-        lambda: b"x" * (MAX_RESULT_BYTES + 1),
+        lambda: bytes(MAX_RESULT_BYTES + 1),
         f"PermanentError: the result of handler 'work' has {MAX_RESULT_BYTES + 1} bytes",
     ),
-    "far too large": (lambda: "x" * 50_000_000, "PermanentError: the result of handler 'work' has"),
 }
 
 
@@ -195,9 +195,9 @@ async def test_an_attempt_ends_whatever_its_handler_does(name: str, form: str) -
     assert len(error.encode()) <= 8_192
 
 
-async def test_a_result_of_the_largest_size_is_committed() -> None:
+async def test_the_largest_result_that_needs_no_upload_is_committed() -> None:
     registry, client = Registry(), FakeClient()
-    registry.task("work")(lambda _: b"x" * MAX_RESULT_BYTES)
+    registry.task("work")(lambda _: b"x" * MAX_INLINE_BYTES)
     task = client.tasks.add()
     async with running_worker(client, registry):
         await eventually(lambda: task.state == "completed")

@@ -159,7 +159,7 @@ async def test_a_full_journal_ends_the_task(stepping: Stepping) -> None:
     [
         (object, "cannot be stored"),
         (lambda: float("nan"), "NaN is not JSON"),
-        (lambda: b"x" * 1_048_577, "the limit is 1048576"),
+        (lambda: bytes(65 << 20), "the limit is 64 MiB"),
     ],
 )
 async def test_an_outcome_that_cannot_be_recorded_ends_the_task(

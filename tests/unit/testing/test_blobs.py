@@ -134,7 +134,7 @@ async def test_an_upload_continues_through_a_failover() -> None:
 async def test_blobs_count_against_the_quota_of_their_namespace() -> None:
     async with LocalCluster() as cluster:
         client = cluster.client
-        await client.cluster.set_namespace_quota("", quota_bytes=4 * CHUNK_BYTES)
+        await client.cluster.set_namespace_quota("", limit_bytes=4 * CHUNK_BYTES)
         await client.blobs.put("a", DATA)
         with pytest.raises(ResourceExhaustedError, match="namespace"):
             await client.blobs.put("b", DATA)

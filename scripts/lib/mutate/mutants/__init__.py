@@ -6,6 +6,7 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
+    blobs,
     calls,
     charges,
     core,
@@ -34,6 +35,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *waits.MUTANTS,
     *identity.MUTANTS,
     *replication.MUTANTS,
+    *blobs.MUTANTS,
     *calls.MUTANTS,
     *output.MUTANTS,
     *sdk.MUTANTS,

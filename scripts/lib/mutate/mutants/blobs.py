@@ -1,0 +1,48 @@
+"""Bugs with which a blob is lost, leaks, or is read wrongly."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from scripts.lib.mutate.mutant import Mutant, mutant
+
+_NAMED: Final = "tests/unit/testing/test_blobs.py"
+_VALUES: Final = "tests/unit/testing/test_large_values.py"
+
+MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "reader-mixes-two-versions-of-a-blob",
+        "coord/rpc/services/blobs.py",
+        "if request.version and request.version != info.version:",
+        "if False:",
+        f"{_NAMED}::test_a_reader_never_gets_a_mix_or_a_short_stream",
+    ),
+    mutant(
+        "abandoned-upload-stays",
+        "coord/core/blobs/commands.py",
+        "ctx.timers.arm(UPLOAD_TIMER, serial, content.expires_at_ms)",
+        "pass",
+        f"{_NAMED}::test_an_abandoned_upload_expires",
+    ),
+    mutant(
+        "pointer-attaches-another-users-upload",
+        "coord/core/blobs/attaching.py",
+        'return "" if ctx.caller is None else ctx.caller.user',
+        'return ""',
+        f"{_VALUES}::test_knowing_a_pointer_grants_nothing",
+    ),
+    mutant(
+        "fork-loses-large-outcomes",
+        "coord/core/journal/forking.py",
+        "pass_on(blobs, source.serial, fork.serial, entry.outcome, OUTCOME)",
+        "pass",
+        f"{_VALUES}::test_steps_effects_and_children_replay_after_a_crash_and_in_a_fork",
+    ),
+    mutant(
+        "old-reader-gets-a-pointer",
+        "coord/rpc/services/old_readers.py",
+        "raise errors.large_value()",
+        "pass",
+        f"{_VALUES}::test_old_readers_get_an_error_and_old_workers_no_task",
+    ),
+)
