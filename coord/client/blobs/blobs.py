@@ -10,7 +10,14 @@ from typing import Final
 from coord.client.blob_types import BlobInfo
 from coord.client.blobs.chunks import BlobSource, BlobTarget, write_to
 from coord.client.blobs.large_values import upload_value
-from coord.client.blobs.transfer import DELETE, LIST, Owner, download, download_whole, upload
+from coord.client.blobs.transfer import (
+    DELETE_BLOB,
+    LIST_BLOBS,
+    Owner,
+    download,
+    download_whole,
+    upload,
+)
 from coord.client.context import ClientContext
 from coord.client.transport.errors import FailedPreconditionError
 from coord.pb import blob_pb2 as pb
@@ -99,7 +106,7 @@ class Blobs:
         found: builtins.list[BlobInfo] = []
         while limit is None or len(found) < limit:
             request.limit = 1_000 if limit is None else min(limit - len(found), 1_000)
-            reply = await self._core.read(LIST, request, timeout_ms)
+            reply = await self._core.read(LIST_BLOBS, request, timeout_ms)
             found += [_info(one) for one in reply.blobs]
             if not reply.next:
                 break
@@ -117,7 +124,7 @@ class Blobs:
                 header=header, name=name, task_id=task_id, workflow_id=workflow_id
             )
 
-        return (await self._core.write(DELETE, build, timeout_ms)).deleted
+        return (await self._core.write(DELETE_BLOB, build, timeout_ms)).deleted
 
     async def upload_value(
         self,

@@ -25,10 +25,10 @@ from coord.pb import common_pb2
 from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
 
 _SERVICE: Final = "/coord.v1.Blobs/"
-WRITE = ClientMethod(_SERVICE + "Write", pb.WriteBlobRequest, pb.WriteBlobResponse, alone=True)
-READ = ClientMethod(_SERVICE + "Read", pb.ReadBlobRequest, pb.ReadBlobResponse, alone=True)
-LIST = ClientMethod(_SERVICE + "List", pb.ListBlobsRequest, pb.ListBlobsResponse, alone=True)
-DELETE = ClientMethod(_SERVICE + "Delete", pb.DeleteBlobRequest, pb.DeleteBlobResponse)
+WRITE_BLOB = ClientMethod(_SERVICE + "Write", pb.WriteBlobRequest, pb.WriteBlobResponse, alone=True)
+READ_BLOB = ClientMethod(_SERVICE + "Read", pb.ReadBlobRequest, pb.ReadBlobResponse, alone=True)
+LIST_BLOBS = ClientMethod(_SERVICE + "List", pb.ListBlobsRequest, pb.ListBlobsResponse, alone=True)
+DELETE_BLOB = ClientMethod(_SERVICE + "Delete", pb.DeleteBlobRequest, pb.DeleteBlobResponse)
 
 _READ_AHEAD: Final = 4  # chunks
 _ABANDON_MS: Final = 1_000
@@ -76,7 +76,7 @@ async def _write(
     core: ClientContext, fields: dict[str, Any], timeout_ms: int | None, is_visible: bool
 ) -> pb.WriteBlobResponse:
     try:
-        return await core.write(WRITE, partial(_write_request, fields), timeout_ms)
+        return await core.write(WRITE_BLOB, partial(_write_request, fields), timeout_ms)
     except IndefiniteError as error:
         if is_visible or isinstance(error, InternalError):
             raise
@@ -92,7 +92,9 @@ async def _abandon(core: ClientContext, number: int) -> None:
     """Free the space of an upload now, if the cluster responds. Otherwise it expires."""
     with contextlib.suppress(CoordError):
         await core.write(
-            DELETE, lambda header: pb.DeleteBlobRequest(header=header, upload=number), _ABANDON_MS
+            DELETE_BLOB,
+            lambda header: pb.DeleteBlobRequest(header=header, upload=number),
+            _ABANDON_MS,
         )
 
 
@@ -112,7 +114,7 @@ async def download(
 
     async def read(chunk: int, version: int) -> pb.ReadBlobResponse:
         request = pb.ReadBlobRequest(name=name, chunk=chunk, version=version, **owner._asdict())
-        reply = await core.read(READ, request, timeout_ms)
+        reply = await core.read(READ_BLOB, request, timeout_ms)
         if len(reply.data) != min(CHUNK_BYTES, reply.blob.size - chunk * CHUNK_BYTES):
             raise InternalError(f"chunk {chunk} of blob {name!r} has the wrong size", "INTERNAL")
         return reply

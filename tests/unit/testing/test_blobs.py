@@ -20,7 +20,7 @@ from coord.client import (
     NotFoundError,
     ResourceExhaustedError,
 )
-from coord.client.blobs.transfer import WRITE
+from coord.client.blobs.transfer import WRITE_BLOB
 from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
@@ -31,7 +31,7 @@ DATA = random.Random(1).randbytes(2 * CHUNK_BYTES + 5)
 
 async def write(cluster: LocalCluster, **fields: Any) -> Any:
     return await cluster.client._core.write(
-        WRITE, lambda header: WRITE.request(header=header, **fields), None
+        WRITE_BLOB, lambda header: WRITE_BLOB.request(header=header, **fields), None
     )
 
 
