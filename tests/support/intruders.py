@@ -114,7 +114,8 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         await ask(admin, "Scheduling/SetLimit", name="money", budget={"amount": 1_000})
         await ask(admin, "Scheduling/SetLimit", name="each", slots=1, by="tenant")
         await ask(admin, "Tasks/Submit", tasks=[{"queue": "q", "payload": SECRET}] * 3)
-        await ask(admin, "Blobs/Write", name="key", data=SECRET, last=True)
+        if node.node.server.state_machine.state.level >= 8:
+            await ask(admin, "Blobs/Write", name="key", data=SECRET, last=True)
         held, dead = await claim("q"), await claim("q")
         await ask(admin, "Tasks/Fail", items=[{**dead, "error": SECRET.decode()}])
         begun = {**held, "key": "pay", "state": EntryState.BEGUN}
