@@ -68,6 +68,8 @@ nav:
   - Operations:
       - operations/install.md
       - operations/cluster.md
+      - operations/deploy.md
+      - operations/kubernetes.md
       - operations/security.md
       - operations/certificates.md
       - operations/access-control.md

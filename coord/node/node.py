@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from coord.backup.errors import BackupError
-from coord.core.auth.queries import is_certificate_revoked
+from coord.core.auth.queries import guarded, is_certificate_revoked
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.node.backup_schedule import BackupSchedule, check_backup_settings
 from coord.node.config import ServerConfig
@@ -158,10 +158,11 @@ class Node:
     def _why_not_ready(self) -> str:
         if self._leaving or not self._serving:
             return "stopping" if self._leaving else "starting"
-        replicator = self.server.replicator
-        return why_not_ready(
-            replicator.status(), replicator.age_ms(), self.config.election_timeout_ms
-        )
+        replicator, config = self.server.replicator, self.config
+        why = why_not_ready(replicator.status(), replicator.age_ms(), config.election_timeout_ms)
+        # A new cluster knows its administrator only a moment after it has a leader.
+        is_set_up = not config.admin_token_hash or guarded(self.server.state_machine.state)
+        return why or ("" if is_set_up else "starting")
 
     def _load_security(self) -> NodeSecurity | None:
         config = self.config

@@ -1,0 +1,119 @@
+# Three nodes with TLS and hourly backups, and a worker. See docs/operations/deploy.md.
+name: coord
+
+x-container: &container
+  image: coord:local
+  pull_policy: never
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+x-node: &node
+  <<: *container
+  restart: unless-stopped
+  stop_grace_period: 30s
+  # The default state quota is a third of this.
+  mem_limit: ${NODE_MEMORY:-2g}
+  ulimits:
+    nofile: 65536
+  depends_on:
+    init: {condition: service_completed_successfully}
+  environment:
+    COORD_DATA_DIR: /var/lib/coord/data
+    COORD_HTTP_LISTEN: 127.0.0.1:7600
+    # A directory or an s3:// URL. Set it to "" to disable scheduled backups.
+    COORD_BACKUP_DESTINATION: ${BACKUP_DESTINATION-/var/backups/coord}
+    COORD_BACKUP_INTERVAL_MS: ${BACKUP_INTERVAL_MS:-3600000}
+    COORD_BACKUP_KEEP: ${BACKUP_KEEP:-24}
+  # Optional: COORD_* settings other than those above, and AWS_* credentials for backups.
+  env_file:
+    - {path: node.env, required: false}
+  healthcheck:
+    test:
+      - CMD
+      - python
+      - -c
+      - >-
+        from http.client import HTTPConnection;
+        node = HTTPConnection("127.0.0.1:7600");
+        node.request("GET", "/readyz");
+        raise SystemExit(node.getresponse().status != 200)
+    interval: 5s
+    timeout: 5s
+    start_period: 2m
+
+x-admin: &admin
+  <<: *container
+  environment:
+    COORD_CREDENTIALS: /etc/coord/cluster/admin.credentials
+
+services:
+  # Creates certificates and configuration files on the first start, and changes nothing later.
+  init:
+    <<: *container
+    build: {context: .., dockerfile: deploy/Containerfile}
+    pull_policy: build
+    command: coord init --dir /etc/coord/cluster --nodes n1=n1,n2=n2,n3=n3
+    volumes: ["config:/etc/coord"]
+
+  n1:
+    <<: *node
+    command: coord serve --config /etc/coord/cluster/n1/coord.toml
+    ports: ["127.0.0.1:7400:7400"]
+    volumes: ["n1:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
+  n2:
+    <<: *node
+    command: coord serve --config /etc/coord/cluster/n2/coord.toml
+    ports: ["127.0.0.1:7401:7400"]
+    volumes: ["n2:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
+  n3:
+    <<: *node
+    command: coord serve --config /etc/coord/cluster/n3/coord.toml
+    ports: ["127.0.0.1:7402:7400"]
+    volumes: ["n3:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
+
+  # Gives the worker its own user and token, unless it has working ones.
+  worker-credentials:
+    <<: *admin
+    depends_on:
+      n1: {condition: service_healthy}
+      n2: {condition: service_healthy}
+      n3: {condition: service_healthy}
+    command:
+      - sh
+      - -ec
+      - |
+        file=/etc/coord-worker/credentials
+        coord whoami --credentials $$file && exit
+        coord user get worker || coord user create worker --role worker --role submitter
+        rm -f $$file
+        coord token create --user worker --out $$file
+    volumes: ["config:/etc/coord:ro", "worker:/etc/coord-worker"]
+
+  worker:
+    <<: *container
+    restart: unless-stopped
+    # Longer than the 30 seconds that running tasks get to finish.
+    stop_grace_period: 45s
+    depends_on:
+      worker-credentials: {condition: service_completed_successfully}
+    working_dir: /app
+    command: agentnode run ${AGENT_MODULE:-tasks.py} --slots ${WORKER_SLOTS:-8}
+    environment:
+      COORD_CREDENTIALS: /etc/coord-worker/credentials
+    volumes: ["${AGENT_DIR:-../examples/hello}:/app:ro", "worker:/etc/coord-worker:ro"]
+
+  # The command line, as the administrator: docker compose run --rm cli coord status
+  cli:
+    <<: *admin
+    profiles: [cli]
+    volumes: ["config:/etc/coord:ro", "backups:/var/backups/coord"]
+
+volumes:
+  config:
+  backups:
+  worker:
+  n1:
+  n2:
+  n3:

@@ -1,0 +1,62 @@
+{{/* The labels that select the pods of a component. Takes a list: the root context and the component. */}}
+{{- define "coord.selector" -}}
+app.kubernetes.io/name: coord
+app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
+app.kubernetes.io/component: {{ last . }}
+{{- end }}
+
+{{/* The DNS name of the headless service. Each node is a subdomain of it. */}}
+{{- define "coord.domain" -}}
+{{ .Release.Name }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* The node IDs, which are also the pod names, separated by spaces. */}}
+{{- define "coord.nodes" -}}
+{{- range $i := until (int .Values.replicas) }}{{ if $i }} {{ end }}{{ $.Release.Name }}-{{ $i }}{{ end }}
+{{- end }}
+
+{{- define "coord.endpoints" -}}
+{{- range $i, $node := splitList " " (include "coord.nodes" .) }}
+{{- if $i }},{{ end }}{{ $node }}.{{ include "coord.domain" $ }}:7400
+{{- end }}
+{{- end }}
+
+{{/* The configuration that all nodes share. The StatefulSet adds node_id and tls_dir. */}}
+{{- define "coord.config" -}}
+{{- $members := list }}
+{{- range splitList " " (include "coord.nodes" .) }}
+{{- $host := printf "%s.%s" . (include "coord.domain" $) }}
+{{- $members = append $members (printf "%s=%s:7500,%s:7400" . $host $host) }}
+{{- end }}
+{{- $settings := dict
+  "cluster_id" .Values.clusterId
+  "members" $members
+  "data_dir" "/var/lib/coord/data"
+  "listen" "0.0.0.0:7400"
+  "peer_listen" "0.0.0.0:7500"
+  "http_listen" "0.0.0.0:7600"
+  "log_format" "json" }}
+{{- if eq .Values.tls.mode "none" }}
+{{- $_ := set $settings "insecure" true }}
+{{- else }}
+{{- $_ := set $settings "admin_token_hash" (required "adminTokenHash is required; copy admin_token_hash from a coord.toml that `coord init` wrote" .Values.adminTokenHash) }}
+{{- end }}
+{{- with .Values.backup }}
+{{- if .destination }}
+{{- $onClaim := and .claimName (hasPrefix "/var/backups/coord/" (printf "%s/" (clean .destination))) }}
+{{- if not (or $onClaim (hasPrefix "s3://" .destination)) }}
+{{- fail "backup.destination must be an s3:// URL, or a directory under /var/backups/coord with backup.claimName set" }}
+{{- end }}
+{{- $_ := set $settings "backup_destination" .destination }}
+{{- $_ := set $settings "backup_interval_ms" .intervalMs }}
+{{- $_ := set $settings "backup_keep" .keep }}
+{{- if .keySecret }}
+{{- $_ := set $settings "backup_key_file" "/etc/coord/backup/key" }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- /* Unlike toToml, toJson keeps whole numbers whole. Its scalars and lists are valid TOML. */}}
+{{- range $name, $value := mergeOverwrite $settings .Values.config }}
+{{ $name }} = {{ toJson $value }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,14 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "coord.selector" (list . "node") | nindent 4 }}
+spec:
+  clusterIP: None
+  # Nodes become ready by electing a leader, so they must find each other before that.
+  publishNotReadyAddresses: true
+  selector: {{- include "coord.selector" (list . "node") | nindent 4 }}
+  ports:
+    - {name: client, port: 7400}
+    - {name: peer, port: 7500}

@@ -1,0 +1,137 @@
+{{- $tls := ne .Values.tls.mode "none" }}
+{{- $prefix := ternary "tls" "node" (eq .Values.tls.mode "cert-manager") }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "coord.selector" (list . "node") | nindent 4 }}
+spec:
+  serviceName: {{ .Release.Name }}
+  replicas: {{ .Values.replicas }}
+  # No node is ready until there is a leader, so they must start together.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels: {{- include "coord.selector" (list . "node") | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "coord.selector" (list . "node") | nindent 8 }}
+      annotations:
+        checksum/config: {{ include "coord.config" . | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      automountServiceAccountToken: false
+      # Service links would add COORD_* variables, which nodes read as settings.
+      enableServiceLinks: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ . }}
+      {{- end }}
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
+      nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
+      affinity:
+        {{- if .Values.affinity }}
+        {{- toYaml .Values.affinity | nindent 8 }}
+        {{- else }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels: {{- include "coord.selector" (list $ "node") | nindent 20 }}
+            {{- end }}
+        {{- end }}
+      containers:
+        - name: coord
+          image: "{{ required "image.repository is required; build the image from deploy/Containerfile" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- if .Values.maintenance }}
+          args: [sleep, infinity]
+          {{- else }}
+          args: [coord, serve, --config, /etc/coord/config/coord.toml]
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # Independent of the leader: restarts do not help a cluster that has lost its quorum.
+          livenessProbe:
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          {{- end }}
+          env:
+            - name: COORD_NODE_ID
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            {{- if $tls }}
+            - name: COORD_TLS_DIR
+              value: /etc/coord/tls/$(COORD_NODE_ID)
+            {{- end }}
+          {{- with .Values.backup.credentialsSecret }}
+          envFrom:
+            - secretRef: {name: {{ . | quote }}}
+          {{- end }}
+          ports:
+            - {name: client, containerPort: 7400}
+            - {name: peer, containerPort: 7500}
+            - {name: http, containerPort: 7600}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/coord}
+            - {name: config, mountPath: /etc/coord/config, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- if $tls }}
+            - {name: tls, mountPath: /etc/coord/tls, readOnly: true}
+            {{- end }}
+            {{- if .Values.backup.keySecret }}
+            - {name: backup-key, mountPath: /etc/coord/backup, readOnly: true}
+            {{- end }}
+            {{- if .Values.backup.claimName }}
+            - {name: backups, mountPath: /var/backups/coord}
+            {{- end }}
+      volumes:
+        - name: config
+          configMap: {name: {{ .Release.Name | quote }}}
+        - name: tmp
+          emptyDir: {}
+        {{- if $tls }}
+        # Pods share one template, so each mounts all certificates and uses its own.
+        # A node never tries to renew a certificate that is called tls.crt.
+        - name: tls
+          projected:
+            defaultMode: 288 # 0440
+            sources:
+              {{- range splitList " " (include "coord.nodes" .) }}
+              - secret:
+                  name: {{ . }}-tls
+                  items:
+                    - {key: ca.crt, path: {{ . }}/ca.crt}
+                    - {key: {{ $prefix }}.crt, path: {{ . }}/tls.crt}
+                    - {key: {{ $prefix }}.key, path: {{ . }}/tls.key}
+              {{- end }}
+        {{- end }}
+        {{- with .Values.backup.keySecret }}
+        - name: backup-key
+          secret: {secretName: {{ . | quote }}, defaultMode: 288}
+        {{- end }}
+        {{- with .Values.backup.claimName }}
+        - name: backups
+          persistentVolumeClaim: {claimName: {{ . | quote }}}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ .Values.storage.size | quote }}}

@@ -1,0 +1,66 @@
+{{- if .Values.worker.enabled }}
+{{- $worker := .Values.worker }}
+{{- $tls := ne .Values.tls.mode "none" }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ .Release.Name }}-worker
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "coord.selector" (list . "worker") | nindent 4 }}
+spec:
+  {{- if not (kindIs "invalid" $worker.replicas) }}
+  replicas: {{ $worker.replicas }}
+  {{- end }}
+  # Workers have no probe. This stops a rollout whose workers crash at startup.
+  minReadySeconds: 15
+  selector:
+    matchLabels: {{- include "coord.selector" (list . "worker") | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "coord.selector" (list . "worker") | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ add $worker.drainSeconds 15 }}
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
+      nodeSelector: {{- toYaml $worker.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml $worker.tolerations | nindent 8 }}
+      containers:
+        - name: worker
+          image: {{ required "worker.image is required with worker.enabled" $worker.image | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args:
+            - agentnode
+            - run
+            - {{ $worker.module | quote }}
+            - --slots={{ int $worker.slots }}
+            - --drain-timeout-ms={{ mul $worker.drainSeconds 1000 }}
+            - --log-format=json
+            {{- range $worker.args }}
+            - {{ . | quote }}
+            {{- end }}
+          env:
+            - {name: COORD_ENDPOINTS, value: {{ include "coord.endpoints" . | quote }}}
+            {{- if $tls }}
+            - {name: COORD_CREDENTIALS, value: /etc/coord-worker/credentials}
+            {{- end }}
+            {{- with $worker.env }}{{ toYaml . | nindent 12 }}{{ end }}
+          envFrom: {{- toYaml $worker.envFrom | nindent 12 }}
+          resources: {{- toYaml $worker.resources | nindent 12 }}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            {{- if $tls }}
+            - {name: credentials, mountPath: /etc/coord-worker, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+        {{- if $tls }}
+        - name: credentials
+          secret:
+            secretName: {{ required "worker.credentialsSecret is required with TLS; create its file with `coord token create --out`" $worker.credentialsSecret | quote }}
+            defaultMode: 288 # 0440
+        {{- end }}
+{{- end }}

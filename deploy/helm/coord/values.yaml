@@ -1,0 +1,96 @@
+# See docs/operations/kubernetes.md. The nodes are named RELEASE-0, RELEASE-1 and so on.
+
+image:
+  # Required. Build it from deploy/Containerfile.
+  repository: ""
+  # Defaults to the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# To change this on a running cluster, also run `coord member add` or `coord member remove`.
+replicas: 3
+# Must match `coord init --cluster-id`.
+clusterId: coord
+clusterDomain: cluster.local
+
+# Required with TLS: admin_token_hash from any coord.toml that `coord init` wrote.
+adminTokenHash: ""
+tls:
+  # secrets: you create a Secret NODE-tls from each node's tls directory.
+  # cert-manager: the chart requests these Secrets from issuerRef.
+  # none: no TLS and no authentication. Every pod that can connect has full access.
+  mode: secrets
+  issuerRef:
+    name: ""
+    kind: Issuer
+
+# Node settings, which override the chart's. See docs/reference/configuration.md.
+config: {}
+
+storage:
+  size: 20Gi
+  # Defaults to the cluster's default class. Choose an SSD.
+  className: ""
+
+backup:
+  # An s3:// URL, or a directory under /var/backups/coord. Empty disables scheduled backups.
+  destination: ""
+  intervalMs: 3600000
+  keep: 24
+  # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and any other AWS_* variables.
+  credentialsSecret: ""
+  # A Secret whose entry `key` encrypts the backups.
+  keySecret: ""
+  # A ReadWriteMany claim, which every node mounts at /var/backups/coord.
+  claimName: ""
+
+# Keeps the pods and their volumes, but runs no nodes. For restores and recovery.
+maintenance: false
+
+# The default state quota is a third of the memory limit.
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
+terminationGracePeriodSeconds: 30
+# An existing service account, for example one with access to the backup bucket.
+serviceAccountName: ""
+# By default, the scheduler prefers to place the nodes on different machines and zones.
+affinity: {}
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+
+# These two apply to nodes and workers.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+
+worker:
+  enabled: false
+  # Required: an image built FROM the node image, with your agent in its working directory.
+  image: ""
+  module: agent.py
+  # null leaves the number to an autoscaler.
+  replicas: 2
+  slots: 8
+  # How long running tasks may take to finish when a pod stops.
+  drainSeconds: 30
+  # Required with TLS: a Secret whose entry `credentials` is from `coord token create --out`.
+  credentialsSecret: ""
+  # Further options of `agentnode run`.
+  args: []
+  env: []
+  envFrom: []
+  resources:
+    requests: {cpu: 250m, memory: 256Mi}
+  nodeSelector: {}
+  tolerations: []

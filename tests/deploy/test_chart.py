@@ -1,0 +1,274 @@
+"""The Helm chart: what it renders, what an API server says to that, and nodes started from it."""
+
+from __future__ import annotations
+
+import contextlib
+import datetime as dt
+import json
+import os
+import re
+import ssl
+import subprocess
+import time
+import tomllib
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
+from http.client import HTTPSConnection
+from pathlib import Path
+
+import pytest
+from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+
+from coord.node.config import load_config
+from coord.security.authority import Authority
+from coord.security.credentials import load_credentials, save_credentials
+from tests.support.doctor import findings_of, has
+from tests.support.containers import ROOT, output_of, run_script, stop_all, tool
+from tests.support.kubernetes import CHART, NODES, Kubernetes, Manifest, helm, only, render
+from tests.support.pages import Page, Shell
+from tests.support.ports import free_ports
+
+PAGE = Page("operations/kubernetes.md")
+REQUIRED = ("--set", "image.repository=coord", "--set-string", f"adminTokenHash={'a' * 64}")
+WORKER = ("--set", "worker.enabled=true,worker.image=agent:1,worker.credentialsSecret=agent")
+SHARED_BACKUPS = ("--set", "backup.destination=/var/backups/coord,backup.claimName=backups")
+SUBMIT = """coord task submit --queue hello --payload '"Ada"' --wait"""
+
+
+def values_from(block: str, folder: Path) -> tuple[str, str]:
+    path = folder / f"{block.rstrip(':')}.yaml"
+    path.write_text(PAGE.block(f"{block}\n"))
+    return "--values", str(path)
+
+
+def test_the_chart_is_valid_and_has_the_version_of_the_package() -> None:
+    helm("lint", "--strict", CHART, *REQUIRED, *WORKER)
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    assert f'appVersion: "{version}"' in (CHART / "Chart.yaml").read_text()
+
+
+def test_a_cluster_can_form_and_only_nodes_count_towards_its_budget() -> None:
+    found = render(*REQUIRED, *WORKER)
+    nodes, service = only(found, "StatefulSet")["spec"], only(found, "Service")
+    assert nodes["podManagementPolicy"] == "Parallel"
+    assert nodes["serviceName"] == service["metadata"]["name"]
+    assert service["spec"]["publishNotReadyAddresses"]
+    worker_labels = only(found, "Deployment")["spec"]["template"]["metadata"]["labels"]
+    budget = only(found, "PodDisruptionBudget")["spec"]
+    for selector in (service["spec"]["selector"], budget["selector"]["matchLabels"]):
+        assert selector.items() <= nodes["template"]["metadata"]["labels"].items()
+        assert not selector.items() <= worker_labels.items()
+
+
+def test_values_become_settings_that_a_node_accepts(tmp_path: Path) -> None:
+    (tmp_path / "values.yaml").write_text(
+        "replicas: 5\ntls: {mode: none}\nconfig: {snapshot_bytes: 1073741824, reflection: true}"
+    )
+    own = ("--values", str(tmp_path / "values.yaml"))
+    found = render(*REQUIRED, *own, *values_from("backup:", tmp_path))
+    (tmp_path / "coord.toml").write_text(only(found, "ConfigMap")["data"]["coord.toml"])
+    config = load_config({"node_id": "coord-4"}, tmp_path / "coord.toml")
+    assert (len(config.members), config.insecure, config.snapshot_bytes) == (5, True, 1 << 30)
+    assert config.backup_destination == "s3://backups/coord"
+    assert str(config.backup_key_file) == "/etc/coord/backup/key"
+
+
+@pytest.mark.parametrize(
+    ("setting", "error"),
+    [
+        ("adminTokenHash=", "adminTokenHash is required"),
+        ("backup.destination=/backups", "backup.destination must be"),
+        ("tls.mode=cert-manager", "tls.issuerRef.name is required"),
+        ("replica=5", "replica"),
+    ],
+)
+def test_unusable_values_are_refused(setting: str, error: str) -> None:
+    with pytest.raises(AssertionError, match=f"(?s)\nError: .*{error}"):
+        render(*REQUIRED, "--set-string", setting)
+
+
+@pytest.fixture
+async def kubernetes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Kubernetes]:
+    tool("helm")
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "agent.py").write_text((ROOT / "examples/hello/tasks.py").read_text())
+    cluster = Kubernetes(tmp_path, *SHARED_BACKUPS)
+    yield cluster
+    codes = await stop_all(cluster.pods.values())
+    assert not any(codes), "every pod shuts down cleanly on SIGTERM"
+
+
+def shell_for(kubernetes: Kubernetes) -> Shell:
+    async def grep(*arguments: str) -> None:
+        print(output_of("grep", *arguments))
+
+    async def export(*assignments: str) -> None:
+        os.environ.update(one.split("=") for one in assignments if "ENDPOINTS" not in one)
+
+    forwarded = f"127.0.0.1:{kubernetes.ports['coord-0'][7400]}"
+    programs = {"helm": kubernetes.helm, "kubectl": kubernetes.kubectl}
+    return Shell([forwarded], grep=grep, export=export, **programs)
+
+
+async def install(kubernetes: Kubernetes) -> Shell:
+    shell = shell_for(kubernetes)
+    await run_script(shell, PAGE.block("helm install"))
+    await shell.run(PAGE.block("port-forward").replace("coord doctor\n", ""))
+    await shell.run(PAGE.block("worker.enabled"))
+    assert "Hello, Ada!" in await shell.run(SUBMIT)
+    return shell
+
+
+@pytest.mark.slow
+async def test_the_guide_installs_a_working_cluster(kubernetes: Kubernetes) -> None:
+    await install(kubernetes)
+    found = await findings_of(f"127.0.0.1:{kubernetes.ports['coord-1'][7400]}")
+    assert has(found, "ok quorum"), found
+    assert has(found, "ok certificates"), found
+
+
+@pytest.mark.long
+async def test_the_guide_restores_a_backup(kubernetes: Kubernetes, tmp_path: Path) -> None:
+    shell = await install(kubernetes)
+    await shell.run("coord kv put kept before")
+    made = json.loads(await shell.run(f"coord backup create {tmp_path}/backups -o json"))
+    await shell.run("coord kv put kept after")
+    shell.variables["file"] = f"/var/backups/coord/{Path(made['path']).name}"
+    await run_script(shell, PAGE.block("maintenance=true"))
+    assert (await shell.run("coord kv get kept")).strip() == "before"
+    await shell.run("coord cluster resume")
+    assert "Hello, Ada!" in await shell.run(SUBMIT)
+
+
+@pytest.mark.long
+async def test_a_node_is_rebuilt_on_a_new_volume(kubernetes: Kubernetes, tmp_path: Path) -> None:
+    shell = await install(kubernetes)
+    await stop_all([kubernetes.pods["coord-1"]])
+    (tmp_path / "coord-1-data").rename(tmp_path / "deleted-claim")
+    await shell.run("kubectl delete pod coord-1\nkubectl rollout status statefulset/coord")
+    assert "learner" not in await shell.run("coord status")
+
+
+@pytest.mark.long
+async def test_nodes_accept_the_certificates_that_the_chart_requests(
+    kubernetes: Kubernetes, tmp_path: Path
+) -> None:
+    """Another CA than that of `coord init` issues them."""
+    values = values_from("tls:", tmp_path)
+    ca = Authority.create("company")
+    for one in render(*REQUIRED, *values):
+        if one["kind"] == "Certificate":
+            kubernetes.secrets[one["spec"]["secretName"]] = issue(one["spec"], ca)
+    assert len(kubernetes.secrets) == len(NODES)
+    shell, script = shell_for(kubernetes), PAGE.block("helm install")
+    script = re.sub(r"(?s)for node.*done\n", "", script).replace("--wait", f"--wait {' '.join(values)}")
+    await run_script(shell, script)
+    path = tmp_path / "cluster/admin.credentials"
+    save_credentials(path, replace(load_credentials(path), roots=ca.pem, certificate=b"", key=b""))
+    os.environ["COORD_CREDENTIALS"] = str(path)
+    await shell.run(PAGE.block("worker.enabled"))
+    assert "Hello, Ada!" in await shell.run(SUBMIT)
+
+
+def issue(spec: Manifest, ca: Authority) -> dict[str, bytes]:
+    """Return the Secret for a cert-manager Certificate."""
+    assert spec["usages"] == ["digital signature", "server auth", "client auth"]
+    assert (spec["privateKey"]["algorithm"], spec["privateKey"]["size"]) == ("ECDSA", 256)
+    key, now = ec.generate_private_key(ec.SECP256R1()), dt.datetime.now(dt.UTC)
+    names = [*map(x509.UniformResourceIdentifier, spec["uris"]), *map(x509.DNSName, spec["dnsNames"])]
+    uses = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    certificate = (
+        x509.CertificateBuilder(
+            ca.certificate.subject,
+            x509.Name.from_rfc4514_string(f"CN={spec['commonName']}"),
+            key.public_key(),
+            x509.random_serial_number(),
+            now,
+            now + dt.timedelta(days=90),
+        )
+        .add_extension(x509.SubjectAlternativeName(names), critical=False)
+        .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
+        .sign(ca.key, hashes.SHA256())
+    )
+    return {
+        "ca.crt": ca.pem,
+        "tls.crt": certificate.public_bytes(serialization.Encoding.PEM),
+        "tls.key": pem_of(key),
+    }
+
+
+def pem_of(key: ec.EllipticCurvePrivateKey) -> bytes:
+    form = serialization.PrivateFormat.TraditionalOpenSSL
+    return key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption())
+
+
+class ApiServer:
+    """A client of the test's own kube-apiserver."""
+
+    def __init__(self, port: int, certificate: Path) -> None:
+        self._port, self._certificate = port, certificate
+
+    def call(self, path: str, body: Manifest | None = None) -> tuple[int, str]:
+        """Return the status, and the warnings and body of the response."""
+        context = ssl.create_default_context(cafile=self._certificate)
+        with contextlib.closing(HTTPSConnection("127.0.0.1", self._port, context=context)) as http:
+            headers = {"Authorization": "Bearer secret", "Content-Type": "application/json"}
+            http.request("POST" if body else "GET", path, body and json.dumps(body), headers)
+            reply = http.getresponse()
+            text = reply.read().decode()
+            return reply.status, reply.getheader("Warning") or (text if reply.status >= 300 else "")
+
+
+@pytest.fixture
+def api_server(tmp_path: Path) -> Iterator[ApiServer]:
+    client, peer, port = free_ports(3)
+    storage, peers = f"http://127.0.0.1:{client}", f"http://127.0.0.1:{peer}"
+    (tmp_path / "key").write_bytes(pem_of(ec.generate_private_key(ec.SECP256R1())))
+    (tmp_path / "tokens").write_text("secret,admin,1,system:masters\n")
+    commands = (
+        f"{tool('etcd')} --listen-client-urls {storage} --advertise-client-urls {storage} "
+        f"--listen-peer-urls {peers}",
+        f"{tool('kube-apiserver')} --etcd-servers {storage} --secure-port {port} --cert-dir . "
+        "--bind-address 127.0.0.1 --advertise-address 127.0.0.1 --endpoint-reconciler-type none "
+        "--token-auth-file tokens --service-account-issuer test --service-account-key-file key "
+        "--service-account-signing-key-file key --service-cluster-ip-range 10.0.0.0/24",
+    )
+    with contextlib.ExitStack() as stack:
+        for command in commands:
+            process = stack.enter_context(subprocess.Popen(command.split(), cwd=tmp_path))
+            stack.callback(process.kill)
+        server, deadline = ApiServer(port, tmp_path / "apiserver.crt"), time.monotonic() + 180
+        while True:
+            with contextlib.suppress(OSError):
+                if server.call("/api/v1/namespaces/default")[0] == 200:
+                    break
+            assert process.poll() is None, "kube-apiserver has exited"
+            assert time.monotonic() < deadline, "kube-apiserver did not start"
+            time.sleep(0.5)
+        yield server
+
+
+@pytest.mark.long
+def test_an_api_server_accepts_the_manifests(api_server: ApiServer, tmp_path: Path) -> None:
+    labels = {"pod-security.kubernetes.io/warn": "restricted"}
+    namespace = {"metadata": {"name": "strict", "labels": labels}}
+    assert api_server.call("/api/v1/namespaces", namespace) == (201, "")
+
+    def dry_run(one: Manifest) -> tuple[int, str]:
+        group = "api/v1" if one["apiVersion"] == "v1" else f"apis/{one['apiVersion']}"
+        path = f"/{group}/namespaces/strict/{one['kind'].lower()}s"
+        return api_server.call(f"{path}?dryRun=All&fieldValidation=Strict", one)
+
+    base = (*REQUIRED, *WORKER, "--namespace", "strict")
+    for options in (
+        values_from("backup:", tmp_path),
+        (*SHARED_BACKUPS, "--set", "maintenance=true,storage.className=ssd,worker.replicas=null"),
+        ("--set", "tls.mode=none,replicas=1,podAnnotations.a=b,worker.env[0].name=A"),
+    ):
+        for one in render(*base, *options):
+            assert dry_run(one) == (201, ""), one["kind"]
+    as_root = render(*base, "--set", "podSecurityContext.runAsUser=0")
+    assert "restricted" in dry_run(only(as_root, "StatefulSet"))[1]

@@ -1,0 +1,143 @@
+"""The Compose file: Compose renders it, and its services run as local processes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from coord.localcluster.ports import port_is_free
+from tests.support.containers import DEPLOY, Container, output_of, run_script, stop_all, tool
+from tests.support.pages import Page, Shell
+from tests.support.ports import free_port
+from tests.support.probes import until_probe
+from tests.support.waiting import eventually
+
+PAGE = Page("operations/deploy.md")
+NODES = ("n1", "n2", "n3")
+SUBMIT = PAGE.block("task submit").splitlines()[1]
+
+
+def rendered(folder: Path, **variables: str) -> dict[str, Any]:
+    """Return the services. Compose needs no engine for this."""
+    docker = shutil.which("docker")
+    version = docker and subprocess.run([docker, "compose", "version"], capture_output=True, check=False)
+    compose = [docker, "compose"] if version and not version.returncode else [tool("docker-compose")]
+    # A copy, so that a developer's .env and node.env do not apply.
+    (folder / "deploy").mkdir()
+    (folder / "examples").symlink_to(DEPLOY.parent / "examples")
+    file = shutil.copy(DEPLOY / "compose.yaml", folder / "deploy")
+    options = ("--file", file, "--profile", "cli", "config", "--format", "json")
+    environment = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
+    return json.loads(output_of(*compose, *options, env=environment | variables))["services"]
+
+
+class Compose:
+    """`docker` supports the commands of docs/operations/deploy.md."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.services = rendered(folder)
+        self.running: dict[str, Container] = {}
+        self._ports: list[tuple[int, int, int]] = []  # for clients, peers and probes
+        while len(self._ports) < len(NODES):
+            client = free_port()
+            if port_is_free(client + 100):  # where `coord init` puts the peer port
+                self._ports.append((client, client + 100, free_port()))
+
+    async def docker(self, *words: str) -> None:
+        match words:
+            case ["compose", "up", "--detach"]:
+                await self._up()
+            case ["compose", "stop"]:
+                assert not any(await stop_all(self.running.values()))
+            case ["compose", "run", "--rm", "--no-deps", name, *command]:
+                print(await self._container(name).run(command))
+            case _:
+                assert words[:4] == ("compose", "run", "--rm", "cli")
+                print(await self._container("cli").run(words[4:]))
+
+    async def _up(self) -> None:
+        waiting = {name for name, one in self.services.items() if "profiles" not in one}
+        while waiting:
+            due = [n for n in waiting if not waiting & set(self.services[n].get("depends_on", ()))]
+            for name in due:
+                service, container = self.services[name], self._container(name)
+                command = [word.replace("$$", "$") for word in service["command"]]
+                if "restart" in service:
+                    container.start(command)
+                    self.running[name] = container
+                else:
+                    await container.run(command)
+            await asyncio.gather(*(self._until_healthy(name) for name in due if name in NODES))
+            waiting -= set(due)
+
+    async def _until_healthy(self, name: str) -> None:
+        await until_probe(self._ports[NODES.index(name)][2], "/readyz")
+        await self.running[name].run(self.services[name]["healthcheck"]["test"][1:])
+
+    def _container(self, name: str) -> Container:
+        service = self.services[name]
+        local: dict[str, str | Path] = {}
+        for node, (client, _, http) in zip(NODES, self._ports, strict=True):
+            local[f"{node}={node}"] = f"{node}=127.0.0.1:{client}"
+            if node == name:
+                local["127.0.0.1:7600"] = f"127.0.0.1:{http}"
+        for volume in service["volumes"]:
+            path = local[volume["target"]] = self.folder / volume["source"]
+            path.mkdir(exist_ok=True)
+        variables, directory = service.get("environment", {}), service.get("working_dir", "/")
+        return Container(self.folder / f"{name}.log", local, variables, directory)
+
+
+@pytest.fixture
+async def compose(tmp_path: Path) -> AsyncIterator[Compose]:
+    project = Compose(tmp_path)
+    yield project
+    assert not any(await stop_all(project.running.values())), "SIGTERM stops every service cleanly"
+
+
+def test_volumes_are_writable_and_only_the_worker_s_token_reaches_the_worker(tmp_path: Path) -> None:
+    services = rendered(tmp_path, BACKUP_DESTINATION="")
+    assert services["n1"]["environment"]["COORD_BACKUP_DESTINATION"] == ""
+    assert "config" not in [one["source"] for one in services["worker"]["volumes"]]
+    # A named volume belongs to root unless the image has a directory at its mount point.
+    owned = (DEPLOY / "Containerfile").read_text().partition("install -d")[2].splitlines()[0].split()
+    for service in services.values():
+        assert {one["target"] for one in service["volumes"] if one["type"] == "volume"} <= set(owned)
+        assert all(one["host_ip"] == "127.0.0.1" for one in service.get("ports", ()))
+
+
+@pytest.mark.slow
+async def test_the_guide_starts_a_working_cluster(compose: Compose) -> None:
+    script = PAGE.block("task submit").replace("coord doctor", "coord status")
+    assert "Hello, Ada!" in await Shell([], docker=compose.docker).run(script)
+
+
+@pytest.mark.long
+async def test_the_guide_restores_a_scheduled_backup(compose: Compose, tmp_path: Path) -> None:
+    for node in NODES:
+        compose.services[node]["environment"]["COORD_BACKUP_INTERVAL_MS"] = "5000"
+    shell = Shell([], docker=compose.docker)
+    assert "ok       quorum" in await shell.run(PAGE.block("task submit"))
+    cli = "docker compose run --rm cli coord"
+    await shell.run(f"{cli} kv put kept before")
+    known = len(backups_in(tmp_path))
+    await eventually(lambda: len(backups_in(tmp_path)) >= known + 2, what="two more backups")
+    shell.variables["file"] = f"/var/backups/coord/{backups_in(tmp_path)[-1]}"
+    await shell.run(f"{cli} kv put kept after")
+    await run_script(shell, PAGE.block("backup restore"))
+    assert (await shell.run(f"{cli} kv get kept")).strip() == "before"
+    await shell.run(PAGE.block("cluster resume"))
+    assert "Hello, Ada!" in await shell.run(SUBMIT)
+
+
+def backups_in(folder: Path) -> list[str]:
+    return sorted(one.name for one in (folder / "backups").glob(f"[!.]*{SUFFIX}"))
