@@ -18,15 +18,15 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from cryptography.x509.oid import ExtendedKeyUsageOID
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from coord.node.config import load_config
 from coord.security.authority import Authority
 from coord.security.credentials import load_credentials, save_credentials
-from tests.support.doctor import findings_of, has
 from tests.support.containers import ROOT, output_of, run_script, stop_all, tool
+from tests.support.doctor import findings_of, has
 from tests.support.kubernetes import CHART, NODES, Kubernetes, Manifest, helm, only, render
 from tests.support.pages import Page, Shell
 from tests.support.ports import free_ports
@@ -164,7 +164,9 @@ async def test_nodes_accept_the_certificates_that_the_chart_requests(
             kubernetes.secrets[one["spec"]["secretName"]] = issue(one["spec"], ca)
     assert len(kubernetes.secrets) == len(NODES)
     shell, script = shell_for(kubernetes), PAGE.block("helm install")
-    script = re.sub(r"(?s)for node.*done\n", "", script).replace("--wait", f"--wait {' '.join(values)}")
+    script = re.sub(r"(?s)for node.*done\n", "", script).replace(
+        "--wait", f"--wait {' '.join(values)}"
+    )
     await run_script(shell, script)
     path = tmp_path / "cluster/admin.credentials"
     save_credentials(path, replace(load_credentials(path), roots=ca.pem, certificate=b"", key=b""))
@@ -178,7 +180,10 @@ def issue(spec: Manifest, ca: Authority) -> dict[str, bytes]:
     assert spec["usages"] == ["digital signature", "server auth", "client auth"]
     assert (spec["privateKey"]["algorithm"], spec["privateKey"]["size"]) == ("ECDSA", 256)
     key, now = ec.generate_private_key(ec.SECP256R1()), dt.datetime.now(dt.UTC)
-    names = [*map(x509.UniformResourceIdentifier, spec["uris"]), *map(x509.DNSName, spec["dnsNames"])]
+    names = [
+        *map(x509.UniformResourceIdentifier, spec["uris"]),
+        *map(x509.DNSName, spec["dnsNames"]),
+    ]
     uses = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     certificate = (
         x509.CertificateBuilder(

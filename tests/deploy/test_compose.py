@@ -28,8 +28,12 @@ SUBMIT = PAGE.block("task submit").splitlines()[1]
 def rendered(folder: Path, **variables: str) -> dict[str, Any]:
     """Return the services. Compose needs no engine for this."""
     docker = shutil.which("docker")
-    version = docker and subprocess.run([docker, "compose", "version"], capture_output=True, check=False)
-    compose = [docker, "compose"] if version and not version.returncode else [tool("docker-compose")]
+    version = docker and subprocess.run(
+        [docker, "compose", "version"], capture_output=True, check=False
+    )
+    compose = (
+        [docker, "compose"] if version and not version.returncode else [tool("docker-compose")]
+    )
     # A copy, so that a developer's .env and node.env do not apply.
     (folder / "deploy").mkdir()
     (folder / "examples").symlink_to(DEPLOY.parent / "examples")
@@ -104,14 +108,20 @@ async def compose(tmp_path: Path) -> AsyncIterator[Compose]:
     assert not any(await stop_all(project.running.values())), "SIGTERM stops every service cleanly"
 
 
-def test_volumes_are_writable_and_only_the_worker_s_token_reaches_the_worker(tmp_path: Path) -> None:
+def test_volumes_are_writable_and_only_the_worker_s_token_reaches_the_worker(
+    tmp_path: Path,
+) -> None:
     services = rendered(tmp_path, BACKUP_DESTINATION="")
     assert services["n1"]["environment"]["COORD_BACKUP_DESTINATION"] == ""
     assert "config" not in [one["source"] for one in services["worker"]["volumes"]]
     # A named volume belongs to root unless the image has a directory at its mount point.
-    owned = (DEPLOY / "Containerfile").read_text().partition("install -d")[2].splitlines()[0].split()
+    owned = (
+        (DEPLOY / "Containerfile").read_text().partition("install -d")[2].splitlines()[0].split()
+    )
     for service in services.values():
-        assert {one["target"] for one in service["volumes"] if one["type"] == "volume"} <= set(owned)
+        assert {one["target"] for one in service["volumes"] if one["type"] == "volume"} <= set(
+            owned
+        )
         assert all(one["host_ip"] == "127.0.0.1" for one in service.get("ports", ()))
 
 

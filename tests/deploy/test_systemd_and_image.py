@@ -72,7 +72,9 @@ def test_the_files_that_the_image_copies_are_enough_to_install(tmp_path: Path) -
     for line in re.findall(r"^COPY (?!--from)(.*)$", text, re.MULTILINE):
         *names, target = line.split()
         for name in names:
-            (shutil.copytree if (ROOT / name).is_dir() else shutil.copy)(ROOT / name, source / target)
+            (shutil.copytree if (ROOT / name).is_dir() else shutil.copy)(
+                ROOT / name, source / target
+            )
     (requirement,) = re.findall(r'pip install --no-cache-dir "(.*)"', text)
     uv, venv = (sys.executable, "-m", "uv"), tmp_path / "venv"
     output_of(*uv, "venv", "--python", sys.executable, venv)
