@@ -102,6 +102,8 @@ class _Channel:
         self._holders = 0
         self._retired = False
         self._failing_since_s: float | None = None
+        self.refused_since_s: float | None = None  # None again after each accepted call
+        self.is_misdirected = False
         self._closing: asyncio.Task[None] | None = None
         self.calls: set[Any] = set()
 
@@ -129,6 +131,14 @@ class _Channel:
             and asyncio.get_running_loop().time() - since_s >= _REPLACE_FAILING_AFTER_S
             and self._channel.get_state() is grpc.ChannelConnectivity.TRANSIENT_FAILURE
         )
+
+    def note_refusal(self) -> None:
+        """Note an answer that another member would give. Containers swap IP addresses, and gRPC
+        does not resolve a name again while it is connected, even to the wrong node."""
+        now_s = asyncio.get_running_loop().time()
+        if self.refused_since_s is None:
+            self.refused_since_s = now_s
+        self.is_misdirected = now_s - self.refused_since_s >= _REPLACE_FAILING_AFTER_S
 
     def retire(self) -> None:
         """Close the connection once nobody holds it any more."""
@@ -218,9 +228,12 @@ class Forwarder:
         sent = channel.start(method.path, call.raw, remaining_s, metadata)
         channel.calls.add(sent)
         try:
-            return bytes(await sent)
+            response = bytes(await sent)
         except grpc.aio.AioRpcError as error:
-            raise _failure(method, error) from error
+            failure = _failure(method, error)
+            if isinstance(failure, RerouteError):
+                channel.note_refusal()
+            raise failure from error
         except asyncio.CancelledError:
             if sent in channel.calls:
                 raise
@@ -229,6 +242,8 @@ class Forwarder:
             ) from None
         finally:
             channel.calls.discard(sent)
+        channel.refused_since_s = None
+        return response
 
     async def open_stream(self, path: str, call: Call, address: str) -> Any:
         """Open a stream to the leader on behalf of a client. Raises CallError if there is no
@@ -255,7 +270,11 @@ class Forwarder:
                 if not await channel.connect(timeout_s):
                     return None
                 return bytes(await channel.start(path, raw, timeout_s, self._proof_for(address)))
-        except (grpc.aio.AioRpcError, TimeoutError):
+        except grpc.aio.AioRpcError as error:
+            if error.code() is grpc.StatusCode.UNAUTHENTICATED:
+                channel.note_refusal()
+            return None
+        except TimeoutError:
             return None
         finally:
             channel.release()
@@ -271,7 +290,9 @@ class Forwarder:
         """Return the connection to a node, made with the present certificates."""
         security = None if self._security is None else self._security.present()
         channel = self._channels.get(address)
-        if channel is not None and (channel.security is not security or channel.is_stuck):
+        if channel is not None and (
+            channel.security is not security or channel.is_stuck or channel.is_misdirected
+        ):
             channel.retire()
             self._retired = [one for one in (*self._retired, channel) if not one.is_closed]
             channel = None

@@ -86,7 +86,7 @@ def test_values_become_settings_that_a_node_accepts(tmp_path: Path) -> None:
     ],
 )
 def test_unusable_values_are_refused(setting: str, error: str) -> None:
-    with pytest.raises(AssertionError, match=f"(?s)\nError: .*{error}"):
+    with pytest.raises(AssertionError, match=f"(?s)Error: .*{error}"):
         render(*REQUIRED, "--set-string", setting)
 
 

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
+from coord.backup.destination import SUFFIX
 from coord.localcluster.ports import port_is_free
 from tests.support.containers import DEPLOY, Container, output_of, run_script, stop_all, tool
 from tests.support.pages import Page, Shell
 from tests.support.ports import free_port
-from tests.support.probes import until_probe
 from tests.support.waiting import eventually
 
 PAGE = Page("operations/deploy.md")
@@ -84,7 +84,7 @@ class Compose:
             waiting -= set(due)
 
     async def _until_healthy(self, name: str) -> None:
-        await until_probe(self._ports[NODES.index(name)][2], "/readyz")
+        await self.running[name].until_probe(self._ports[NODES.index(name)][2])
         await self.running[name].run(self.services[name]["healthcheck"]["test"][1:])
 
     def _container(self, name: str) -> Container:
@@ -125,7 +125,7 @@ def test_volumes_are_writable_and_only_the_worker_s_token_reaches_the_worker(
         assert all(one["host_ip"] == "127.0.0.1" for one in service.get("ports", ()))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 async def test_the_guide_starts_a_working_cluster(compose: Compose) -> None:
     script = PAGE.block("task submit").replace("coord doctor", "coord status")
     assert "Hello, Ada!" in await Shell([], docker=compose.docker).run(script)

@@ -16,7 +16,6 @@ from coord.provision.cluster import create
 from coord.provision.layout import ClusterPlan, NodePlan
 from tests.support.containers import DEPLOY, ROOT, Container, output_of, stop_all, tool
 from tests.support.ports import free_ports
-from tests.support.probes import until_probe
 
 NODE, WORKER = "coord.service", "coord-worker@.service"
 
@@ -54,7 +53,7 @@ async def test_the_units_commands_run_a_node_and_a_worker(tmp_path: Path) -> Non
     variables = dict(one.split("=") for one in shlex.split(setting(WORKER, "Environment")))
     try:
         node.start(setting(NODE, "ExecStart").split())
-        await until_probe(http_port, "/readyz")
+        await node.until_probe(http_port)
         worker.start(Template(setting(WORKER, "ExecStart")).substitute(variables).split())
         async with Client(plan.endpoints, credentials=files.credentials) as client:
             task = await client.tasks.submit("hello", b'"Ada"')

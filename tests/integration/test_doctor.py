@@ -20,6 +20,7 @@ from coord.node.node import Hardware, Node
 from coord.security.credentials import Credentials, save_credentials
 from coord.wal.filesystem import AppendFile, OsFileSystem
 from tests.support.doctor import findings_of, has
+from tests.support.pages import Shell
 from tests.support.secure_nodes import SecureCluster
 from tests.support.secured import ADMIN
 from tests.support.waiting import eventually
@@ -67,12 +68,15 @@ async def test_doctor_finds_the_faulty_node_and_works_while_the_cluster_fails(
             await client.auth.put_user("guest")
             guest = (await client.auth.create_token("guest")).text
 
+        await Shell([address]).coord("backup", "create", f"{tmp_path}/b", f"--credentials={admin}")
+
         found = await findings_of(address, credentials=str(admin))
         assert has(found, "ok quorum"), found
         assert [one[:20] for one in found if " clocks " in one] == ["problem clocks n1: i"]
         assert any(" disk-sync n1: a sync takes" in one for one in found), found
         assert has(found, "problem quotas : queue full uses 100%"), found
         assert has(found, "ok certificates : the first node certificate expires in 89 d"), found
+        assert has(found, "ok backups : the last backup is"), found
         assert not has(found, "skipped"), found
         assert not (tmp_path / "n1/data" / PROBE_FILE).exists()
 

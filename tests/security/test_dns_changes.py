@@ -6,6 +6,7 @@ import asyncio
 import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Any
 
 import grpc
 import pytest
@@ -50,6 +51,27 @@ async def test_forwarding_does_not_wait_for_the_back_off_of_failed_lookups(
         assert await forwarder.ask(target, NODE_STATUS.path, b"", PATIENCE_S)
         assert first.is_closed
         assert not forwarder._channel(target).is_stuck
+
+
+async def test_forwarding_leaves_another_member_that_took_over_the_address(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def refuse(_: bytes, context: Any) -> None:
+        await context.abort(grpc.StatusCode.UNAUTHENTICATED, "this key is for another member")
+
+    monkeypatch.setattr(forwarding, "_REPLACE_FAILING_AFTER_S", 0)
+    service, method = NODE_STATUS.path.split("/")[1:]
+    handlers = {method: grpc.unary_unary_rpc_method_handler(refuse)}
+    other = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler(service, handlers)])
+    async with misplaced_node("127.0.0.2") as (dns, target), lone_forwarder() as forwarder:
+        other.add_insecure_port(f"127.0.0.2:{target.rpartition(':')[2]}")
+        await other.start()
+        try:
+            assert await forwarder.ask(target, NODE_STATUS.path, b"", PATIENCE_S) is None
+            dns.ip = "127.0.0.1"
+            assert await forwarder.ask(target, NODE_STATUS.path, b"", PATIENCE_S)
+        finally:
+            await other.stop(0)
 
 
 async def test_the_channel_of_a_client_follows_a_name() -> None:

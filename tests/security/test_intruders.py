@@ -78,7 +78,9 @@ def all_cases(known: Known) -> Cases:
 
 def beyond_status(known: Known) -> Cases:
     """A role in any namespace may read the status of the cluster."""
-    status = re.compile(r"Cluster/(NodeDigest|ListMembers|GetLevel|GetQuota|GetNamespaceQuota)$")
+    status = re.compile(
+        r"Cluster/(Diagnose|NodeDigest|ListMembers|GetLevel|GetQuota|GetNamespaceQuota)$"
+    )
     return [one for one in all_cases(known) if not status.match(one[0])]
 
 

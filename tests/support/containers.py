@@ -1,7 +1,7 @@
 """Runs what deployment files describe as local processes, because tests have no container engine.
 
 A container's mount points become temporary directories, and its addresses become loopback ports.
-Commands, variables, file contents and file modes are otherwise as the deployment files give them."""
+Commands, variables, file contents and file modes are otherwise unchanged."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ import pytest
 
 from tests.support.coord_command import bare_environment
 from tests.support.pages import Shell
+from tests.support.probes import until_probe
 
 ROOT = Path(__file__).parents[2]
 DEPLOY = ROOT / "deploy"
@@ -57,6 +58,13 @@ class Container:
             self.process = subprocess.Popen(
                 [self.local(word) for word in command], stdout=log, stderr=log, **self._options()
             )
+
+    async def until_probe(self, port: int, path: str = "/readyz") -> None:
+        def check() -> None:
+            assert self.process is not None
+            assert self.process.poll() is None, self.log.read_text()[-3_000:]
+
+        await until_probe(port, path, check=check)
 
     async def run(self, command: Sequence[str]) -> str:
         words = [self.local(word) for word in command]

@@ -13,7 +13,6 @@ from ruamel.yaml import YAML
 
 from tests.support.containers import DEPLOY, ROOT, Container, output_of, stop_all, tool
 from tests.support.ports import free_ports
-from tests.support.probes import until_probe
 
 CHART = DEPLOY / "helm/coord"
 NODES = ("coord-0", "coord-1", "coord-2")
@@ -83,7 +82,8 @@ class Kubernetes:
         numbers = {one["name"]: one["containerPort"] for one in spec["ports"]}
         for request in [spec[one]["httpGet"] for one in spec if one.endswith("Probe")]:
             for node in NODES:
-                await until_probe(self.ports[node][numbers[request["port"]]], request["path"])
+                port = self.ports[node][numbers[request["port"]]]
+                await self.pods[node].until_probe(port, request["path"])
 
     def _start(self, name: str, pod: Manifest) -> Container:
         (spec,) = pod["containers"]

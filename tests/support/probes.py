@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Callable
 from http.client import HTTPConnection
 
 
@@ -22,9 +23,12 @@ async def probe(port: int, path: str, method: str = "GET") -> tuple[int, str]:
     return await asyncio.to_thread(_get, port, path, method)
 
 
-async def until_probe(port: int, path: str, status: int = 200) -> None:
-    """Wait until a probe returns this status."""
+async def until_probe(
+    port: int, path: str, status: int = 200, check: Callable[[], None] = lambda: None
+) -> None:
+    """Wait until a probe returns this status. `check` raises if waiting is pointless."""
     deadline = asyncio.get_running_loop().time() + 90
     while (last := await probe(port, path))[0] != status:
         assert asyncio.get_running_loop().time() < deadline, f"{path} still returns {last}"
+        check()
         await asyncio.sleep(0.05)

@@ -30,12 +30,16 @@ MAX_LAG_ENTRIES: Final = 10_000
 ROUND_TRIPS_PER_TIMEOUT: Final = 10
 NEARLY_FULL: Final = 0.8
 _MAX_QUEUES_SHOWN: Final = 10
+_BACKUP_LEVEL: Final = 8
+_BACKUP_SLACK_MS: Final = 600_000  # for the next backup to finish
+_SCHEDULE_ADVICE: Final = ", or set backup_destination on every node to schedule backups."
 
 _ALARM_ADVICE: Final = {
     "DISK_FULL": "Free disk space. The node resumes automatically.",
     "VALUES_MISSING": "Check the node's disk, and start any nodes that are down.",
     "VALUES_LOST": "Restore a backup, or delete the tasks, workflows or blobs that lost a value.",
     "SNAPSHOT_FAILED": "Look for replica_snapshot_failed in the node's log.",
+    "BACKUP_FAILED": "See the check `backups`, and the node's log.",
     "LOG_TOO_LARGE": "Wait for a snapshot, or fix what prevents it; see the node's log.",
 }
 
@@ -408,6 +412,34 @@ def _queue_quotas(queues: Sequence[QueueInfo]) -> Iterator[Result]:
         yield Result(Status.WARNING, f"nearly full as well: {counted(more, 'queue')}", advice)
 
 
+def _backups(evidence: Evidence) -> Iterator[Result]:
+    backup, level = evidence.status.backup, evidence.level
+    if backup.failed_unix_ms:
+        advice = "Check backup_destination, its free space and its credentials on every node."
+        yield Result(Status.PROBLEM, f"the last scheduled backup failed: {backup.error}", advice)
+    if not backup.last_unix_ms:
+        if isinstance(level, FeatureLevel) and level.level < _BACKUP_LEVEL:
+            advice = "Upgrade all nodes, and run `coord cluster level raise`."
+            yield _skipped("backup age", Missing("the cluster does not record backups yet", advice))
+        elif not backup.failed_unix_ms:
+            advice = "Run `coord backup create`" + (
+                ", or wait for the schedule." if backup.interval_ms else _SCHEDULE_ADVICE
+            )
+            yield Result(Status.WARNING, "no backup is recorded", advice)
+        return
+    age_ms = max(0, evidence.now_ms - backup.last_unix_ms)
+    message = f"the last backup is {duration(age_ms)} old"
+    if backup.interval_ms and age_ms > 2 * backup.interval_ms + _BACKUP_SLACK_MS:
+        yield Result(
+            Status.PROBLEM,
+            f"{message}, but one is due every {duration(backup.interval_ms)}",
+            "Check the leader's log. No scheduled backups are taken while a cluster is on hold.",
+        )
+    elif not backup.interval_ms and age_ms > DAY_MS + _BACKUP_SLACK_MS:
+        yield Result(Status.WARNING, message, f"Run `coord backup create`{_SCHEDULE_ADVICE}")
+    yield Result(Status.OK, message)
+
+
 CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "quorum": _quorum,
     "alarms": _alarms,
@@ -418,4 +450,5 @@ CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "versions": _versions,
     "certificates": _certificates,
     "quotas": _quotas,
+    "backups": _backups,
 }

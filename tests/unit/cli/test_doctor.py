@@ -9,6 +9,7 @@ import pytest
 
 from coord.cli.cluster.doctor_checks import CHECKS, DAY_MS, MIB, Evidence, Missing, Status, examine
 from coord.client.cluster_types import (
+    BackupStatus,
     ClusterStatus,
     FeatureLevel,
     NamespaceQuota,
@@ -28,6 +29,9 @@ Changes = dict[str, Any]
 
 def in_days(days: float) -> int:
     return NOW + int(days * DAY_MS)
+
+
+HOURLY = BackupStatus(in_days(-0.05), interval_ms=3_600_000)
 
 
 def queue(name: str = "q", **changes: Any) -> QueueInfo:
@@ -51,7 +55,10 @@ def evidence(
         "n1", 50 * GIB, 100 * GIB, 900, "", 8 * GIB, 0, 500, 600, in_days(-97), in_days(3_000)
     )
     healthy = Evidence(
-        replace(ClusterStatus("c", "n1", 3, 7, members, "n1", GIB, 2 * GIB), **(status or {})),
+        replace(
+            ClusterStatus("c", "n1", 3, 7, members, "n1", GIB, 2 * GIB, backup=HOURLY),
+            **(status or {}),
+        ),
         NOW,
         nodes=[one, replace(one, id="n2"), replace(one, id="n3", **(node or {}))],
         level=FeatureLevel(8, 8, {"n1": 8, "n2": 8, "n3": 8}),
@@ -63,6 +70,10 @@ def evidence(
 
 def expires(days: float) -> Changes:
     return {"certificate_expires_unix_ms": in_days(days)}
+
+
+def backed_up(**changes: Any) -> Evidence:
+    return evidence(status={"backup": replace(HOURLY, **changes)})
 
 
 DROPS = RetentionPolicy.DROP_RESULTS_OLDEST
@@ -110,9 +121,14 @@ FAULTS = [
         "q uses 100%",
         evidence(queues=[queue(kept=5, ready=5, quota_tasks=5, policy=DROPS)]),
     ),
+    ("backups", WARNING, "no backup is recorded", backed_up(last_unix_ms=0)),
+    ("backups", WARNING, "2 d 0 h old", backed_up(last_unix_ms=in_days(-2), interval_ms=0)),
+    ("backups", PROBLEM, "is due every 1 h", backed_up(last_unix_ms=in_days(-0.25))),
+    ("backups", PROBLEM, "failed: disk full", backed_up(failed_unix_ms=NOW, error="disk full")),
 ]
 HARMLESS = {
     "healthy": evidence(),
+    "a manual backup": backed_up(last_unix_ms=in_days(-0.9), interval_ms=0),
     "a compiled core": evidence({"version": "0.3.0+compiled"}),
     "a member of unknown level": evidence(level=FeatureLevel(7, 8, {"n1": 8, "n2": None})),
     "a one-day certificate": evidence(expires(0.5), {"certificate_begins_unix_ms": in_days(-0.5)}),
@@ -164,7 +180,9 @@ def test_what_was_not_measured_is_never_reported_as_ok() -> None:
 def answering(cli: Cli, given: Evidence) -> None:
     members = [replace(one, certificate_expires_unix_ms=1 << 45) for one in given.status.members]
     cli.client.replies |= {
-        "cluster.status": replace(given.status, members=tuple(members)),
+        "cluster.status": replace(
+            given.status, members=tuple(members), backup=BackupStatus(1 << 45)
+        ),
         "cluster.diagnose": [replace(one, ca_expires_unix_ms=1 << 45) for one in given.measured],
         "cluster.level": given.level,
         "cluster.namespace_quota": given.namespace,
