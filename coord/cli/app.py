@@ -25,6 +25,7 @@ from coord.cli.remote import (
     TokenOption,
 )
 from coord.client.transport.errors import CoordError
+from coord.recovery.errors import RecoveryError
 from coord.terminal.entry import WrongUsageError, complain, leave_a_broken_pipe, run_app
 from coord.terminal.help import PlainGroup
 from coord.terminal.imports import without_collections
@@ -43,6 +44,7 @@ MODULES: Final = {
     "serve": "cluster.node",
     "dev": "cluster.node",
     "init": "cluster.init",
+    "recover": "cluster.recover",
     "task": "tasks.task",
     "workflow": "workflows.workflow",
     "queue": "tasks.queue",
@@ -147,7 +149,7 @@ def run() -> int:
         failure = error
     except CoordError as error:
         failure = explain(error)
-    except BackupError as error:
+    except (BackupError, RecoveryError) as error:
         failure = CommandError(str(error))
     except WrongUsageError as error:
         failure = CommandError(str(error), USAGE)

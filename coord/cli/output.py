@@ -7,6 +7,7 @@ colours. Colour appears only on a terminal, and never with NO_COLOR set.
 from __future__ import annotations
 
 import base64
+import datetime as dt
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
@@ -97,6 +98,14 @@ class JsonList:
     def end(self) -> None:
         """Print what comes after the last item."""
         sys.stdout.write(f"{self._before}]\n}}\n" if self._is_empty else "\n  ]\n}\n")
+
+
+def utc_time(unix_ms: int) -> str:
+    """Return a time for people."""
+    try:
+        return f"{dt.datetime.fromtimestamp(unix_ms // 1000, dt.UTC):%Y-%m-%d %H:%M:%S} UTC"
+    except (OverflowError, OSError, ValueError):
+        return f"{unix_ms} ms after 1970"
 
 
 def note(message: str) -> None:

@@ -65,6 +65,7 @@ SET_NAMESPACE_QUOTA = ClientMethod(
     pb.NamespaceQuotaResponse,
     alone=True,
 )
+RESUME = ClientMethod(_SERVICE + "Resume", pb.ResumeClusterRequest, pb.ResumeClusterResponse)
 LIST_MEMBERS = ClientMethod(
     _SERVICE + "ListMembers", pb.ListMembersRequest, pb.MembersResponse, alone=True
 )
@@ -104,6 +105,9 @@ class Cluster:
             quota_alarm=reply.quota_alarm,
             usage=_usage(reply.usage),
             backup=_backup(reply.backup),
+            on_hold=reply.on_hold,
+            restored_revision=reply.restored_revision,
+            restored_state_unix_ms=reply.restored_state_unix_ms,
         )
 
     async def node_status(self, address: str, *, timeout_ms: int | None = None) -> NodeStatus:
@@ -264,6 +268,14 @@ class Cluster:
         deadline = self._core.deadline(timeout_ms)
         reply = await self._core.caller.call(SET_NAMESPACE_QUOTA, request, deadline)
         return _of_namespace(reply)
+
+    async def resume(self, *, timeout_ms: int | None = None) -> bool:
+        """Lift the hold of a restored cluster, so that tasks are assigned and timers run again.
+        Paused queues stay paused. Return False if the cluster was not on hold."""
+        reply = await self._core.write(
+            RESUME, lambda header: pb.ResumeClusterRequest(header=header), timeout_ms
+        )
+        return reply.was_on_hold
 
     async def _when_possible(
         self, call: Callable[[], Awaitable[pb.MembersResponse]], deadline: Deadline

@@ -87,6 +87,12 @@ class ClusterStatus:
     usage: tuple[ResourceUsage, ...] = ()
     """Memory and disk as measured by the leader."""
     backup: BackupStatus = field(default_factory=BackupStatus)
+    on_hold: bool = False
+    """True if the cluster was restored, and assigns no tasks until `Cluster.resume` is called."""
+    restored_revision: int = 0
+    """The revision of the state that was restored last, or 0 if the cluster was never restored."""
+    restored_state_unix_ms: int = 0
+    """When that state was last changed."""
 
 
 @dataclass(frozen=True, slots=True)

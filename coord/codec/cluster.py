@@ -8,7 +8,13 @@ from coord.codec.errors import UnknownCommandError
 from coord.codec.lookup import header_only
 from coord.codec.row import Kind, row_of
 from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.cluster.commands import RaiseLevel, SetDiskQuota, SetQuota
+from coord.core.cluster.commands import (
+    ClusterResumed,
+    RaiseLevel,
+    ResumeCluster,
+    SetDiskQuota,
+    SetQuota,
+)
 from coord.pb import cluster_pb2
 
 
@@ -18,6 +24,7 @@ class ClusterKind(Kind):
     RAISE_LEVEL = 70
     SET_QUOTA = 22
     SET_DISK_QUOTA = 230
+    RESUME_CLUSTER = 210
 
 
 K = ClusterKind
@@ -37,4 +44,5 @@ ROWS: Final = (
     row_of(K.RAISE_LEVEL, RaiseLevel, _raise_level, header_only(cluster_pb2.LevelResponse)),
     row_of(K.SET_QUOTA, SetQuota, encode=header_only(cluster_pb2.QuotaResponse), level=1),
     row_of(K.SET_DISK_QUOTA, SetDiskQuota, encode=header_only(cluster_pb2.QuotaResponse), level=8),
+    row_of(K.RESUME_CLUSTER, ResumeCluster, reply=ClusterResumed, level=8),
 )

@@ -215,6 +215,25 @@ def decode_snapshot(chunks: Iterable[bytes], on_ref: OnRef | None = None) -> Ite
         )
 
 
+def with_row(chunks: Iterable[bytes], row: NamedRow) -> Iterator[bytes]:
+    """Yield the chunks of a snapshot with one more row at its end, without decoding the others.
+    Raises SnapshotDamagedError. If the end marker is missing, it is missing in the result too."""
+    total, digest = 0, sha256()
+    for number, chunk in enumerate(chunks):
+        kind, count, body = _open_chunk(chunk, number)
+        if kind != _END:
+            total += count
+            digest.update(chunk)
+            yield chunk
+            continue
+        if list(_unpack(body, number)) != [(total, digest.digest())]:
+            raise SnapshotDamagedError("snapshot does not match its end marker")
+        added = _chunk(_ROWS, number, 1, msgpack.packb(row))
+        digest.update(added)
+        yield added
+        yield _chunk(_END, number + 1, 0, msgpack.packb([total + 1, digest.digest()]))
+
+
 def _rows(body: memoryview, number: int, count: int, on_ref: OnRef | None) -> Iterator[NamedRow]:
     """Yield the rows of a rows chunk."""
     found = 0

@@ -17,6 +17,8 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import session_not_found
 from coord.core.batch import Applied, Batch, Command, Reply, Request
+from coord.core.cluster.hold import store_held_time
+from coord.core.cluster.restore import continue_restore
 from coord.core.digest import Digester, digest
 from coord.core.domain import CommandSpec, Domain
 from coord.core.domains import DOMAINS, REGISTRY
@@ -58,7 +60,10 @@ class Machine:
         ctx, bound = self.state.ctx, self._bound
         level = ctx.level
         ctx.start_batch(batch.now_ms, batch.wall_ms)
-        _expire_due(ctx, bound)
+        if ctx.on_hold:
+            _pass_time_on_hold(self.state, bound)
+        else:
+            _expire_due(ctx, bound)
         if _has_chores(bound):
             _run_chores(ctx, bound)
         identity, handle = self._guard.tables, self._handle
@@ -79,11 +84,13 @@ class Machine:
         return _has_chores(self._bound)
 
     def next_deadline_ms(self, until_ms: int) -> int | None:
-        """Return the cluster time at which an empty batch would change something, if that is not
+        """Return the stamp with which an empty batch would change something, if that is not
         after `until_ms`. Otherwise return a time after `until_ms` at which to ask again, or None if
         nothing will ever be due."""
         ctx = self.state.ctx
-        return ctx.now_ms if _has_chores(self._bound) else ctx.next_timer_ms(until_ms)
+        if ctx.restoring or _has_chores(self._bound):
+            return ctx.session_ms
+        return ctx.next_timer_ms(until_ms)
 
     def freeze(self) -> StateView:
         """Return a view of the current state, to be read in slices while batches are applied."""
@@ -129,7 +136,8 @@ class Machine:
             return self._dispatch(spec, tables, command)
         sessions = self.state.session_tables
         session = sessions.sessions.get(session_id)
-        if session is None or session.expires_at_ms <= ctx.now_ms or session.namespace != namespace:
+        now_ms = ctx.now_ms + ctx.held_ms  # `session_ms`, without a call
+        if session is None or session.expires_at_ms <= now_ms or session.namespace != namespace:
             return self._told(session_not_found(session_id))
         sessions.sessions.edit(session_id)
         touch(ctx, session)
@@ -177,6 +185,8 @@ def _expire_due(ctx: Context, bound: Bound) -> None:
     overdue. Meanwhile nothing overdue is treated as valid: `CommandSpec.settle` brings whatever a
     request names up to date before that request is handled."""
     due_of = bound.due
+    if ctx.session_timers is not ctx.timers:
+        _expire_sessions_and_locks(ctx, bound)
     while ctx.expiries_left and (due := ctx.timers.pop_due(ctx.now_ms)) is not None:
         ctx.expiries_left -= 1
         carry_out, tables = due_of[due[0]]
@@ -188,6 +198,24 @@ def _expire_due(ctx: Context, bound: Bound) -> None:
     if ctx.level:
         for forget, tables in bound.retentions:
             forget(ctx, tables)
+    _follow(ctx, bound)
+
+
+def _expire_sessions_and_locks(ctx: Context, bound: Bound) -> None:
+    while ctx.expiries_left and (due := ctx.session_timers.pop_due(ctx.session_ms)) is not None:
+        ctx.expiries_left -= 1
+        carry_out, tables = bound.due[due[0]]
+        carry_out(ctx, tables, due[1])
+
+
+def _pass_time_on_hold(state: State, bound: Bound) -> None:
+    """Only sessions and locks expire while a restored cluster is on hold."""
+    ctx = state.ctx
+    store_held_time(ctx, state.settings)
+    if ctx.restoring:
+        continue_restore(state)
+    else:
+        _expire_sessions_and_locks(ctx, bound)
     _follow(ctx, bound)
 
 

@@ -14,6 +14,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.sizes import weight_of
 from coord.core.base.table import GivenRow, Row, SnapshotFormatError, View, ViewBudget
+from coord.core.cluster.hold import RESTORED, note_restored
 from coord.core.domains import REGISTRY
 from coord.core.registry import Registry
 from coord.core.state import State
@@ -21,7 +22,7 @@ from coord.core.state import State
 FORMAT: Final = 1
 LEVEL_FORMAT: Final = 2  # includes the feature level, once it has been raised
 MAX_HELD_BYTES: Final = 256 * 1024 * 1024
-_META: Final = "meta"
+META: Final = "meta"
 _LARGE_BYTES: Final = 1_024  # smaller values are not worth a lookup, except in replies
 _MAX_KNOWN: Final = 200_000  # bounds the memory of the lookup itself
 
@@ -52,7 +53,7 @@ class StateView:
         and None once there are no more. Raises ViewGivenUpError if the view would hold too much."""
         if self._meta_pending:
             self._meta_pending = False
-            return [(_META, self._meta)]
+            return [(META, self._meta)]
         while self._views:
             view = self._views[0]
             rows = view.look_for_rows(max_rows)
@@ -79,9 +80,11 @@ def restore(
     sharing, reply_kinds = _Sharing(), state.session_tables.reply_kinds
     for name, named in groupby(rows, key=itemgetter(0)):
         of_table = map(sharing.row, map(itemgetter(1), named))
-        if name == _META:
+        if name == META:
             _load_meta(state, *of_table)
             seen_meta = True
+        elif name == RESTORED:
+            note_restored(state.ctx, state.settings)
         elif name == state.replies.name:
             state.replies.load(of_table, lambda row: reply_kinds.decode_kept(row, sharing.part))
         elif name in tables:

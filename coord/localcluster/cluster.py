@@ -196,6 +196,35 @@ class LocalCluster:
             self._start(cluster, down, timeout_ms)
             return down
 
+    def prepare_data(self, cluster_id: str, fill: Callable[[Path, str, bool], object]) -> None:
+        """Create the cluster under this name without starting it, and call `fill` with the data
+        directory and the id of each node, and whether the cluster is secured. An existing cluster
+        must have this name, and no data. If `fill` fails, nothing of its work is left."""
+        is_new = not self.exists
+        if is_new:
+            self._new_state()  # refuses impossible settings before anything is made
+        self.directory.mkdir(parents=True, exist_ok=True)
+        with state.exclusive(self._lock_file):
+            cluster = self._load_or_create()
+            folders = {one.node_id: self.directory / one.node_id / "data" for one in cluster.nodes}
+            has_data = any(any(folder.glob("*")) for folder in folders.values())
+            if has_data or self._alive(cluster) or not (is_new or cluster.cluster_id == cluster_id):
+                raise LocalClusterError(
+                    f"{self.directory} is not empty: it contains a cluster, and a restore never "
+                    "overwrites one; use another --dir, or remove it with 'coord local down --wipe'"
+                )
+            cluster.cluster_id = cluster_id
+            state.save(self._state_file, cluster)
+            try:
+                for node_id, folder in folders.items():
+                    fill(folder, node_id, cluster.secure)
+            except BaseException:
+                for folder in folders.values():
+                    shutil.rmtree(folder, ignore_errors=True)
+                if is_new:
+                    self._wipe(cluster)
+                raise
+
     def down(self, grace_ms: int = STOP_GRACE_MS, *, wipe: bool = False) -> list[str]:
         """Stop all nodes with SIGTERM, and with SIGKILL after `grace_ms`. No process is left.
         Returns the nodes that were running. `wipe` also removes the directory."""

@@ -75,7 +75,7 @@ class BackupSchedule:
     async def step(self) -> None:
         """Take the backup that is due on this node, if any, and report the outcome."""
         state, loop = self._backend.state, asyncio.get_running_loop()
-        if not self._backend.leadership.is_leader:
+        if not self._backend.leadership.is_leader or state.ctx.on_hold:
             self._clear()
         elif state.level < BACKUPS_LEVEL:
             if state.revision:  # a new cluster raises its level in a moment
@@ -103,7 +103,7 @@ class BackupSchedule:
         backend, config = self._backend, self._config
         await backend.replicator.read_barrier()  # a new leader may not have applied the last slot
         slot = self._due_slot()
-        if slot is None:
+        if slot is None or backend.state.ctx.on_hold:
             return
         if not backups_of(backend.state).series:
             await self._advance(secrets.token_hex(8), 0)

@@ -1,3 +1,4 @@
+from coord.pb import common_pb2 as _common_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -58,7 +59,7 @@ class BackupStatus(_message.Message):
     def __init__(self, last_unix_ms: _Optional[int] = ..., last_revision: _Optional[int] = ..., last_node_id: _Optional[str] = ..., interval_ms: _Optional[int] = ..., failed_unix_ms: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "leader", "term", "revision", "members", "node_id", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup")
+    __slots__ = ("cluster_id", "leader", "term", "revision", "members", "node_id", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -70,6 +71,9 @@ class StatusResponse(_message.Message):
     QUOTA_ALARM_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     BACKUP_FIELD_NUMBER: _ClassVar[int]
+    ON_HOLD_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_STATE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     leader: str
     term: int
@@ -81,14 +85,17 @@ class StatusResponse(_message.Message):
     quota_alarm: bool
     usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
     backup: BackupStatus
-    def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ...) -> None: ...
+    on_hold: bool
+    restored_revision: int
+    restored_state_unix_ms: int
+    def __init__(self, cluster_id: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., revision: _Optional[int] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., node_id: _Optional[str] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: bool = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ...) -> None: ...
 
 class NodeStatusRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
 class NodeStatusResponse(_message.Message):
-    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup")
+    __slots__ = ("cluster_id", "member", "leader", "revision", "write_block_reason", "cluster_time_ms", "snapshot_index", "log_first_index", "log_last_index", "wall_unix_ms", "state_bytes", "quota_bytes", "quota_alarm", "usage", "backup", "on_hold", "restored_revision", "restored_state_unix_ms", "epoch")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -104,6 +111,10 @@ class NodeStatusResponse(_message.Message):
     QUOTA_ALARM_FIELD_NUMBER: _ClassVar[int]
     USAGE_FIELD_NUMBER: _ClassVar[int]
     BACKUP_FIELD_NUMBER: _ClassVar[int]
+    ON_HOLD_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_REVISION_FIELD_NUMBER: _ClassVar[int]
+    RESTORED_STATE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    EPOCH_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     member: MemberStatus
     leader: str
@@ -119,7 +130,25 @@ class NodeStatusResponse(_message.Message):
     quota_alarm: bool
     usage: _containers.RepeatedCompositeFieldContainer[ResourceUsage]
     backup: BackupStatus
-    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ...) -> None: ...
+    on_hold: bool
+    restored_revision: int
+    restored_state_unix_ms: int
+    epoch: str
+    def __init__(self, cluster_id: _Optional[str] = ..., member: _Optional[_Union[MemberStatus, _Mapping]] = ..., leader: _Optional[str] = ..., revision: _Optional[int] = ..., write_block_reason: _Optional[str] = ..., cluster_time_ms: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., log_first_index: _Optional[int] = ..., log_last_index: _Optional[int] = ..., wall_unix_ms: _Optional[int] = ..., state_bytes: _Optional[int] = ..., quota_bytes: _Optional[int] = ..., quota_alarm: bool = ..., usage: _Optional[_Iterable[_Union[ResourceUsage, _Mapping]]] = ..., backup: _Optional[_Union[BackupStatus, _Mapping]] = ..., on_hold: bool = ..., restored_revision: _Optional[int] = ..., restored_state_unix_ms: _Optional[int] = ..., epoch: _Optional[str] = ...) -> None: ...
+
+class ResumeClusterRequest(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ...) -> None: ...
+
+class ResumeClusterResponse(_message.Message):
+    __slots__ = ("header", "was_on_hold")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    WAS_ON_HOLD_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    was_on_hold: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., was_on_hold: bool = ...) -> None: ...
 
 class NodeDigestRequest(_message.Message):
     __slots__ = ("min_applied_index", "wait_ms")

@@ -114,6 +114,11 @@ class ClusterStub(object):
                 request_serializer=coord_dot_v1_dot_cluster__pb2.SetNamespaceQuotaRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_cluster__pb2.NamespaceQuotaResponse.FromString,
                 _registered_method=True)
+        self.Resume = channel.unary_unary(
+                '/coord.v1.Cluster/Resume',
+                request_serializer=coord_dot_v1_dot_cluster__pb2.ResumeClusterRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_cluster__pb2.ResumeClusterResponse.FromString,
+                _registered_method=True)
 
 
 class ClusterServicer(object):
@@ -232,6 +237,13 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Resume(self, request, context):
+        """Lifts the hold of a restored cluster: tasks are assigned and timers run again. Idempotent.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ClusterServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -314,6 +326,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.SetNamespaceQuota,
                     request_deserializer=coord_dot_v1_dot_cluster__pb2.SetNamespaceQuotaRequest.FromString,
                     response_serializer=coord_dot_v1_dot_cluster__pb2.NamespaceQuotaResponse.SerializeToString,
+            ),
+            'Resume': grpc.unary_unary_rpc_method_handler(
+                    servicer.Resume,
+                    request_deserializer=coord_dot_v1_dot_cluster__pb2.ResumeClusterRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_cluster__pb2.ResumeClusterResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -748,6 +765,33 @@ class Cluster(object):
             '/coord.v1.Cluster/SetNamespaceQuota',
             coord_dot_v1_dot_cluster__pb2.SetNamespaceQuotaRequest.SerializeToString,
             coord_dot_v1_dot_cluster__pb2.NamespaceQuotaResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Resume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Cluster/Resume',
+            coord_dot_v1_dot_cluster__pb2.ResumeClusterRequest.SerializeToString,
+            coord_dot_v1_dot_cluster__pb2.ResumeClusterResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -21,6 +21,7 @@ from coord.replication.entry_kinds import MEMBERS, REGULAR
 from coord.replication.membership import decode_members
 from coord.replication.recovery import recover_log
 from coord.runtime.gc import building
+from coord.values.sqlite import SqliteStore
 from coord.wal import (
     CleanStop,
     DataDirectory,
@@ -54,8 +55,8 @@ class StoppedNode:
     term: int
     voters: tuple[str, ...]
     was_voting: bool
-    stopped_cleanly: bool
-    _logged_values: dict[bytes, bytes] = field(default_factory=dict, repr=False)
+    _store: SqliteStore = field(repr=False)
+    _logged_values: dict[bytes, bytes] = field(repr=False)  # these may not be in the store yet
 
     @property
     def is_complete(self) -> bool:
@@ -64,7 +65,12 @@ class StoppedNode:
 
     def read_values(self, keys: Sequence[bytes]) -> list[bytes | None]:
         """Return the stored form of each value, or None for one that is missing or damaged."""
-        return [self._logged_values.get(key) for key in keys]
+        stored = zip(keys, self._store.read(keys), strict=True)
+        return [self._logged_values.get(key, value) for key, value in stored]
+
+    def close_values(self) -> None:
+        """Close the files of the values. Idempotent."""
+        self._store.close()
 
 
 @contextlib.contextmanager
@@ -78,7 +84,10 @@ def open_stopped(path: Path | str) -> Iterator[StoppedNode]:
     with contextlib.closing(directory):
         with _explained(path), building():
             node = _load(directory, fs)
-        yield node
+        try:
+            yield node
+        finally:
+            node.close_values()
 
 
 @contextlib.contextmanager
@@ -128,7 +137,7 @@ def _load(directory: DataDirectory, fs: ReadOnlyFileSystem) -> StoppedNode:
         term,
         _voters(vote, meta, later),
         was_voting=vote.join_state.standing is Standing.VOTES,
-        stopped_cleanly=stopped_at > 0,
+        _store=SqliteStore(directory.value_directory, read_only=True),
         _logged_values=values,
     )
 

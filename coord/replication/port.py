@@ -261,6 +261,7 @@ class ReplicaStatus:
     alarms: tuple[str, ...] = ()  # for operators: SNAPSHOT_FAILED, ...
     connected: tuple[str, ...] = ()  # peers that this node can send messages to
     one_way: tuple[str, ...] = ()  # peers that reach this node, but that this node does not reach
+    epoch: str = ""  # see `coord.replication.epoch`
 
 
 class Replicator(Protocol):

@@ -123,6 +123,15 @@ class Dispatcher(grpc.GenericRpcHandler):
         """Add a streaming method."""
         self._handlers[path] = handler
 
+    def add_interceptor(self, intercept: Interceptor) -> None:
+        """Have a function look at every call before the other interceptors do. Idempotent."""
+        self.remove_interceptor(intercept)
+        self._interceptors = (intercept, *self._interceptors)
+
+    def remove_interceptor(self, intercept: Interceptor) -> None:
+        """Undo `add_interceptor`. Idempotent."""
+        self._interceptors = tuple(one for one in self._interceptors if one is not intercept)
+
     def close(self) -> None:
         """Refuse new calls, because the node is shutting down."""
         self._closing = True

@@ -38,6 +38,7 @@ from coord.rpc.forwarding import Forwarder, NodeChannels
 from coord.rpc.health import Health
 from coord.rpc.methods import method_table
 from coord.rpc.own_commands import RENEW, OwnCommands
+from coord.rpc.restore_gate import RestoreGate
 from coord.rpc.services.auth import AuthService
 from coord.rpc.services.backups import BackupService
 from coord.rpc.services.blobs import BlobService
@@ -189,6 +190,8 @@ class RpcServer:
             debug=settings.debug,
             interceptors=interceptors,
         )
+        gate = RestoreGate(self.state_machine, self._dispatcher, settings.leader_wait_ms)
+        self.state_machine.on_restored(gate.on_restored)
         self.answers = self._dispatcher.room
         self.backend = self._make_backend()
         self._services = [make(self.backend) for make in services]

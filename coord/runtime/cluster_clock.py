@@ -4,6 +4,9 @@ The leader stamps every entry with the last stamp in its log plus the monotonic 
 leader. Without a leader the clock stands still, so neither a jump of the wall clock nor a failover
 shortens a lease (LogCabin's cluster clock works this way). It also stands still while the leader
 cannot write anything, because nobody can renew a lease then.
+
+In a restored cluster, cluster time lags behind the stamps by the time spent on hold
+(`coord.core.cluster.hold`).
 """
 
 from __future__ import annotations
@@ -26,6 +29,8 @@ class ClusterClock:
         self._last_stamp_ms = 0
         self._base_ms = 0
         self._base_ns = 0
+        self._held_ms = 0
+        self._held_at_ms: int | None = None  # the cluster time, while it stands still on hold
 
     @property
     def running(self) -> bool:
@@ -35,7 +40,15 @@ class ClusterClock:
 
     def now_ms(self) -> int:
         """Return the current cluster time, which never decreases while this node leads. On other
-        nodes, return the last stamp."""
+        nodes, return the time of the last entry."""
+        if self._held_at_ms is not None:
+            return self._held_at_ms
+        if not self._running:
+            return self._last_stamp_ms - self._held_ms
+        return self._base_ms - self._held_ms + (self._monotonic_ns() - self._base_ns) // 1_000_000
+
+    def stamp_ms(self) -> int:
+        """Return the stamp of an entry that is proposed now. Sessions and locks expire by it."""
         if not self._running:
             return self._last_stamp_ms
         return self._base_ms + (self._monotonic_ns() - self._base_ns) // 1_000_000
@@ -60,8 +73,13 @@ class ClusterClock:
         if stamp_ms <= self._last_stamp_ms:
             return
         self._last_stamp_ms = stamp_ms
-        if self._running and stamp_ms > self.now_ms():
+        if self._running and stamp_ms > self.stamp_ms():
             self._rebase()
+
+    def follow_hold(self, now_ms: int, held_ms: int, *, on_hold: bool) -> None:
+        """Take over the cluster time and the time on hold of the applied state."""
+        self._held_ms = held_ms
+        self._held_at_ms = now_ms if on_hold else None
 
     def restored(self, stamp_ms: int) -> None:
         """Take over the last stamp of a snapshot that replaced the state."""

@@ -13,6 +13,7 @@ from coord.codec.envelope import BatchCache
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.names import Name
 from coord.core.base.request import Event, EventKind
+from coord.core.cluster.hold import HoldEvent
 from coord.core.scheduling.state import SchedulingEvent
 from coord.replication.port import NotLeaderError
 from coord.runtime.claim_queue import ClaimQueue
@@ -79,6 +80,8 @@ class Driver(Part, Generic[OutcomeT]):
                 self.claims.offer_again(cast(Name, event.subject))
             elif event.kind is EventKind.SESSION_ENDED:
                 self.claims.look_where_workers_matter()
+            elif event.kind is HoldEvent.LIFTED:
+                self.claims.look_everywhere()
         self.levels.tell()
         self._ticker.look()
 

@@ -318,7 +318,7 @@ class Proposer(Generic[OutcomeT]):
 
     def _propose(self, requests: list[_Pending]) -> bool:
         """Propose one entry. Return whether replication accepts more."""
-        now_ms, wall_ms = self._clock.now_ms(), self._clock.wall_ms()
+        now_ms, wall_ms = self._clock.stamp_ms(), self._clock.wall_ms()
         try:
             data = encode_envelope(now_ms, wall_ms, [p.item for p in requests])
             self._cache.put(data, Batch(now_ms, wall_ms, [p.request for p in requests]))

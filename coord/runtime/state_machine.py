@@ -86,7 +86,7 @@ class ReplicatedStateMachine:
         return self.machine.state
 
     def next_deadline_ms(self, until_ms: int) -> int | None:
-        """Return the cluster time at which an empty entry would change something, if that is not
+        """Return the stamp with which an empty entry would change something, if that is not
         after `until_ms`. Otherwise return a time after `until_ms` at which to ask again, or None if
         nothing will ever be due."""
         return self.machine.next_deadline_ms(until_ms)
@@ -107,7 +107,10 @@ class ReplicatedStateMachine:
         for ref, stored in applied.values:
             self.values.put(ref.key, stored)
         self.values.note_referenced(self.machine.state.ctx.refs.size)
-        self._clock.on_applied(self.machine.now_ms)
+        ctx = self.machine.state.ctx
+        self._clock.on_applied(ctx.now_ms + ctx.held_ms)
+        if ctx.session_timers is not ctx.timers:  # a restored cluster
+            self._clock.follow_hold(ctx.now_ms, ctx.held_ms, on_hold=ctx.on_hold)
         for callback in self._on_applied:
             callback(applied.events)
         return applied
@@ -132,7 +135,9 @@ class ReplicatedStateMachine:
 
         def put_in_place() -> None:
             self.machine = machine
-            self._clock.restored(machine.now_ms)
+            ctx = machine.state.ctx
+            self._clock.restored(ctx.session_ms)
+            self._clock.follow_hold(ctx.now_ms, ctx.held_ms, on_hold=ctx.on_hold)
             for callback in self._on_restored:
                 callback()
 

@@ -59,6 +59,8 @@ class TaskSupply:
             self._gangs.pop(queue, None)
         if known is None or known.paused or known.deleting or not len(known.ready):
             return _NOTHING
+        if state.ctx.on_hold:
+            return _NOTHING
         only, chooses = known.ready.only, known.placement != FIRST_COME
         if only is not None:
             return Survey(((only.of.key, len(only.ranks)),), chooses=chooses)
@@ -120,6 +122,8 @@ class TaskSupply:
         state = self._state_machine.state
         known = state.queues.get(queue)
         if known is None or known.paused or known.deleting or not known.ready.pins:
+            return 0
+        if state.ctx.on_hold:
             return 0
         tables, at, ready = _tables(state), self._now(state), known.ready
         return sum(

@@ -53,7 +53,7 @@ class Ticker:
         """Check when something is due next, which may have changed."""
         if not self._leading:
             return
-        now_ms = self._clock.now_ms()
+        now_ms = self._clock.stamp_ms()
         deadline_ms = self._next_deadline_ms(now_ms)
         if deadline_ms is None:
             self._cancel()
@@ -74,7 +74,7 @@ class Ticker:
     def _fire(self) -> None:
         self._timer = None
         self._last_fire = self._timers.time()
-        now_ms = self._clock.now_ms()
+        now_ms = self._clock.stamp_ms()
         deadline_ms = self._next_deadline_ms(now_ms)
         # The clock stands still while writes are refused. The first accepted entry starts it again.
         due = deadline_ms is not None and deadline_ms <= now_ms

@@ -291,7 +291,7 @@ class LocalCluster:
     def _is_behind(self) -> bool:
         """Return whether something is due that has not happened: deadlines that are close together
         share an entry of the log."""
-        now_ms = self._server.clock.now_ms()
+        now_ms = self._server.clock.stamp_ms()
         due_ms = self._server.state_machine.next_deadline_ms(now_ms)
         return self._server.leadership.is_leader and due_ms is not None and due_ms <= now_ms
 

@@ -156,7 +156,7 @@ class DataDirectory:
         part in anything. Raises DiskFullError, SyncFailedError."""
         if not self.identity.initialized:
             identity = replace(self.identity, initialized=True)
-            replace_file(self._fs, f"{self.path}/IDENTITY", _encode(identity))
+            write_identity(self._fs, self.path, identity)
             self.identity = identity
 
     def mark_copied(self, why: str) -> None:
@@ -186,6 +186,11 @@ class DataDirectory:
     def close(self) -> None:
         """Release the lock. Idempotent."""
         self._lock.release()
+
+
+def write_identity(fs: FileSystem, path: str, identity: Identity) -> None:
+    """Record the owner of a directory durably. Raises DiskFullError, SyncFailedError."""
+    replace_file(fs, f"{path}/IDENTITY", _encode(identity))
 
 
 def _read_identity(fs: FileSystem, path: str) -> Identity:

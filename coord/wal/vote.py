@@ -69,11 +69,14 @@ class JoinState:
     `incarnation` is drawn at random with the data directory; it is 0 in directories from before
     this field. `founders` are the members with which this node founds, or founded, the cluster.
     They are chosen once, and are () if this node was not among them. Without any of these fields,
-    the data directory is an older one, and its node votes."""
+    the data directory is an older one, and its node votes. `origin` and `epoch` are empty unless
+    the cluster was restored (`coord.replication.epoch`)."""
 
     incarnation: int = 0
     standing: Standing = Standing.VOTES
     founders: Founders = ()
+    origin: str = ""
+    epoch: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,10 +208,12 @@ def _vote_of(values: dict[str, Any]) -> Vote:
 
 
 def _values_of(join_state: JoinState) -> dict[str, Any]:
+    restored = {"origin": join_state.origin, "epoch": join_state.epoch}
     return {
         "incarnation": join_state.incarnation,
         "standing": int(join_state.standing),
         "founders": [list(founder) for founder in join_state.founders],
+        **{name: text for name, text in restored.items() if text},
     }
 
 
@@ -216,4 +221,5 @@ def _join_state_of(values: dict[str, Any]) -> JoinState:
     if "incarnation" not in values:
         return JoinState()
     founders = tuple((str(node_id), int(number)) for node_id, number in values["founders"])
-    return JoinState(int(values["incarnation"]), Standing(values["standing"]), founders)
+    restored = (str(values.get("origin", "")), str(values.get("epoch", "")))
+    return JoinState(int(values["incarnation"]), Standing(values["standing"]), founders, *restored)

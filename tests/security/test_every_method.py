@@ -123,6 +123,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Cluster/GetLevel": ("reader", {}),
     "coord.v1.Cluster/RaiseLevel": ("operator", {}),
     "coord.v1.Cluster/GetQuota": ("reader", {}),
+    "coord.v1.Cluster/Resume": ("operator", {}),
     "coord.v1.Cluster/SetQuota": ("operator", {}),
     "coord.v1.Cluster/SetDiskQuota": ("operator", {}),
     "coord.v1.Cluster/GetNamespaceQuota": ("reader", {}),

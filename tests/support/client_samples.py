@@ -616,6 +616,11 @@ async def _(face: Face, _: Cluster) -> None:
     assert len(await face.call("cluster.diagnose")) == 3
 
 
+@sample("cluster.resume")
+async def _(face: Face, _: Cluster) -> None:
+    assert await face.call("cluster.resume") is False
+
+
 @sample("cluster.digests")
 async def _(face: Face, _: Cluster) -> None:
     assert len(await face.call("cluster.digests")) == 3

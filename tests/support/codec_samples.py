@@ -17,7 +17,7 @@ from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
 from coord.core.batch import Command
 from coord.core.blobs.commands import DeleteBlob, WriteBlob
-from coord.core.cluster.commands import RaiseLevel, SetDiskQuota, SetQuota
+from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
@@ -279,6 +279,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         task_pb2.DeleteQueueRequest(header=HEADER, queue="q", force=True, limit=7),
         DeleteQueue("q", True, 7),
     ),
+    K.RESUME_CLUSTER: (cluster_pb2.ResumeClusterRequest(header=HEADER), ResumeCluster()),
     K.SET_QUOTA: (cluster_pb2.SetQuotaRequest(limit_bytes=1 << 30), SetQuota(1 << 30)),
     K.SET_DISK_QUOTA: (cluster_pb2.SetDiskQuotaRequest(limit_bytes=1 << 30), SetDiskQuota(1 << 30)),
     K.ACQUIRE_LOCK: (

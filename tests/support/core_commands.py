@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import Any
 
-from coord.core.cluster.commands import RaiseLevel, SetQuota
+from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetQuota
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
@@ -293,6 +293,7 @@ BUILDERS: dict[str, Any] = {
         Result[a.get("outcome", "success").upper()],
         int(a["charge"]) if "charge" in a else None,
     ),
+    "resume-cluster": lambda a: ResumeCluster(),
     "set-quota": lambda a: SetQuota(int(a["bytes"])),
     "raise": lambda a: RaiseLevel(int(a["level"])),
 }

@@ -5,6 +5,7 @@
     seq=N acked=N                     deduplication identity (needs a session)
     finish a node=w1/b result=...     claim what is ready and complete the task of a node; `flunk`
                                       fails it for good; unit=N: that one of a map
+    restore                           replace the state by its restored copy, before any entry
     ns=NAME                           the namespace of the request, or of the question
     as=KIND:NAME                      on whose behalf (`tests.support.core_identity`)
     where=a=1,b!=1,c=1|2,d>=1.2,e     what the labels of a worker must be, for `submit`
@@ -30,6 +31,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Event, EventKind, RequestId
 from coord.core.batch import Applied, Batch, Command, Request
+from coord.core.cluster.hold import RESTORED, HoldEvent
 from coord.core.invariants import check_delta, check_state, mark
 from coord.core.journal.commands import JournalWritten, Written
 from coord.core.journal.queries import handover, journal_of
@@ -88,6 +90,7 @@ EVENT_WORDS: dict[Any, str] = {
     EventKind.SESSION_ENDED: "session-ended",
     EventKind.KV_CHANGED: "changed",
     EventKind.LEVEL_RAISED: "level",
+    HoldEvent.LIFTED: "hold-lifted",
     SchedulingEvent.LIMIT_FREED: "limit-freed",
     SchedulingEvent.WORKER_CHANGED: "worker-changed",
     SchedulingEvent.KEY_OPENED: "key-opened",
@@ -123,6 +126,10 @@ class CoreScenario:
             before = mark(self.machine.state)
             if "level=0" in parts[0]:
                 return ["ok level=0"]
+        if verb == "restore":
+            rows = [*_rows_of(self.machine), (RESTORED, ())]
+            self.machine = Machine.from_rows(rows, self.machine.state.limits)
+            return ["ok"]
         if verb in QUERIES:
             answer: list[str] = QUERIES[verb](self, arguments_of(parts[0][1:])[1])
             return answer
@@ -189,15 +196,19 @@ class CoreScenario:
         state = self.machine.state
         check_state(state)
         check_delta(before, state)
-        view = self.machine.freeze()
-        rows = []
-        while (chunk := view.next_rows(3)) is not None:
-            rows += chunk
-        view.close()
-        restored = Machine.from_rows(rows, state.limits)
+        restored = Machine.from_rows(_rows_of(self.machine), state.limits)
         check_state(restored.state)
         assert restored.digest() == self.machine.digest()
         assert restored.next_deadline_ms(FOREVER_MS) == self.machine.next_deadline_ms(FOREVER_MS)
+
+
+def _rows_of(machine: Machine) -> list[Any]:
+    view = machine.freeze()
+    rows = []
+    while (chunk := view.next_rows(3)) is not None:
+        rows += chunk
+    view.close()
+    return rows
 
 
 # ---- what came of it
@@ -208,7 +219,7 @@ def _event_text(event: Event) -> str:
     subject = event.subject
     if isinstance(subject, tuple):
         subject = "/".join(part for part in subject if part).replace("\0", ":")
-    return f"{EVENT_WORDS[event.kind]} {subject}{token}"
+    return f"{EVENT_WORDS[event.kind]} {subject}{token}".rstrip()
 
 
 def _reply_lines(reply: Any) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shutil
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Self
@@ -60,6 +61,9 @@ class DiskNodes:
 
     def client(self, *node_ids: str, **options: Any) -> Client:
         return Client(self.endpoints(*node_ids), **options)
+
+    def lose_disk(self, node_id: str) -> None:
+        shutil.rmtree(self.data(node_id), ignore_errors=True)
 
     async def start(self, *node_ids: str) -> None:
         for node_id in node_ids or self.ids:

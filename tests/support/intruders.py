@@ -275,6 +275,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Cluster/RemoveMember", {"id": "n9"}),
         ("Cluster/GetLevel", {}),
         ("Cluster/RaiseLevel", {}),
+        ("Cluster/Resume", {}),
         ("Cluster/GetQuota", {}),
         ("Cluster/SetQuota", {"limit_bytes": 1 << 30}),
         ("Cluster/SetDiskQuota", {"limit_bytes": 1 << 30}),

@@ -1,8 +1,7 @@
-"""`coord backup`: create, list and verify backups."""
+"""`coord backup`: create, list, verify and restore backups."""
 
 from __future__ import annotations
 
-import datetime as dt
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated, Any
@@ -13,9 +12,12 @@ from coord.backup.encryption import BackupKey, create_key, read_key
 from coord.backup.listing import list_backups
 from coord.backup.locations import open_backup
 from coord.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
-from coord.cli.output import Column, byte_count, duration, note
+from coord.cli.cluster.restore import node_in, restored_facts, restored_lines
+from coord.cli.exits import require_posix
+from coord.cli.output import Column, byte_count, duration, note, utc_time
 from coord.cli.remote import OutputOption, Remote, group, output_of, remote
 from coord.terminal.help import PlainCommand
+from coord.terminal.interrupts import take_interrupts
 from coord.terminal.options import whole
 
 app = group("backup", "Create, verify and restore backups.")
@@ -143,6 +145,38 @@ def verify(
     warn_if_stale(manifest)
 
 
+@app.command("restore", cls=PlainCommand)
+def restore(
+    ctx: typer.Context,
+    file: Annotated[str, typer.Argument(metavar="FILE", help="A backup's path or s3:// URL.")],
+    config: Annotated[
+        Path, typer.Option(metavar="FILE", help="Configuration file of the node to restore.")
+    ],
+    key_file: KeyFile = None,
+    output: OutputOption = None,
+) -> None:
+    """Restore a backup into a node's empty data directory.
+
+    Run this with the same file for every member in the configuration, then start them all. They
+    form a new cluster of the same name, which is on hold until `coord cluster resume`."""
+    require_posix("coord backup restore")
+    from coord.backup.restore import restore_file
+
+    take_interrupts()
+    out, (settings, target) = output_of(ctx, output), node_in(config)
+    manifest = restore_file(file, key_in(key_file), target)
+    members = [member.node_id for member in settings.cluster_members()]
+    if out.is_json:
+        own = {"node_id": target.node_id, "data_dir": str(target.data_dir), "members": members}
+        out.json({**own, **restored_facts(manifest)})
+    else:
+        for line in restored_lines(manifest, target.data_dir):
+            out.line(line)
+        if others := [one for one in members if one != target.node_id]:
+            out.line(f"Next, restore the same file on {', '.join(others)}, and start all members.")
+    warn_if_stale(manifest)
+
+
 @app.command("keygen", cls=PlainCommand)
 def keygen(
     ctx: typer.Context,
@@ -174,14 +208,6 @@ def warn_if_stale(manifest: Manifest) -> None:
     else:
         risk = "it was the only voter, so no acknowledged write is missing"
     note(f"warning: this backup was taken from {origin}; {last_write}, and {risk}")
-
-
-def utc_time(unix_ms: int) -> str:
-    """Return a time for people."""
-    try:
-        return f"{dt.datetime.fromtimestamp(unix_ms // 1000, dt.UTC):%Y-%m-%d %H:%M:%S} UTC"
-    except (OverflowError, OSError, ValueError):
-        return f"{unix_ms} ms after 1970"
 
 
 def _as_json(info: BackupInfo) -> dict[str, Any]:

@@ -15,6 +15,20 @@ level_app = group(
 app.add_typer(level_app)
 
 
+@remote(app, "resume")
+async def resume(cli: Remote) -> None:
+    """Lift the hold of a restored cluster: tasks are assigned and timers run again.
+
+    Queues that are paused stay paused. First check for effects that ran after the backup, because
+    their tasks will run again."""
+    async with cli.client() as client:
+        was_on_hold = await client.cluster.resume()
+    if cli.out.is_json:
+        cli.out.json({"was_on_hold": was_on_hold, "on_hold": False})
+    else:
+        cli.out.line("resumed the cluster" if was_on_hold else "the cluster is not on hold")
+
+
 @remote(level_app, "show")
 async def show(cli: Remote) -> None:
     """Show the current feature level and the levels that each member supports."""

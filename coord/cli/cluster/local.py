@@ -12,6 +12,9 @@ from typing import Annotated, Any, Concatenate, ParamSpec
 
 import typer
 
+from coord.backup.manifest import Manifest
+from coord.cli.cluster.backup import KeyFile, key_in, warn_if_stale
+from coord.cli.cluster.restore import restored_facts, restored_lines
 from coord.cli.exits import INTERRUPTED, REFUSED, require_posix
 from coord.cli.output import Column, Format, Output, note
 from coord.cli.remote import OutputOption, group, output_of
@@ -128,10 +131,19 @@ def up(
     secure: Annotated[
         bool, typer.Option("--secure", help="Enable TLS, authentication and access control.")
     ] = False,
+    restore: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE",
+            help="Create the cluster from this backup, a path or s3:// URL. It starts on hold.",
+        ),
+    ] = None,
+    key_file: KeyFile = None,
 ) -> None:
     """Create the cluster if necessary, start it, and wait until it has a leader."""
     cluster = LocalCluster(local.directory, nodes, base_port, secure=secure)
     begun = time.monotonic()
+    manifest = None if restore is None else _restore(cluster, restore, key_file)
     started = cluster.up()
     serving = f"started {', '.join(started)}; leader ready after {_seconds_since(begun)} s"
     lines = [serving if started else "already up", _export(cluster.endpoints)]
@@ -139,7 +151,27 @@ def up(
     if file is not None:
         lines.append(f"export COORD_CREDENTIALS={shlex.quote(str(file))}")
     facts = {"started": started, "endpoints": cluster.endpoints, "credentials": file and str(file)}
-    local.report(facts, *lines)
+    if manifest is None:
+        local.report(facts, *lines)
+    else:
+        restored = restored_lines(manifest, cluster.directory)
+        local.report({**facts, "restored": restored_facts(manifest)}, *restored, *lines)
+
+
+def _restore(cluster: LocalCluster, file: str, key_file: Path | None) -> Manifest:
+    from coord.backup.locations import open_backup
+    from coord.backup.restore import restore_file
+    from coord.recovery.seed import Target
+
+    key = key_in(key_file)
+    with open_backup(file, key) as reader:
+        name = reader.manifest.cluster_id
+    cluster.prepare_data(
+        name,
+        lambda folder, node, secured: restore_file(file, key, Target(folder, name, node, secured)),
+    )
+    warn_if_stale(reader.manifest)
+    return reader.manifest
 
 
 @command

@@ -10,7 +10,7 @@ import typer
 
 from coord.cli.cluster.usage import alarm_lines, usage_json
 from coord.cli.exits import UNREACHABLE, CommandError
-from coord.cli.output import Column, byte_count, duration
+from coord.cli.output import Column, byte_count, duration, utc_time
 from coord.cli.remote import LOOK_MS, Remote, no_node_text, remote
 from coord.client import Client
 from coord.client.cluster_types import BackupStatus, ClusterStatus, MemberStatus
@@ -60,6 +60,9 @@ async def show_status(cli: Remote) -> None:
                 "quota_alarm": status.quota_alarm,
                 "usage": usage_json(status.usage),
                 "backup": asdict(status.backup),
+                "on_hold": status.on_hold,
+                "restored_revision": status.restored_revision,
+                "restored_state_unix_ms": status.restored_state_unix_ms,
                 "members": [
                     {
                         "id": member.id,
@@ -87,6 +90,12 @@ async def show_status(cli: Remote) -> None:
         f"cluster {status.cluster_id}  leader {leader}  term {status.term}"
         f"  revision {status.revision}"
     )
+    if status.on_hold:
+        cli.out.line(
+            f"ON HOLD: restored from revision {status.restored_revision} of "
+            f"{utc_time(status.restored_state_unix_ms)}; no tasks are assigned and no timers run "
+            "until `coord cluster resume`"
+        )
     for line in alarm_lines(status.usage):
         cli.out.line(line)
     if status.quota_alarm and not status.usage:  # the leader runs an older version

@@ -128,3 +128,8 @@ class Cluster:
                 namespace, limit_tasks=limit_tasks, limit_bytes=limit_bytes, timeout_ms=timeout_ms
             )
         )
+
+    def resume(self, *, timeout_ms: int | None = None) -> bool:
+        """Lift the hold of a restored cluster, so that tasks are assigned and timers run again.
+        Paused queues stay paused. Return False if the cluster was not on hold."""
+        return self._loop.run(self._inner.resume(timeout_ms=timeout_ms))

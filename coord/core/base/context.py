@@ -55,15 +55,19 @@ class Context:
         "caller",
         "events",
         "expiries_left",
+        "held_ms",
         "level",
         "limits",
         "namespace",
         "now_ms",
+        "on_hold",
         "refs",
+        "restoring",
         "retentions",
         "revision",
         "rules",
         "session_id",
+        "session_timers",
         "steps_left",
         "timers",
         "wall_ms",
@@ -85,6 +89,12 @@ class Context:
         # Of the current request. None: no rules hold for it.
         self.caller: Caller | None = None
         self.rules: Rules | None = None  # None: no rules hold
+        # ---- after a restore: see coord.core.cluster.hold
+        self.restoring = False
+        self.on_hold = False
+        self.held_ms = 0
+        # By `session_ms`. Until the clocks can differ, all timers expire in one order.
+        self.session_timers = self.timers
         # ---- of the batch being applied
         self.events: list[Event] = []
         # The expiry budget left in this batch; at 0, something overdue may remain.
@@ -102,9 +112,18 @@ class Context:
         self.revision += 1
         return self.revision
 
-    def start_batch(self, now_ms: int, wall_ms: int) -> None:
+    @property
+    def session_ms(self) -> int:
+        """The time of sessions and locks, and of the stamps of entries. Unlike cluster time, it
+        also passes on hold."""
+        return self.now_ms + self.held_ms
+
+    def start_batch(self, stamp_ms: int, wall_ms: int) -> None:
         """Advance time. Cluster time never goes back; wall time is set as the batch says."""
-        self.now_ms = max(self.now_ms, now_ms)
+        if self.on_hold:
+            self.held_ms = max(self.held_ms, stamp_ms - self.now_ms)
+        else:
+            self.now_ms = max(self.now_ms, stamp_ms - self.held_ms)
         self.wall_ms = wall_ms
         self.events = []
         self.expiries_left = self.limits.max_expiries_per_batch
@@ -133,16 +152,27 @@ class Context:
 
     @property
     def behind(self) -> bool:
-        """True if more was due at the last batch than one batch can process."""
-        due = self.next_timer_ms(self.now_ms)
-        return due is not None and due <= self.now_ms
+        """True if more was due at the last batch than one batch can process, or than the hold
+        allows."""
+        due = self.next_timer_ms(self.session_ms)
+        return self.on_hold or (due is not None and due <= self.session_ms)
 
     def next_timer_ms(self, until_ms: int) -> int | None:
-        """Return the cluster time of the next timer, if that is not after `until_ms`. Otherwise
+        """Return the `session_ms` of the next timer, if that is not after `until_ms`. Otherwise
         return a time after `until_ms` at which to ask again, or None if nothing will ever be due.
 
         For a timer in Unix time this is an estimate, which holds while both clocks run at the same
         speed."""
+        if self.session_timers is self.timers:
+            return self._next_in_cluster_time(until_ms)
+        deadline_ms = self.session_timers.next_deadline_ms(until_ms)
+        other_ms = None if self.on_hold else self._next_in_cluster_time(until_ms - self.held_ms)
+        if other_ms is None:
+            return deadline_ms
+        other_ms += self.held_ms
+        return other_ms if deadline_ms is None else min(other_ms, deadline_ms)
+
+    def _next_in_cluster_time(self, until_ms: int) -> int | None:
         deadline_ms = self.timers.next_deadline_ms(until_ms)
         for timers in self.retentions:
             retained_ms = timers.next_deadline_ms(until_ms)

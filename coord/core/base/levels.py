@@ -43,6 +43,7 @@ new level. The level never goes down.
               get around an approval that names roles; digests of requests follow from their fields;
               a quota for values on disk;
               the right to take backups, and the record of the last backup and of the schedule;
+              restored clusters, and their hold;
               the state holds references in place of large values
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays

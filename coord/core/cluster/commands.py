@@ -1,4 +1,5 @@
-"""The cluster domain and its commands, which set the feature level and the quotas."""
+"""The cluster domain and its commands, which set the feature level and the quotas, and lift the
+hold."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
 from coord.core.base.request import Done, EventKind
 from coord.core.base.table import Table
-from coord.core.cluster import legacy
+from coord.core.cluster import hold, legacy
 from coord.core.cluster.state import (
     disk_quota_bytes,
     level_1_since,
@@ -55,7 +56,7 @@ def _validate_level(command: RaiseLevel, level: int) -> Rejected | None:
     return check_range("level", command.level, 1, _MAX_LEVEL)
 
 
-def _raise_level(ctx: Context, tables: Table[str, int], command: RaiseLevel) -> LevelRaised:
+def raise_level(ctx: Context, tables: Table[str, int], command: RaiseLevel) -> LevelRaised:
     """Raise the level. Nothing changes if that level has already been reached. This takes no
     revision.
 
@@ -70,7 +71,7 @@ def _raise_level(ctx: Context, tables: Table[str, int], command: RaiseLevel) -> 
 
 RAISE_LEVEL: Final = CommandSpec(
     RaiseLevel,
-    _raise_level,
+    raise_level,
     access=Access("coord.v1.Cluster/RaiseLevel", _MANAGES, _level),
     validate=_validate_level,
     legacy_digest=legacy.RAISE_LEVEL_DIGEST,
@@ -130,6 +131,34 @@ SET_DISK_QUOTA: Final = CommandSpec(
 )
 
 
+@dataclass(slots=True)
+class ResumeCluster:
+    """Lift the hold of a restored cluster. Queues that are paused stay paused."""
+
+
+class ClusterResumed(NamedTuple):
+    was_on_hold: bool
+
+
+def _validate_resume(command: ResumeCluster, level: int) -> Rejected | None:
+    return None
+
+
+def _resume(ctx: Context, tables: Table[str, int], command: ResumeCluster) -> ClusterResumed:
+    if not ctx.on_hold or ctx.restoring:
+        return ClusterResumed(False)
+    hold.lift(ctx, tables)
+    return ClusterResumed(True)
+
+
+RESUME: Final = CommandSpec(
+    ResumeCluster,
+    _resume,
+    access=Access("coord.v1.Cluster/Resume", _MANAGES),
+    validate=_validate_resume,
+)
+
+
 def _check(state: State) -> None:
     since = level_1_since(state.settings)
     invariant(state.level < 1 or since is not None, "level 1 was reached at a revision")
@@ -138,8 +167,9 @@ def _check(state: State) -> None:
 CLUSTER: Final = Domain(
     "cluster",
     tables=make_tables,
-    commands=(RAISE_LEVEL, SET_QUOTA, SET_DISK_QUOTA),
+    commands=(RAISE_LEVEL, SET_QUOTA, SET_DISK_QUOTA, RESUME),
+    rebuild=hold.rebuild,
     check=_check,
     size=tables_size,
-    replies={17: ReplyKind(LevelRaised)},
+    replies={17: ReplyKind(LevelRaised), 210: ReplyKind(ClusterResumed)},
 )

@@ -3,7 +3,9 @@
 compact_after   the revision at which level 1 was reached, named after its first use
 quota_bytes     the maximum size of the state; if missing, the leader derives it from its memory
 disk_quota      the maximum size of the values on disk; if missing, the free space decides
-guarded         1 once access control is enabled; it cannot be disabled again"""
+guarded         1 once access control is enabled; it cannot be disabled again
+
+`coord.core.cluster.hold` adds those of a restored cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ from coord.core.base.table import GivenRow, Row, Table
 _COMPACT_AFTER: Final = "compact_after"
 _QUOTA_BYTES: Final = "quota_bytes"
 _DISK_QUOTA: Final = "disk_quota"
-_GUARDED: Final = "guarded"
+GUARDED: Final = "guarded"
 
 
 def _encode(name: str, value: int) -> Row:
@@ -40,7 +42,7 @@ def tables_size(tables: Table[str, int]) -> int:
 
 def note_level_1(ctx: Context, tables: Table[str, int]) -> None:
     """Record the revision at which level 1 is reached."""
-    _put(tables, _COMPACT_AFTER, ctx.revision)
+    put_setting(tables, _COMPACT_AFTER, ctx.revision)
 
 
 def level_1_since(tables: Table[str, int]) -> int | None:
@@ -56,7 +58,7 @@ def quota_bytes(tables: Table[str, int]) -> int:
 def set_quota_bytes(tables: Table[str, int], limit_bytes: int) -> None:
     """Set the quota, or remove it if `limit_bytes` is 0."""
     if limit_bytes:
-        _put(tables, _QUOTA_BYTES, limit_bytes)
+        put_setting(tables, _QUOTA_BYTES, limit_bytes)
     else:
         tables.remove(_QUOTA_BYTES)
 
@@ -69,22 +71,23 @@ def disk_quota_bytes(tables: Table[str, int]) -> int:
 def set_disk_quota_bytes(tables: Table[str, int], limit_bytes: int) -> None:
     """Set the disk quota, or remove it if `limit_bytes` is 0."""
     if limit_bytes:
-        _put(tables, _DISK_QUOTA, limit_bytes)
+        put_setting(tables, _DISK_QUOTA, limit_bytes)
     else:
         tables.remove(_DISK_QUOTA)
 
 
 def is_guarded(tables: Table[str, int]) -> bool:
     """Return whether access control is enabled."""
-    return _GUARDED in tables
+    return GUARDED in tables
 
 
 def guard(tables: Table[str, int]) -> None:
     """Enable access control."""
-    _put(tables, _GUARDED, 1)
+    put_setting(tables, GUARDED, 1)
 
 
-def _put(tables: Table[str, int], name: str, value: int) -> None:
+def put_setting(tables: Table[str, int], name: str, value: int) -> None:
+    """Add or replace a setting."""
     if name in tables:
         tables.replace(name, value)
     else:

@@ -117,7 +117,7 @@ def _settle_contender(
     name = ctx.name(command.name)
     settle_lock(ctx, tables, name)
     ticket = tables.waiting.get((name, ctx.session_id, command.holder))
-    if ticket is not None and tables.waiters[name, ticket].leaves_at_ms <= ctx.now_ms:
+    if ticket is not None and tables.waiters[name, ticket].leaves_at_ms <= ctx.session_ms:
         leave_queue(ctx, tables, name, ticket)
 
 

@@ -24,9 +24,9 @@ def _check_locks(state: State) -> None:
         invariant(
             owner is not None and name in held_by(owner, LOCK), "owner of a lock is open", lock
         )
-        armed = state.ctx.timers.deadline_of(LOCK_TIMER, name)
+        armed = state.ctx.session_timers.deadline_of(LOCK_TIMER, name)
         invariant((armed or 0) == lock.expires_at_ms, "lock timer", (lock, armed))
-        live = not lock.ttl_ms or lock.expires_at_ms > state.now_ms or state.ctx.behind
+        live = not lock.ttl_ms or lock.expires_at_ms > state.ctx.session_ms or state.ctx.behind
         invariant(live, "held lock is not expired", lock)
 
 
@@ -44,9 +44,9 @@ def _check_waiters(state: State) -> None:
         invariant(known, "session of a waiter is open", waiter)
         ticket = state.waiting.get((waiter.lock, *who))
         invariant(ticket == waiter.ticket, "a contender waits once", waiter)
-        armed = state.ctx.timers.deadline_of(WAIT_TIMER, ident)
+        armed = state.ctx.session_timers.deadline_of(WAIT_TIMER, ident)
         invariant(armed == waiter.leaves_at_ms, "waiter timer", (waiter, armed))
-        waits = state.ctx.behind or waiter.leaves_at_ms > state.now_ms
+        waits = state.ctx.behind or waiter.leaves_at_ms > state.ctx.session_ms
         invariant(waits, "wait is not over", waiter)
     invariant(len(state.waiting) == len(state.waiters), "every contender waits", state.waiting)
 

@@ -83,7 +83,7 @@ def held_lock_info(state: State, lock: Lock, now_ms: int) -> LockInfo:
         session_id=lock.session_id,
         holder=lock.holder,
         fencing_token=lock.token,
-        remaining_ms=max(0, lock.expires_at_ms - max(now_ms, state.now_ms)),
+        remaining_ms=max(0, lock.expires_at_ms - max(now_ms, state.now_ms) - state.ctx.held_ms),
         waiter_count=waiter_count(state.lock_tables, lock.name),
     )
 

@@ -45,11 +45,11 @@ def grant(ctx: Context, tables: LockTables, name: Name, holder: str, ttl_ms: int
 def renew(ctx: Context, lock: Lock) -> None:
     """Set the expiry of a lock that has a TTL. `lock` must be new or come from `edit`."""
     if lock.ttl_ms:
-        lock.expires_at_ms = ctx.now_ms + lock.ttl_ms
-        ctx.timers.arm(LOCK_TIMER, lock.name, lock.expires_at_ms)
+        lock.expires_at_ms = ctx.session_ms + lock.ttl_ms
+        ctx.session_timers.arm(LOCK_TIMER, lock.name, lock.expires_at_ms)
     else:
         lock.expires_at_ms = 0
-        ctx.timers.disarm(LOCK_TIMER, lock.name)
+        ctx.session_timers.disarm(LOCK_TIMER, lock.name)
 
 
 def check_held(ctx: Context, tables: LockTables, name: Name, token: int) -> Rejected | None:
@@ -78,7 +78,7 @@ def pass_on(ctx: Context, tables: LockTables, name: Name) -> None:
     first = next(waiters_of(tables, name), None)
     if first is None:
         tables.locks.remove(name)
-        ctx.timers.disarm(LOCK_TIMER, name)
+        ctx.session_timers.disarm(LOCK_TIMER, name)
         return
     lock = tables.locks.edit(name)
     _drop_waiter(ctx, tables, first)
@@ -100,7 +100,7 @@ def settle_lock(ctx: Context, tables: LockTables, name: Name) -> None:
     """Pass on the lock until it has a valid owner or is free. Each step takes a waiter from the
     queue, so this ends."""
     while (lock := tables.locks.get(name)) is not None:
-        over = 0 < lock.expires_at_ms <= ctx.now_ms
+        over = 0 < lock.expires_at_ms <= ctx.session_ms
         if not over and is_open(ctx, tables.sessions, lock.session_id):
             return
         pass_on(ctx, tables, name)
@@ -120,9 +120,9 @@ def enter_queue(
 
 
 def set_leaving(ctx: Context, waiter: Waiter, wait_ms: int) -> None:
-    waiter.leaves_at_ms = ctx.now_ms + wait_ms
+    waiter.leaves_at_ms = ctx.session_ms + wait_ms
     ident = (waiter.lock, waiter.ticket)
-    ctx.timers.arm(WAIT_TIMER, ident, waiter.leaves_at_ms)
+    ctx.session_timers.arm(WAIT_TIMER, ident, waiter.leaves_at_ms)
 
 
 def leave_queue(ctx: Context, tables: LockTables, name: Name, ticket: int) -> None:
@@ -152,7 +152,7 @@ def _drop_waiter(ctx: Context, tables: LockTables, waiter: Waiter) -> None:
     tables.waiters.remove(ident)
     del tables.waiting[waiter.lock, waiter.session_id, waiter.holder]
     tables.sessions.let_go(waiter.session_id, LOCK_WAIT, ident)
-    ctx.timers.disarm(WAIT_TIMER, ident)
+    ctx.session_timers.disarm(WAIT_TIMER, ident)
 
 
 def rebuild(ctx: Context, tables: LockTables) -> None:
@@ -161,9 +161,9 @@ def rebuild(ctx: Context, tables: LockTables) -> None:
         known_session(tables.sessions, lock.session_id)
         tables.sessions.hold(lock.session_id, LOCK, lock.name)
         if lock.expires_at_ms:
-            ctx.timers.arm(LOCK_TIMER, lock.name, lock.expires_at_ms)
+            ctx.session_timers.arm(LOCK_TIMER, lock.name, lock.expires_at_ms)
     for ident, waiter in tables.waiters.items():
         known_session(tables.sessions, waiter.session_id)
         tables.sessions.hold(waiter.session_id, LOCK_WAIT, ident)
         tables.waiting[waiter.lock, waiter.session_id, waiter.holder] = waiter.ticket
-        ctx.timers.arm(WAIT_TIMER, ident, waiter.leaves_at_ms)
+        ctx.session_timers.arm(WAIT_TIMER, ident, waiter.leaves_at_ms)

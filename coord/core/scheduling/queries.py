@@ -177,7 +177,8 @@ def _is_worker(state: State, session_id: int, namespace: str = DEFAULT_NAMESPACE
     """Return whether this is an open session that works: it says so, or it has declared an
     offer."""
     session = state.sessions.get(session_id)
-    if session is None or session.expires_at_ms <= state.now_ms or session.namespace != namespace:
+    now_ms = state.ctx.session_ms
+    if session is None or session.expires_at_ms <= now_ms or session.namespace != namespace:
         return False
     tables: SchedulingTables = state.parts["scheduling"]
     return session.kind == WORKER_KIND or session_id in tables.workers

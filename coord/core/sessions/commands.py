@@ -222,7 +222,7 @@ def _close(ctx: Context, tables: SessionTables, command: CloseSession) -> Reject
     ):
         return session_not_found(session_id)
     session = tables.sessions.edit(session_id)
-    session.expires_at_ms = ctx.now_ms
+    session.expires_at_ms = ctx.session_ms
     end_session(ctx, tables, session_id, SessionEnd.CLOSED)
     return Done(ctx.revision)
 

@@ -23,9 +23,9 @@ def _check_sessions(state: State) -> None:
     for session_id, session in state.sessions.items():
         where = session.session_id
         invariant(session_id == session.session_id <= state.revision, "session id", where)
-        live = state.ctx.behind or session.expires_at_ms > state.now_ms
+        live = state.ctx.behind or session.expires_at_ms > state.ctx.session_ms
         invariant(live, "open session is not expired", where)
-        armed = state.ctx.timers.deadline_of(SESSION_TIMER, session_id)
+        armed = state.ctx.session_timers.deadline_of(SESSION_TIMER, session_id)
         invariant(armed == session.expires_at_ms, "session timer", (where, armed))
         known = state.session_by_nonce.get(session.nonce_key)
         named = known == session_id or not is_open(state.ctx, state.session_tables, session_id)

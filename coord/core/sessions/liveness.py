@@ -28,7 +28,7 @@ _REPLIES_PER_EXPIRY: Final = 16  # dropping this many costs as much as releasing
 def is_open(ctx: Context, tables: SessionTables, session_id: int) -> bool:
     """Return whether the session exists and has not expired."""
     session = tables.sessions.get(session_id)
-    return session is not None and session.expires_at_ms > ctx.now_ms
+    return session is not None and session.expires_at_ms > ctx.session_ms
 
 
 def is_open_here(ctx: Context, tables: SessionTables, session_id: int) -> bool:
@@ -40,10 +40,10 @@ def is_open_here(ctx: Context, tables: SessionTables, session_id: int) -> bool:
 
 def touch(ctx: Context, session: Session) -> None:
     """Record a sign of life. `session` must be new or come from `edit`."""
-    expires_at_ms = ctx.now_ms + session.ttl_ms
+    expires_at_ms = ctx.now_ms + ctx.held_ms + session.ttl_ms  # `session_ms`, without a call
     if expires_at_ms != session.expires_at_ms:  # the first sign of life in this batch
         session.expires_at_ms = expires_at_ms
-        ctx.timers.arm(SESSION_TIMER, session.session_id, expires_at_ms)
+        ctx.session_timers.arm(SESSION_TIMER, session.session_id, expires_at_ms)
 
 
 def end_session(ctx: Context, tables: SessionTables, session_id: int, why: SessionEnd) -> None:
@@ -57,7 +57,7 @@ def end_session(ctx: Context, tables: SessionTables, session_id: int, why: Sessi
         holdings += len(session.replies) // _REPLIES_PER_EXPIRY
     if holdings > ctx.expiries_left:
         _release_some(ctx, tables, session, why)
-        ctx.timers.arm(SESSION_TIMER, session_id, session.expires_at_ms)
+        ctx.session_timers.arm(SESSION_TIMER, session_id, session.expires_at_ms)
         return
     ctx.expiries_left -= holdings
     ctx.next_revision()
@@ -68,7 +68,7 @@ def end_session(ctx: Context, tables: SessionTables, session_id: int, why: Sessi
     drop_replies(tables, session, len(session.replies))
     tables.sessions.remove(session_id)
     unindex_session(tables, session)
-    ctx.timers.disarm(SESSION_TIMER, session_id)
+    ctx.session_timers.disarm(SESSION_TIMER, session_id)
 
 
 def _release_some(ctx: Context, tables: SessionTables, session: Session, why: SessionEnd) -> None:

@@ -51,7 +51,7 @@ def list_sessions(
 
 def session_info(state: State, session: Session, now_ms: int) -> SessionInfo:
     """Return a session in the form in which it is shown."""
-    now_ms = max(now_ms, state.now_ms)
+    now_ms = max(now_ms, state.now_ms) + state.ctx.held_ms
     return SessionInfo(
         session_id=session.session_id,
         kind=session.kind,
@@ -82,7 +82,7 @@ def session_step(
             return Step(tuple(found), last, False)
         last = session_id
         session = state.sessions[session_id]
-        shown = session.expires_at_ms > state.now_ms and session.namespace == namespace
+        shown = session.expires_at_ms > state.ctx.session_ms and session.namespace == namespace
         if shown and (not kind or session.kind == kind):
             found.append(session_id)
     return Step(tuple(found), last, True)

@@ -127,6 +127,7 @@ class SessionEnd(IntEnum):
 
     EXPIRED = 1
     CLOSED = 2
+    RESTORED = 3  # it belonged to the cluster whose state was restored
 
 
 LetGo = Callable[[Context, Any, Any, SessionEnd], None]
@@ -286,7 +287,7 @@ def rebuild(ctx: Context, tables: SessionTables) -> None:
     """Rebuild the data that is derived from the rows of sessions and kept replies."""
     for session in tables.sessions.values():
         index_session(tables, session)
-        ctx.timers.arm(SESSION_TIMER, session.session_id, session.expires_at_ms)
+        ctx.session_timers.arm(SESSION_TIMER, session.session_id, session.expires_at_ms)
     for (session_id, sequence), (_, _, size) in tables.replies.items():
         owner = known_session(tables, session_id)
         owner.replies.append(sequence)

@@ -341,6 +341,8 @@ class QueueInfo(NamedTuple):
 
 def claimable(state: State, queues: Sequence[str], namespace: str = DEFAULT_NAMESPACE) -> bool:
     """Return whether a claim on these queues would get a task now."""
+    if state.ctx.on_hold:
+        return False
     for name in queues:
         queue = state.queues.get((namespace, name))
         if queue is not None and queue.ready and not (queue.paused or queue.deleting):
@@ -439,7 +441,7 @@ def queue_stats(
     slots = sum([state.sessions[one].slots for one in workers])
     ready, running = len(queue.ready), len(queue.claimed)
     wanted = running
-    if not queue.paused:
+    if not queue.paused and not state.ctx.on_hold:
         wanted += ready - (blocked_count(state, queue, now_ms) or 0)
     return QueueStats(
         queue=name,

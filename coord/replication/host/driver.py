@@ -200,6 +200,11 @@ class ReplicaDriver:
         if (replica := self.active) is not None:
             self._call(replica.refused, peer_id, members)
 
+    def on_other_epoch(self, epoch: str) -> None:
+        """Note that a peer with this epoch has refused this node."""
+        if (replica := self.active) is not None:
+            self._call(replica.heard_epoch, epoch)
+
     def on_synced(self, sequence: int) -> None:
         """Note that all writes up to `sequence` are durable."""
         if (replica := self.active) is not None:

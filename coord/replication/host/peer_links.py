@@ -62,6 +62,7 @@ class PeerLinks:
             on_connected=driver.on_connected,
             on_disconnected=driver.on_disconnected,
             on_refused=driver.on_refused,
+            on_other_epoch=self._other_epoch,
             members=self._members,
             on_copied=self._copied,
             runs=self._runs,
@@ -115,6 +116,14 @@ class PeerLinks:
         """Return what an unknown node is told when it is refused."""
         replica = self._driver.replica
         return None if replica is None else replica.reconfiguration.farewell()
+
+    def _other_epoch(self, peer_id: str, epoch: str) -> None:
+        """Let an empty node adopt a peer's epoch. Its connections belong to the previous one."""
+        before = self.own_run().lineage
+        self._driver.on_other_epoch(epoch)
+        if self.own_run().lineage != before:
+            self._log.info("epoch_adopted", peer_id=peer_id, epoch=epoch)
+            self.transport.reconnect()
 
     def _copied(self, peer_id: str, what: str) -> None:
         """Stop this node: a peer has seen a run of it that contradicts this one.

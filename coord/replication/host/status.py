@@ -37,6 +37,7 @@ def status_of(
         connected=tuple(replica.context.connected),
         one_way=transport.one_way if transport is not None else (),
         alarms=alarms_of(replica),
+        epoch=replica.own_join.stored.epoch,
     )
 
 

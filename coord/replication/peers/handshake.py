@@ -5,10 +5,12 @@ or refuses it with a reason."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
+from coord.replication.epoch import NEVER_RESTORED, Lineage, mismatch
 from coord.replication.peers.frames import FrameError, pack, unpack
 from coord.replication.raft.levels import MAX_LEVEL
 
@@ -18,6 +20,9 @@ MAX_HANDSHAKE_BYTES = 4096
 MAX_RUN_ID = 64
 _MAX_ID_LENGTH = 256
 _MAX_FIELDS = 32
+# Builds without epochs ignore a field that they do not know, but refuse another cluster's name.
+_RESTORED = "/restored"
+_HEXADECIMAL = re.compile("[0-9a-f]{0,64}")
 _NOT_HERE = (
     "a different cluster or node is at this address; check cluster_id, the node ids and the peer "
     "addresses in each node's configuration"
@@ -37,6 +42,7 @@ class Refusal(StrEnum):
     OLDER_COPY = "OLDER_COPY"
     CLONE = "CLONE"
     NO_CERTIFICATE = "NO_CERTIFICATE"
+    OTHER_EPOCH = "OTHER_EPOCH"
 
 
 class RefusedError(Exception):
@@ -44,7 +50,8 @@ class RefusedError(Exception):
 
     `members`: the members of the cluster, as told to an unknown node. If it comes from the other
     side, it may have any shape. `by_us`: this side refuses a connection that the other would
-    accept. `told`: the text for the other side, instead of the detail."""
+    accept. `told`: the text for the other side, instead of the detail. `epoch`: that of the
+    refusing side, with OTHER_EPOCH."""
 
     def __init__(
         self,
@@ -54,6 +61,7 @@ class RefusedError(Exception):
         *,
         by_us: bool = False,
         told: str = "",
+        epoch: str = "",
     ) -> None:
         super().__init__(f"{refusal}: {detail}")
         self.refusal = refusal
@@ -61,6 +69,7 @@ class RefusedError(Exception):
         self.told = told or detail
         self.members = members
         self.by_us = by_us
+        self.epoch = epoch
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +81,7 @@ class Hello:
     each run; it is empty if the build draws none. `runs` has the numbers and ids of the last runs
     with its data directory. `is_new`: that directory is new, and the node takes no part yet.
     `forward_key`: the key that the node will show with the calls that it forwards; only with
-    TLS."""
+    TLS. `lineage`: see `coord.replication.epoch`."""
 
     cluster_id: str
     node_id: str
@@ -84,6 +93,7 @@ class Hello:
     is_new: bool = False
     runs: tuple[tuple[int, str], ...] = ()
     forward_key: str = field(default="", repr=False)
+    lineage: Lineage = NEVER_RESTORED
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,11 +106,12 @@ class Welcome:
 
 def encode_hello(hello: Hello) -> bytes:
     secret = {"forward_key": hello.forward_key} if hello.forward_key else {}
+    restored = {} if hello.lineage == NEVER_RESTORED else {"lineage": hello.lineage}
     return pack(
         {
             "magic": MAGIC,
             "version": hello.version,
-            "cluster": hello.cluster_id,
+            "cluster": hello.cluster_id + (_RESTORED if restored else ""),
             "node": hello.node_id,
             "target": hello.target_id,
             "boot": hello.boot_id,
@@ -109,6 +120,7 @@ def encode_hello(hello: Hello) -> bytes:
             "new": hello.is_new,
             "runs": [list(run) for run in hello.runs],
             **secret,
+            **restored,
         }
     )
 
@@ -137,7 +149,7 @@ def decode_hello(payload: memoryview) -> Hello:
     if type(forward_key) is not str or len(forward_key) > _MAX_ID_LENGTH:
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the forwarding key is invalid")
     return Hello(
-        cluster_id,
+        cluster_id.removesuffix(_RESTORED),
         node_id,
         target_id,
         boot_id,
@@ -146,7 +158,21 @@ def decode_hello(payload: memoryview) -> Hello:
         is_new=is_new,
         runs=tuple((number, drawn) for number, drawn in runs),
         forward_key=forward_key,
+        lineage=_lineage_of(values["lineage"]) if "lineage" in values else NEVER_RESTORED,
     )
+
+
+def _lineage_of(value: object) -> Lineage:
+    match value:
+        case [str(epoch), str(origin), int(incarnation), list(founders)] if (
+            _is_epoch(epoch) and _is_epoch(origin) and all(type(one) is int for one in founders)
+        ):
+            return Lineage(epoch, origin, incarnation, tuple(founders))
+    raise RefusedError(Refusal.BAD_HANDSHAKE, "the lineage is invalid")
+
+
+def _is_epoch(value: object) -> bool:
+    return type(value) is str and _HEXADECIMAL.fullmatch(value) is not None
 
 
 def _is_run_id(value: object) -> bool:
@@ -173,6 +199,7 @@ def encode_refusal(error: RefusedError) -> bytes:
             "refused": str(error.refusal),
             "detail": error.told,
             "members": error.members,
+            **({"epoch": error.epoch} if error.epoch else {}),
         }
     )
 
@@ -184,12 +211,15 @@ def check_answer(payload: memoryview) -> Welcome:
         raise RefusedError(Refusal.BAD_HANDSHAKE, "the peer is not a coord node")
     refusal = values.get("refused", "")
     if refusal is not None:
-        members = values.get("members")
-        raise RefusedError(str(refusal)[:100], str(values.get("detail"))[:500], members)
+        detail, members = str(values.get("detail"))[:500], values.get("members")
+        epoch = values["epoch"] if _is_epoch(values.get("epoch")) else ""
+        raise RefusedError(str(refusal)[:100], detail, members, epoch=epoch)
     return Welcome(_level_of(values))
 
 
-def check_hello(hello: Hello, cluster_id: str, node_id: str) -> None:
+def check_hello(
+    hello: Hello, cluster_id: str, node_id: str, lineage: Lineage = NEVER_RESTORED
+) -> None:
     """Raise RefusedError unless `hello` is for this node and from a node of its cluster.
 
     A node that asks for another cluster or node may be a stranger, so it learns nothing about this
@@ -204,6 +234,8 @@ def check_hello(hello: Hello, cluster_id: str, node_id: str) -> None:
             f"node {hello.node_id!r} expected node {hello.target_id!r}, but this is {node_id!r}"
         )
         raise RefusedError(Refusal.NOT_HERE, detail, told=_NOT_HERE)
+    if detail := mismatch(node_id, lineage, hello.node_id, hello.lineage):
+        raise RefusedError(Refusal.OTHER_EPOCH, detail, epoch=lineage.epoch)
 
 
 def _level_of(values: dict[Any, Any]) -> int:

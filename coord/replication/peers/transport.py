@@ -41,7 +41,7 @@ log = structlog.get_logger(__name__)
 
 MAX_UNKNOWN_CONNECTIONS = 64  # accepted, but not yet past the handshake
 _COPIED = frozenset({Refusal.OLDER_COPY, Refusal.CLONE})
-_LASTING = _COPIED | {Refusal.LEVEL_TOO_LOW, Refusal.BEYOND_REASON}
+_LASTING = _COPIED | {Refusal.LEVEL_TOO_LOW, Refusal.BEYOND_REASON, Refusal.OTHER_EPOCH}
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,8 @@ class PeerTransport:
 
     An unknown node is refused, and gets the result of `members`, which may have about 3 KiB. On the
     refused side, `on_refused` is called with it. `on_copied` is called with a description if a peer
-    has seen another run of this node that cannot exist.
+    has seen another run of this node that cannot exist, and `on_other_epoch` with the epoch of a
+    peer whose lineage does not match.
 
     `levels` has the feature levels that this build supports and requires of peers. The transport
     records there what the peers advertise. With `security`, all connections use mutual TLS, and
@@ -110,6 +111,7 @@ class PeerTransport:
         on_disconnected: Callable[[str], None] = lambda peer_id: None,
         on_refused: Callable[[str, object], None] = lambda peer_id, members: None,
         on_copied: Callable[[str, str], None] = lambda peer_id, what: None,
+        on_other_epoch: Callable[[str, str], None] = lambda peer_id, epoch: None,
         members: Callable[[], object] = lambda: None,
         runs: PeerRuns | None = None,
         levels: Levels | None = None,
@@ -122,6 +124,7 @@ class PeerTransport:
         self.on_disconnected = on_disconnected
         self.on_refused = on_refused
         self.on_copied = on_copied
+        self.on_other_epoch = on_other_epoch
         self.members = members
         self._runs = runs or PeerRuns()
         self._levels = levels or Levels()
@@ -222,6 +225,12 @@ class PeerTransport:
         if self._security is not None:
             self._security.forward_keys.keep(self._peers.keys())
 
+    def reconnect(self) -> None:
+        """Close the connections of all peers, and dial them again."""
+        addresses = {peer.peer_id: peer.address for peer in self._peers.values()}
+        self.set_peers({})
+        self.set_peers(addresses)
+
     def require_level(self, level: int) -> None:
         """Refuse all peers whose builds support less from now on, and close their connections."""
         if not self._levels.require(level):
@@ -286,6 +295,8 @@ class PeerTransport:
                     self._call("on_refused", self.on_refused, peer.peer_id, error.members)
                 if isinstance(error, RefusedError) and error.refusal in _COPIED:
                     self._call("on_copied", self.on_copied, peer.peer_id, error.detail)
+                if isinstance(error, RefusedError) and error.epoch:
+                    self._call("on_other_epoch", self.on_other_epoch, peer.peer_id, error.epoch)
             if loop.time() - started > 1.0:
                 delay_ms = limits.backoff_min_ms
             jittered_s = delay_ms * self._rng.uniform(0.5, 1.0) / 1000
@@ -331,6 +342,7 @@ class PeerTransport:
             run_id=own.run_id,
             is_new=own.is_new,
             runs=own.runs,
+            lineage=own.lineage,
             forward_key="" if security is None else security.forward_keys.key_for(peer.peer_id),
         )
 
@@ -392,7 +404,7 @@ class PeerTransport:
         peer = self._peers.get(hello.node_id) if self._running else None
         try:
             self._check_certificate(incoming.certificate, hello.node_id)
-            check_hello(hello, self._cluster_id, self._self_id)
+            check_hello(hello, self._cluster_id, self._self_id, self._own_run().lineage)
             if peer is None:
                 raise self._unknown(hello)
             self._check_level(hello.node_id, hello.level)

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from random import Random
 
+from coord.replication.epoch import lineage_of
 from coord.replication.messages import Message, StampGuard, check_message, is_members
 from coord.replication.port import Member, MembershipChange, Role, StateMachine, WriteBlock
 from coord.replication.raft.engine_owner import EngineOwner
@@ -219,6 +220,10 @@ class Replica:
         if is_members(fields) and fields["index"] <= self._plausibility.index_limit():
             self.reconfiguration.refused(peer_id, fields)
 
+    def heard_epoch(self, epoch: str) -> None:
+        """Take the answer of a peer that has refused this node because of its epoch."""
+        self._joining.heard_epoch(epoch)
+
     def synced(self, sequence: int) -> None:
         """Note that all write operations up to `sequence` are durable."""
         self.log.mark_synced(sequence)
@@ -280,7 +285,8 @@ class Replica:
     @property
     def own_run(self) -> OwnRun:
         """The present run of this node, without its id."""
-        return OwnRun(self.context.outbox.boot_id, is_new=not self.own_join.follows)
+        boot_id, own = self.context.outbox.boot_id, self.own_join
+        return OwnRun(boot_id, is_new=not own.follows, lineage=lineage_of(own.stored))
 
     # Messages that are not accepted
 

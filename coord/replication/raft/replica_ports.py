@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from coord.replication.epoch import NEVER_RESTORED, Lineage
 from coord.replication.messages import Message
 from coord.replication.storage.writes import Entry, WriteOp
 from coord.wal import JoinState, PeerRun, SnapshotMeta
@@ -90,3 +91,4 @@ class OwnRun:
     run_id: str = ""
     is_new: bool = False
     runs: tuple[PeerRun, ...] = ()
+    lineage: Lineage = NEVER_RESTORED

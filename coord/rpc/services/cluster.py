@@ -13,10 +13,11 @@ from coord.core.base.access import Thing
 from coord.core.base.build import COMPILED
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.table import ViewGivenUpError
+from coord.core.cluster.hold import restored_from
 from coord.core.digest import Digester
 from coord.pb import cluster_pb2 as pb
 from coord.replication.background import AWAITED, rest_s
-from coord.replication.port import Member, NotLeaderError, ReplicationError
+from coord.replication.port import Member, NotLeaderError, ReplicationError, Role
 from coord.rpc.call import Call, Method, Route
 from coord.rpc.needs import ANYBODY, manages, reads
 from coord.rpc.services.backups import backup_status, cluster_backup_status
@@ -33,6 +34,10 @@ _ASK_TIMEOUT_S = 0.5
 _MAX_ASK_TIMEOUT_S = 3.0
 # The version also tells whether a node runs the compiled core.
 _VERSION = version("coord-store") + ("+compiled" if COMPILED else "")
+_OTHER_EPOCH = (
+    "it is running, but a restore has separated it from this cluster; stop the nodes that have "
+    "data from before the restore"
+)
 _MAX_DIGEST_WAIT_MS = 60_000
 _DIGEST_RETRY_MS = 1_000  # after a digest that exceeded its memory limit for changed rows
 
@@ -76,6 +81,7 @@ class ClusterService:
             if answer.member.term > term or (answer.member.term == term and not leader):
                 leader, term = answer.leader, answer.member.term
         leading = next((one for one in known if one.member.id == leader), pb.NodeStatusResponse())
+        newest = max(known, key=lambda answer: answer.revision, default=own)
         return pb.StatusResponse(
             cluster_id=self._backend.cluster_id,
             node_id=self._backend.node_id,
@@ -86,7 +92,10 @@ class ClusterService:
             quota_alarm=leading.quota_alarm,
             usage=leading.usage,
             backup=cluster_backup_status(known, leader),
-            revision=max(answer.revision for answer in known) if known else own.revision,
+            revision=newest.revision,
+            on_hold=newest.on_hold,
+            restored_revision=newest.restored_revision,
+            restored_state_unix_ms=newest.restored_state_unix_ms,
             members=[
                 _unreachable(member, one_way=member.node_id in replica.one_way)
                 if answer is None
@@ -107,6 +116,10 @@ class ClusterService:
         if raw is None:
             return None
         answer = pb.NodeStatusResponse.FromString(raw)
+        if _is_of_another_epoch(answer, own):
+            stranger = _unreachable(member, one_way=False)
+            stranger.note = _OTHER_EPOCH
+            return pb.NodeStatusResponse(member=stranger)
         if self._backend.replicator.member_levels.get(member.node_id):
             # Release 0.2.0 calls itself 0.1.0, which had no feature levels.
             answer.member.version = re.sub(r"^0\.1\.0", "0.2.0", answer.member.version)
@@ -121,6 +134,7 @@ class ClusterService:
         backend = self._backend
         status = backend.replicator.status()
         quota = self._quota.answer()
+        restored_revision, restored_wall_ms = restored_from(backend.state.settings)
         own = next((one for one in status.members if one.node_id == backend.node_id), None)
         return pb.NodeStatusResponse(
             cluster_id=backend.cluster_id,
@@ -152,6 +166,10 @@ class ClusterService:
             quota_alarm=quota.alarm,
             usage=quota.usage,
             backup=backup_status(backend),
+            on_hold=backend.state.ctx.on_hold,
+            restored_revision=restored_revision,
+            restored_state_unix_ms=restored_wall_ms,
+            epoch=status.epoch,
         )
 
     async def node_digest(self, call: Call) -> bytes:
@@ -234,6 +252,15 @@ class ClusterService:
                 for node_id in self._backend.leadership.members
             ],
         ).SerializeToString()
+
+
+def _is_of_another_epoch(answer: pb.NodeStatusResponse, own: pb.NodeStatusResponse) -> bool:
+    """Return whether a restore separates two nodes. A learner may not know its epoch yet."""
+    if answer.epoch and own.epoch:
+        return answer.epoch != own.epoch
+    restored = [one for one in (answer, own) if one.epoch or one.on_hold]
+    other = answer if own in restored else own
+    return len(restored) == 1 and other.member.role != Role.LEARNER
 
 
 def _expires_ms(certificates: PortCertificates | None) -> int:

@@ -44,7 +44,7 @@ class SessionService:
             session = (await backend.newest()).sessions.get(command.session_id)
             if session is None:
                 raise refusal(session_not_found(command.session_id))
-        hold_ms = backend.hold_for(session.expires_at_ms - backend.clock.now_ms())
+        hold_ms = backend.hold_for(session.expires_at_ms - backend.clock.stamp_ms())
         reply = accepted(
             await backend.submit(SessionKind.KEEP_ALIVE, call, command, request_id, hold_ms)
         )

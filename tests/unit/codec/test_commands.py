@@ -20,14 +20,7 @@ from coord.core.locks.commands import LOCKS
 from coord.core.sessions.commands import OpenSession
 from coord.core.tasks.commands.queues import RedriveQueue
 from coord.pb import etcd_rpc_pb2 as etcd
-from tests.support.codec_samples import (
-    IDENTITY,
-    RANGE,
-    RANGE_VALUE,
-    SAMPLES,
-    all_samples,
-    bytes_of,
-)
+from tests.support.codec_samples import IDENTITY, RANGE, RANGE_VALUE, SAMPLES, all_samples, bytes_of
 
 WITHOUT_HEADER = {
     *ETCD_KINDS,
@@ -92,6 +85,7 @@ def test_numbers_are_for_ever() -> None:
         "MATCH_TASKS": 23,
         "SET_QUOTA": 22,
         "SET_DISK_QUOTA": 230,
+        "RESUME_CLUSTER": 210,
         "ACQUIRE_LOCK": 30,
         "RELEASE_LOCK": 31,
         "REFRESH_LOCK": 32,

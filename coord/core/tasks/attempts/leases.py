@@ -3,7 +3,7 @@ is lost."""
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Caller, Context
@@ -36,8 +36,11 @@ from coord.core.tasks.transitions import (
     forget,
     is_overdue,
     leave,
+    requeue,
     wait_or_ready,
 )
+
+_RESTORED: Final = "the cluster was restored"  # stored, so it must not change
 
 
 class ItemOutcome(NamedTuple):
@@ -166,7 +169,22 @@ def _time_has_come(ctx: Context, tables: TaskTables, task: Task) -> None:
 
 def lose_held(ctx: Context, tables: TaskTables, serial: int, end: SessionEnd) -> None:
     """Handle the end of the holder's session."""
-    _lose_lease(ctx, tables, serial, cause_of(end))
+    if end is SessionEnd.RESTORED:
+        _take_back(ctx, tables, serial)
+    else:
+        _lose_lease(ctx, tables, serial, cause_of(end))
+
+
+def _take_back(ctx: Context, tables: TaskTables, serial: int) -> None:
+    """Return a task of a restored state to its queue, as if its worker had released it. That uses
+    up neither an attempt nor a lost lease."""
+    task = tables.tasks.edit(serial)
+    assert task.lease is not None
+    task.attempt -= 1
+    task.lease.result = Result.RETURNED
+    task.given_back = (task.lease.worker, _RESTORED, ctx.wall_ms)
+    requeue(ctx, tables, tables.queues.edit(task.queue), task, 0)
+    ctx.emit(EventKind.TASK_LEASE_LOST, task.task_id, task.token)
 
 
 def _lose_lease(

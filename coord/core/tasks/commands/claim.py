@@ -96,7 +96,7 @@ def _claim(ctx: Context, tables: TaskTables, command: ClaimTasks) -> Rejected | 
     for queue in command.queues:
         name = ctx.name(queue)
         known = tables.queues.get(name)
-        if known is None or known.paused or known.deleting:
+        if known is None or known.paused or known.deleting or ctx.on_hold:
             continue
         if len(claimed) == command.max_tasks:
             break

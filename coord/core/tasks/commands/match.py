@@ -101,7 +101,7 @@ def _match(ctx: Context, tables: TaskTables, command: MatchTasks) -> Matched:
     name = ctx.name(command.queue)
     guests = _enter_all(ctx, tables, command.claims, name)
     queue = tables.queues.get(name)
-    if queue is not None and not queue.paused and not queue.deleting:
+    if queue is not None and not queue.paused and not queue.deleting and not ctx.on_hold:
         distinct = list(dict.fromkeys(guests))
         _Match(ctx, tables, tables.queues.edit(name), distinct).run()
     return Matched(tuple([_answer(ctx, tables, guest) for guest in guests]))
@@ -152,7 +152,8 @@ def _check_claim(
     is_revoked = rules is not None and caller is None
     if is_revoked and ctx.level >= CALLER_FIRST_LEVEL:
         return unauthenticated()
-    if session is None or session.expires_at_ms <= ctx.now_ms or session.namespace != ctx.namespace:
+    now_ms = ctx.session_ms
+    if session is None or session.expires_at_ms <= now_ms or session.namespace != ctx.namespace:
         return session_not_found(session_id)
     if caller is None:
         return unauthenticated() if is_revoked else None

@@ -44,6 +44,7 @@ from coord.core.tasks.queues.turns import line_of_task
 from coord.core.tasks.records import TASK, Task, task_id_of
 from coord.core.tasks.transitions import pinned_until_ms
 
+ON_HOLD: Final[tuple[str, str]] = ("CLUSTER_ON_HOLD", "the cluster is on hold after a restore")
 MAX_WORKERS_SEEN: Final = 2_000
 _MAX_TASKS_SEEN: Final = 4_000
 _MAX_CLASSES_COUNTED: Final = 64
@@ -73,7 +74,7 @@ def blockers_of(
 ) -> list[Blocker]:
     """Return what holds a ready task. `ahead` tasks of its kind come first. Only tasks that the
     `caller` may see are named."""
-    found = paused(queue)
+    found = paused(state, queue)
     found += _placement(state, queue, task, workers, now_ms)
     if task.needs is not None:
         found += _turn_blockers(state, queue, task) or _key(state, queue, task.needs)
@@ -105,16 +106,19 @@ def blocked_count(state: State, queue: Queue, now_ms: int) -> int | None:
     return blocked
 
 
-def paused(queue: Queue) -> list[Blocker]:
+def paused(state: State, queue: Queue) -> list[Blocker]:
     """Return what holds all tasks of a queue."""
     name = queue.name[1]
     if queue.deleting:
         why = f"queue {name!a} is being deleted"
         return [Blocker(PAUSE, name, "QUEUE_BEING_DELETED", why, "never")]
+    found = []
+    if state.ctx.on_hold:
+        found.append(Blocker(PAUSE, "", *ON_HOLD, "an operator runs `coord cluster resume`"))
     if queue.paused:
         why = f"queue {name!a} is paused"
-        return [Blocker(PAUSE, name, "QUEUE_PAUSED", why, "the queue is resumed")]
-    return []
+        found.append(Blocker(PAUSE, name, "QUEUE_PAUSED", why, "the queue is resumed"))
+    return found
 
 
 def _class_of(queue: Queue, task: Task) -> SchedulingClass:

@@ -16,7 +16,7 @@ from coord.core.tasks.attempts.reservations import gates_for
 from coord.core.tasks.attempts.retrying import attempts_allowed, lost_leases_allowed
 from coord.core.tasks.causes import error_text, is_start_timeout, is_total_timeout
 from coord.core.tasks.errors import task_not_found
-from coord.core.tasks.explain.blockers import behind, blockers_of, sees, workers_of
+from coord.core.tasks.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
 from coord.core.tasks.family import child_in_signal
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.queues.ranks import rank_of
@@ -42,7 +42,8 @@ class Explanation(NamedTuple):
     its workers, it has STUCK_SLOTS. A child that needs a concurrency key or limit held by its
     parent has HELD_BY_PARENT, and the parent has CHILD_BLOCKED. A task with a charge that counted
     nowhere has UNCOUNTED_CHARGE. A task whose payload a worker has rejected has PARKED, and one
-    that is pinned to a version without workers has VERSION."""
+    that is pinned to a version without workers has VERSION. While a restored cluster is on
+    hold, every unfinished task has CLUSTER_ON_HOLD."""
 
     state: TaskState
     summary: str
@@ -90,6 +91,8 @@ def explain_task(
             found.append((NO_WORKERS, no_workers(queue.name[1])))
         found += _stuck_workers(state, workers, caller)
         found += _version_without_workers(state, task)
+    if state.ctx.on_hold and not task.finished:
+        found = [ON_HOLD, *[one for one in found if one != ON_HOLD]]
     relatives = relatives_of(state, task.serial, caller)
     found += _blocked_children(state, task, relatives, now_ms, caller)
     found += _uncounted(task) + _blocking(task)

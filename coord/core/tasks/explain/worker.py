@@ -104,7 +104,7 @@ def _look_at(
     state: State, queue: Queue, session_id: int, at: Moment, most_classes: int
 ) -> QueueForWorker:
     backlog, (namespace, name) = queue.ready, queue.name
-    ready, held = len(backlog), paused(queue)
+    ready, held = len(backlog), paused(state, queue)
     if held or not ready:
         return QueueForWorker(name, ready, 0, tuple(held))
     tables: SchedulingTables = state.parts["scheduling"]

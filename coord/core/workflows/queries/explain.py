@@ -16,6 +16,7 @@ from coord.core.scheduling.blockers import BUDGET, held_by_limit, obstructions
 from coord.core.scheduling.queries import moment
 from coord.core.state import State
 from coord.core.tasks.attempts.reservations import gates_for
+from coord.core.tasks.explain.blockers import ON_HOLD
 from coord.core.tasks.explain.task import explain_task
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.spec import TaskSpec
@@ -128,6 +129,8 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
         text += f"; {_UNDONE_BY_PARENT[workflow.undo_state]}"
     if turn := turn_text(flow_tables(state), workflow):
         text += f"; {turn}"
+    if state.ctx.on_hold and workflow.state not in TERMINAL:
+        text += f"; {ON_HOLD[1]}"
     if waiting > _MAX_EXPLAINED:
         text += f"; showing {_MAX_EXPLAINED} of the {waiting} unfinished nodes"
     advice = _advice(state, workflow)

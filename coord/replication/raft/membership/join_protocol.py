@@ -7,6 +7,7 @@ import math
 from collections.abc import Callable
 from dataclasses import replace
 
+from coord.replication.epoch import epoch_of, may_adopt
 from coord.replication.membership import Membership, decode_members, encode_members
 from coord.replication.messages import Message
 from coord.replication.port import Role
@@ -82,6 +83,14 @@ class JoinProtocol:
             self._told = (term, max(told, commit_index) if term == told_term else commit_index)
             self.advance()
 
+    def heard_epoch(self, epoch: str) -> None:
+        """Adopt the epoch of a peer that has refused this node, if this node is empty."""
+        own = self._own.stored
+        if may_adopt(own, epoch):
+            self._answers.clear()
+            self._applicants.clear()
+            self._set(replace(own, epoch=epoch))
+
     def advance(self) -> None:
         """Take all steps that are possible now."""
         while not self._own.votes and self._step():
@@ -96,7 +105,8 @@ class JoinProtocol:
                 self._own.waits_for = why
                 return own.standing is Standing.FOLLOWS and self._finish_rejoining()
             case Choose(founders):
-                self._set(replace(own, founders=founders))
+                epoch = epoch_of(own.origin, founders) if own.origin else own.epoch
+                self._set(replace(own, founders=founders, epoch=epoch))
             case Follow(term):
                 self._engine.observe_term(term)
                 self._set(replace(own, standing=Standing.FOLLOWS))
@@ -132,6 +142,8 @@ class JoinProtocol:
             self._answer(peer_id, nonce)
 
     def _is_virgin(self) -> bool:
+        if self._own.stored.origin:
+            return not self._own.follows
         log = self._log
         fresh = log.getCurrentTerm() == 0 and log.getVotedForNodeId() is None
         return fresh and log.last_index <= 1

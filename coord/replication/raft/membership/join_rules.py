@@ -11,7 +11,8 @@ Founding. No node has any data: all of them are new. Each node then chooses the 
 durably: the members, with the incarnations that it saw. It may vote as soon as every other member
 has chosen the same founders, or one member with the same founders already votes. A directory that
 is lost later gets another incarnation, which is in no list of founders, and no node chooses a
-second time. So a node that lost its directory cannot pass for a founder.
+second time. So a node that lost its directory cannot pass for a founder. Nodes that were
+restored from the same backup found a cluster in the same way, and never rejoin one.
 
 Rejoining. All other voters have answered, and a majority of the cluster still votes. The latest
 membership that any of them named says who the voters are. For every leader that this node can have
@@ -44,7 +45,8 @@ from coord.wal import Founders, JoinState, Standing
 class Facts:
     """The facts that a member reported about itself. They were durable when it reported them.
 
-    `virgin`: the member has term 0, no vote and no log."""
+    `virgin`: the member has term 0, no vote and no log, or is restored and has taken no part
+    yet."""
 
     incarnation: int
     virgin: bool
@@ -100,6 +102,11 @@ def decide(
     missing = [peer for peer in peers if peer not in answers]
     if founders and not missing and all(answers[p].founders == founders for p in peers):
         return BeginToVote()
+    if own.origin and any(facts.votes for facts in answers.values()):
+        return Wait(
+            "the other members were restored without this node; to join them, start it with an "
+            "empty data directory"
+        )
     if own.standing is Standing.FOLLOWS:
         return Wait("copying the log; this node will vote once it has all committed entries")
     own_entry = latest.find(self_id)

@@ -64,8 +64,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "cluster-time-passes-without-a-leader",
         "coord/runtime/cluster_clock.py",
-        "if not self._running:\n            return",
-        "if not self._base_ns:\n            return",
+        "if not self._running:\n            return self._last_stamp_ms - ",
+        "if not self._base_ns:\n            return self._last_stamp_ms - ",
         "tests/unit/runtime/test_cluster_clock.py",
     ),
     mutant(

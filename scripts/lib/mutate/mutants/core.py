@@ -16,8 +16,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "cluster-time-goes-back",
         "coord/core/base/context.py",
-        "self.now_ms = max(self.now_ms, now_ms)",
-        "self.now_ms = now_ms",
+        "self.now_ms = max(self.now_ms, stamp_ms - self.held_ms)",
+        "self.now_ms = stamp_ms - self.held_ms",
         _SCENARIOS,
     ),
     mutant(
@@ -30,8 +30,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "session-lives-at-its-end",
         "coord/core/sessions/liveness.py",
-        "session.expires_at_ms > ctx.now_ms",
-        "session.expires_at_ms >= ctx.now_ms",
+        "session.expires_at_ms > ctx.session_ms",
+        "session.expires_at_ms >= ctx.session_ms",
         _BACKLOG,
     ),
     mutant(
@@ -157,8 +157,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "paused-queue-hands-out",
         "coord/core/tasks/commands/claim.py",
-        "if known is None or known.paused or known.deleting:",
-        "if known is None:",
+        "if known is None or known.paused or known.deleting or",
+        "if known is None or",
         _SCENARIOS,
     ),
     mutant(

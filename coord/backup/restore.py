@@ -1,0 +1,54 @@
+"""Restores a backup file into the data directory of one node."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from coord.backup.encryption import BackupKey
+from coord.backup.errors import BackupError
+from coord.backup.format import BackupReader
+from coord.backup.locations import Location, open_backup
+from coord.backup.manifest import Manifest
+from coord.backup.verify import check_level, checked_values
+from coord.core.base.values import Ref
+from coord.core.cluster.restore import RESTORE_LEVEL
+from coord.recovery.restore import restore
+from coord.recovery.seed import Target
+from coord.wal import FileSystem
+
+
+class _Backup:
+    """An open backup, as a `coord.recovery.seed.Source`."""
+
+    def __init__(self, reader: BackupReader) -> None:
+        self.name = reader.name
+        self._reader = reader
+
+    def chunks(self) -> Iterator[bytes]:
+        return self._reader.chunks()
+
+    def values(self, refs: set[Ref]) -> Iterator[tuple[bytes, bytes]]:
+        yield from checked_values(self._reader, refs)
+        self._reader.finish()
+
+
+def level_after(manifest: Manifest) -> int:
+    """Return the feature level of a cluster that is restored from this backup."""
+    return max(manifest.level, RESTORE_LEVEL)
+
+
+def restore_file(
+    file: Location, key: BackupKey | None, target: Target, fs: FileSystem | None = None
+) -> Manifest:
+    """Restore a backup for one node. Raises BackupError and RecoveryError."""
+    with open_backup(file, key) as reader:
+        check_level(reader)
+        name = reader.manifest.cluster_id
+        if name != target.cluster_id:
+            raise BackupError(
+                f"{reader.name} is a backup of cluster {name!a}, but this node is configured for "
+                f"cluster {target.cluster_id!a}; choose another backup, or set cluster_id to "
+                f"{name!a}: a restored cluster keeps its name"
+            )
+        restore(_Backup(reader), target, fs)
+    return reader.manifest

@@ -1,0 +1,157 @@
+"""`coord recover`: a working cluster from the data directory of one surviving node."""
+
+from __future__ import annotations
+
+import socket
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from coord.cli.cluster.restore import node_in, warnings_for
+from coord.cli.exits import USAGE, CommandError, require_posix
+from coord.cli.output import Output, note, utc_time
+from coord.cli.remote import OutputOption, output_of
+from coord.terminal.help import PlainCommand
+from coord.terminal.interrupts import take_interrupts
+
+if TYPE_CHECKING:
+    from coord.node.config import ServerConfig
+    from coord.recovery.recover import Recovered
+    from coord.recovery.stopped import StoppedNode
+
+_PROBE_TIMEOUT_S: Final = 1.0
+_SOURCE: Final = "this node's last write"
+
+
+def register(app: typer.Typer) -> None:
+    app.command("recover", cls=PlainCommand)(recover)
+
+
+def recover(
+    ctx: typer.Context,
+    config: Annotated[
+        Path, typer.Option(metavar="FILE", help="Configuration file of the surviving node.")
+    ],
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")] = False,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Only show what may be lost; change nothing.")
+    ] = False,
+    output: OutputOption = None,
+) -> None:
+    """Rebuild a cluster that has permanently lost its quorum, from one stopped node.
+
+    The node becomes the only member of a new cluster, which starts on hold as after a restore. The
+    command first shows what may be lost, and asks. It keeps the node's previous files."""
+    require_posix("coord recover")
+    from coord.recovery import recover as recovery
+    from coord.recovery.stopped import open_stopped
+
+    take_interrupts()
+    out, (settings, target) = output_of(ctx, output), node_in(config)
+    facts: dict[str, Any] = {"cluster_id": target.cluster_id, "node_id": target.node_id}
+    done = None if dry_run else recovery.finish_interrupted(target.data_dir)
+    if done is None:
+        with open_stopped(target.data_dir) as node:
+            recovery.check_owner(node, target)
+            facts |= _assess(node, settings)
+            if not (out.is_json and (yes or dry_run)):
+                for line in _describe(facts):
+                    (note if out.is_json else out.line)(line)
+            if not dry_run:
+                if not yes:
+                    _confirm(out, target.node_id)
+                (own,) = (m for m in settings.cluster_members() if m.node_id == target.node_id)
+                done = recovery.recover(node, target, own)
+    _report(out, facts, done)
+
+
+def _assess(node: StoppedNode, settings: ServerConfig) -> dict[str, Any]:
+    state = node.machine.state
+    others = [one for one in settings.cluster_members() if one.node_id != node.node_id]
+    return {
+        "revision": state.revision,
+        "log_index": node.index,
+        "log_term": node.term,
+        "last_write_unix_ms": state.wall_ms,
+        "tasks": len(state.tasks),
+        "keys": len(state.kv),
+        "may_lose_writes": not node.is_complete,
+        "was_voting": node.was_voting,
+        "dropped_members": sorted({*node.voters, *(m.node_id for m in others)} - {node.node_id}),
+        "running_members": [one.node_id for one in others if _is_listening(one.peer_address)],
+    }
+
+
+def _is_listening(address: str) -> bool:
+    host, _, port = address.rpartition(":")
+    try:
+        socket.create_connection((host.strip("[]"), int(port)), _PROBE_TIMEOUT_S).close()
+    except OSError:
+        return False
+    return True
+
+
+def _describe(facts: dict[str, Any]) -> list[str]:
+    node_id, last_write = facts["node_id"], utc_time(facts["last_write_unix_ms"])
+    lines = [
+        f"node {node_id} of cluster {facts['cluster_id']}: revision {facts['revision']}, log term "
+        f"{facts['log_term']}, log index {facts['log_index']}, last write {last_write} (tasks: "
+        f"{facts['tasks']}, keys: {facts['keys']})"
+    ]
+    if facts["may_lose_writes"]:
+        lines.append(
+            f"Writes that the other members acknowledged after {last_write} will be lost, and "
+            "writes that were in progress then may take effect. If several nodes survived, "
+            "recover the one with the highest log term, then log index."
+        )
+    else:
+        lines.append("This node was the only voter, so no acknowledged write will be lost.")
+    if not facts["was_voting"]:
+        lines.append("This node was still copying the log, so its state may be far behind.")
+    lines.append("All sessions, locks and leases will end.")
+    if dropped := facts["dropped_members"]:
+        lines.append(f"These nodes will no longer be members: {', '.join(dropped)}.")
+    if running := facts["running_members"]:
+        lines.append(
+            f"WARNING: these nodes are still running: {', '.join(running)}. If they and {node_id} "
+            f"are a majority, start {node_id} instead and lose nothing. Otherwise stop them first."
+        )
+    return lines
+
+
+def _confirm(out: Output, node_id: str) -> None:
+    out.flush()
+    sys.stderr.write(f"Make {node_id} the only member of the cluster? [y/N] ")
+    sys.stderr.flush()
+    answer = sys.stdin.readline() if sys.stdin else ""
+    if not answer:
+        note("")
+        raise CommandError("no answer, so nothing was changed; pass --yes to confirm", USAGE)
+    if answer.strip().lower() not in {"y", "yes"}:
+        raise CommandError("cancelled; nothing was changed")
+
+
+def _report(out: Output, facts: dict[str, Any], done: Recovered | None) -> None:
+    warnings = warnings_for(facts.get("last_write_unix_ms", 0), _SOURCE)
+    if done is not None and done.missing_values:
+        warnings.append(
+            f"{done.missing_values} values were missing or damaged on this node, so reading them "
+            "fails. If another node survived, consider recovering that one instead."
+        )
+    if out.is_json:
+        outcome = {
+            "recovered": done is not None,
+            "previous_files": done and str(done.previous_files),
+            "missing_values": done and done.missing_values,
+        }
+        out.json({**facts, **outcome, "warnings": warnings})
+    elif done is not None:
+        out.line(f"recovered {facts['node_id']}; its previous files are in {done.previous_files}")
+        out.line(
+            "Start this node. Then start the other nodes with empty data directories, and add "
+            "them with `coord member add`."
+        )
+        for line in warnings:
+            out.line(line)

@@ -1,0 +1,79 @@
+"""What `coord backup restore`, `coord local up --restore` and `coord recover` have in common."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from coord.cli.exits import USAGE, CommandError
+from coord.cli.output import utc_time
+
+if TYPE_CHECKING:  # imported on use, because they slow down every other command
+    from coord.backup.manifest import Manifest
+    from coord.node.config import ServerConfig
+    from coord.recovery.seed import Target
+
+_CLOCK_SKEW_MS: Final = 60_000
+
+
+def node_in(file: Path) -> tuple[ServerConfig, Target]:
+    """Return the settings of a node as `coord serve --config` reads them."""
+    from coord.node.config import ConfigError, load_config
+    from coord.recovery.seed import Target
+
+    try:
+        config = load_config(config_file=file)
+    except ConfigError as error:
+        raise CommandError("; ".join(error.lines), USAGE) from error
+    if config.in_memory or config.data_dir is None:
+        raise CommandError(f"{file} is for a node without a data directory; unset in_memory", USAGE)
+    secured = config.tls_dir is not None
+    return config, Target(config.data_dir, config.cluster_id, config.node_id, secured)
+
+
+def warnings_for(state_unix_ms: int, source: str = "the backup") -> list[str]:
+    """Return what the operator must know before resuming a state that was last changed then."""
+    found = [
+        "The cluster starts on hold: it assigns no tasks, runs no task, workflow or retention "
+        f"timers, and takes no scheduled backups. Effects that ran after {source} are unknown and "
+        "could repeat. Check them, then run `coord cluster resume`.",
+        f"Tokens and certificates revoked since {source} are valid again, and so are old passwords "
+        "and roles. Repeat those changes.",
+        "Keep the old cluster stopped. New IDs and fencing tokens are above the old ones only if "
+        "it is, and if the clocks of the nodes are correct.",
+    ]
+    if time.time() * 1000 < state_unix_ms - _CLOCK_SKEW_MS:
+        found.append(
+            f"This machine's clock is behind the time of {source} ({utc_time(state_unix_ms)}). "
+            "Correct the clocks before you start the nodes."
+        )
+    return found
+
+
+def restored_facts(manifest: Manifest) -> dict[str, Any]:
+    """Return the result of a restore, for JSON output."""
+    return {
+        "cluster_id": manifest.cluster_id,
+        "revision": manifest.revision,
+        "level": manifest.level,
+        "created_unix_ms": manifest.created_unix_ms,
+        "on_hold": True,
+        "warnings": warnings_for(manifest.state_unix_ms),
+    }
+
+
+def restored_lines(manifest: Manifest, where: object) -> list[str]:
+    """Return the result of a restore, for people."""
+    from coord.backup.restore import level_after
+
+    lines = [
+        f"restored revision {manifest.revision} of cluster {manifest.cluster_id}, taken "
+        f"{utc_time(manifest.created_unix_ms)}, into {where}"
+    ]
+    if (level := level_after(manifest)) > manifest.level:
+        lines.append(
+            f"The feature level rises from {manifest.level} to {level}, so older versions "
+            "cannot run the restored cluster."
+        )
+    return lines + warnings_for(manifest.state_unix_ms)
