@@ -69,7 +69,7 @@ class Table(Generic[K, V]):
     integers, text, bytes, references, None, booleans, lists and tuples. `decode(row)` returns the
     key and the record. In snapshots and digests, tables are sorted by `place`."""
 
-    __slots__ = ("_decode", "_encode", "_keys", "_rows", "_views", "get", "name", "place")
+    __slots__ = ("_decode", "_encode", "_keys", "_rows", "_views", "get", "name", "place", "size")
 
     get: Callable[[K], V | None]
     """Return the record of a key, for reading only, or None if there is none."""
@@ -89,13 +89,14 @@ class Table(Generic[K, V]):
         self.get = self._rows.get  # bound once: it is called several times for each request
         self._keys: SortedKeys[K] = SortedKeys()
         self._views: tuple[View[K, V], ...] = ()
+        self.size = 0  # the same as `len`, for checks that run for every log entry
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the table itself in a list: a single table can serve as the tables of a domain."""
         return [self]
 
     def __len__(self) -> int:
-        return self._rows.size
+        return self.size
 
     def __contains__(self, key: K) -> bool:
         return key in self._rows
@@ -139,10 +140,10 @@ class Table(Generic[K, V]):
 
     def insert(self, key: K, record: V) -> None:
         """Add a record under a new key."""
-        before = self._rows.size
         self._rows.put(key, record)
-        if self._rows.size == before:
+        if self._rows.size == self.size:
             raise InvariantViolation("inserted key is new", (self.name, key))
+        self.size += 1
         if self._views:
             for view in self._views:
                 view.keep_absence(key)
@@ -167,6 +168,7 @@ class Table(Generic[K, V]):
             self.edit(key)
         record = self._rows.pop(key)
         self._keys.remove(key)
+        self.size -= 1
         return record
 
     def pop_first(self) -> tuple[K, V]:
@@ -176,6 +178,7 @@ class Table(Generic[K, V]):
         record = self.edit(key)
         self._rows.pop(key)
         self._keys.pop_first()
+        self.size -= 1
         return key, record
 
     def row(self, key: K) -> Row:
@@ -207,6 +210,7 @@ class Table(Generic[K, V]):
             keys.append(key)
         invariant(len(records) == before + len(keys), "loaded keys are new", self.name)
         self._keys.update(keys)
+        self.size = records.size
 
 
 class View(Generic[K, V]):

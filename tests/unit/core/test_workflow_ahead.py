@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from coord.core.base.request import RequestId
+from coord.core.batch import Batch, Request
+from coord.core.machine import Machine
+from coord.core.sessions.commands import OpenSession
+from coord.core.tasks.commands.claim import ClaimTasks
 from coord.core.tasks.commands.reports import CompleteItem, CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.operations.start import StartWorkflow
 from coord.core.workflows.queries.lookahead import opened_by
 from tests.support.core_scenario import CoreScenario
@@ -76,3 +83,25 @@ def test_the_first_tasks_of_a_workflow() -> None:
     assert first("w1", "unknown") == {}
     scenario.run("start id=w1 name=w")
     assert first("w1", "w") == {}
+
+
+@pytest.mark.parametrize(
+    ("specs", "before", "opened"),
+    [
+        ([TaskSpec("q", b"")], "claimed", 1),
+        ([TaskSpec("q", b"")], "ready", 0),
+        ([TaskSpec("other", b"")], "claimed", 0),
+        ([TaskSpec("q", b""), TaskSpec("q", b"")], "claimed", 0),
+        ([TaskSpec("q", b"", delay_ms=5)], "claimed", 0),
+        ([TaskSpec("q", b"", idempotency_key="k")], "claimed", 0),
+    ],
+)
+def test_a_single_new_task_is_expected_in_an_empty_queue(
+    specs: list[TaskSpec], before: str, opened: int
+) -> None:
+    machine, session = Machine(), RequestId(1, 0, 0)
+    requests = [Request(OpenSession(10_000, b"n" * 16)), Request(SubmitTasks([TaskSpec("q", b"")]))]
+    if before == "claimed":
+        requests.append(Request(ClaimTasks(("q",), 1, 10_000, "w"), session))
+    machine.apply(Batch(0, 0, requests))
+    assert sum(opened_by(machine.state, "", SubmitTasks(specs)).values()) == opened

@@ -1,12 +1,13 @@
 """Predicting the tasks that a request will make ready, from the applied state.
 
-A leader uses this to log waiting claims right after the request: the first step of a workflow
-begins in the entry that starts it, and each further step in the entry that ends the one before. If
-the prediction is wrong, a claim gets nothing and keeps waiting."""
+A leader uses this to log waiting claims right after the request: a single task begins in the entry
+that submits it, the first step of a workflow in the entry that starts it, and each further step in
+the entry that ends the one before. If the prediction is wrong, a claim gets nothing and keeps
+waiting."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
@@ -15,6 +16,7 @@ from coord.core.batch import Command
 from coord.core.scheduling.lanes import ClassKey
 from coord.core.state import State
 from coord.core.tasks.commands.reports import CompleteTasks
+from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.records import FlowPlace, serial_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definitions.graph import DONE, SUCCESS, needed_of
@@ -37,14 +39,16 @@ Opened = dict[tuple[Name, ClassKey], int]
 
 
 def opened_by(state: State, namespace: str, command: Command) -> Opened:
-    """Return the tasks of workflows that become ready when a command is applied. Tasks that need
+    """Return the tasks that become ready when a command is applied. Tasks that need
     more than a free slot are left out: something else may hold them."""
-    tables = flow_tables(state)
     found: Opened = {}
-    if isinstance(command, StartWorkflow):
-        specs = _first_tasks(tables, namespace, command)
-    elif isinstance(command, CompleteTasks) and len(tables.workflows):
-        specs = _tasks_behind(state, tables, command)
+    specs: Iterable[TaskSpec]
+    if type(command) is StartWorkflow:
+        specs = _first_tasks(flow_tables(state), namespace, command)
+    elif type(command) is CompleteTasks and flow_tables(state).workflows.size:
+        specs = _tasks_behind(state, flow_tables(state), command)
+    elif type(command) is SubmitTasks and _starts_immediately(state, namespace, command):
+        specs = command.tasks
     else:
         return found
     for spec in specs:
@@ -52,6 +56,18 @@ def opened_by(state: State, namespace: str, command: Command) -> Opened:
             key: tuple[Name, ClassKey] = ((namespace, spec.queue), (spec.type, None))
             found[key] = found.get(key, 0) + 1
     return found
+
+
+def _starts_immediately(state: State, namespace: str, command: SubmitTasks) -> bool:
+    """Return whether a command submits one new task that no other task is ahead of. Batches are
+    left out: they come from callers that need throughput, and the prediction takes time."""
+    if len(command.tasks) != 1 or command.gang or command.version:
+        return False
+    spec = command.tasks[0]
+    if spec.delay_ms or spec.not_before_unix_ms or spec.idempotency_key:
+        return False
+    queue = state.queues.get((namespace, spec.queue))
+    return queue is not None and not (queue.paused or queue.deleting or len(queue.ready))
 
 
 def _first_tasks(tables: FlowTables, namespace: str, command: StartWorkflow) -> Iterator[TaskSpec]:
