@@ -23,6 +23,7 @@ from coord.core.batch import Batch, Request
 
 VERSION: Final = 1
 _CACHE_BYTES: Final = 64 * 1024 * 1024  # the decoded requests take about the same again
+_KEY_BYTES: Final = 1_024
 _MAX_UINT64: Final = (1 << 64) - 1
 
 
@@ -129,7 +130,7 @@ class BatchCache:
     __slots__ = ("_batches", "_bytes", "_capacity", "_max_bytes")
 
     def __init__(self, capacity: int = 256, max_bytes: int = _CACHE_BYTES) -> None:
-        self._batches: OrderedDict[bytes, Batch] = OrderedDict()
+        self._batches: OrderedDict[bytes, tuple[bytes, Batch]] = OrderedDict()
         self._capacity = capacity
         self._max_bytes = max_bytes
         self._bytes = 0  # of the entries
@@ -139,21 +140,28 @@ class BatchCache:
 
     def put(self, data: bytes, batch: Batch) -> None:
         """Store the batch that `data` decodes to."""
-        self.take(data)
-        self._batches[data] = batch
+        key = _key_of(data)
+        if key in self._batches:
+            self._bytes -= len(self._batches.pop(key)[0])
+        self._batches[key] = data, batch
         self._bytes += len(data)
         while len(self._batches) > self._capacity or self._bytes > self._max_bytes:
-            dropped, _ = self._batches.popitem(last=False)
+            _, (dropped, _) = self._batches.popitem(last=False)
             self._bytes -= len(dropped)
 
     def take(self, data: bytes) -> Batch | None:
         """Remove and return the batch of these bytes, or return None if it is unknown."""
-        if not self._batches:  # as on followers, which need not hash the entry then
+        if not self._batches:  # as on followers
             return None
-        batch = self._batches.pop(data, None)
-        if batch is not None:
-            self._bytes -= len(data)
-        return batch
+        stored, batch = self._batches.pop(_key_of(data), (b"", None))
+        self._bytes -= len(stored)
+        return batch if stored == data else None
+
+
+def _key_of(data: bytes) -> bytes:
+    """Return the start of an entry, which has its times and the identity of its first request.
+    Hashing megabytes would take longer than comparing them."""
+    return data[:_KEY_BYTES]
 
 
 def _is_count(value: Any) -> bool:

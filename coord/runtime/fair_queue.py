@@ -19,11 +19,11 @@ class FairQueue(Generic[T]):
         self._owner_of = owner_of
         self._lines: OrderedDict[Hashable, deque[T]] = OrderedDict()  # none is empty
         self._line: deque[T] = deque()  # the first of them
-        self._count = 0
+        self.count = 0
         self._left = TURN  # items left in the turn of the first line
 
     def __len__(self) -> int:
-        return self._count
+        return self.count
 
     def append(self, thing: T) -> None:
         """Add an item behind all others of its owner."""
@@ -33,9 +33,9 @@ class FairQueue(Generic[T]):
             line.append(thing)
         else:
             self._lines[owner] = line = deque((thing,))
-            if not self._count:
+            if not self.count:
                 self._begin(line)
-        self._count += 1
+        self.count += 1
 
     def extend(self, things: Iterable[T]) -> None:
         """Add items, each behind all others of its owner."""
@@ -49,8 +49,8 @@ class FairQueue(Generic[T]):
             owner = self._owner_of(thing)
             self._lines.setdefault(owner, deque()).appendleft(thing)
             self._lines.move_to_end(owner, last=False)
-            self._count += 1
-        if self._count:
+            self.count += 1
+        if self.count:
             self._begin(next(iter(self._lines.values())))
 
     def first(self) -> T:
@@ -60,7 +60,7 @@ class FairQueue(Generic[T]):
     def pop(self) -> T:
         """Remove and return the next item. Raises IndexError if there is none."""
         thing = self._line.popleft()
-        self._count -= 1
+        self.count -= 1
         self._left -= 1
         if not self._line or not self._left:
             self._next_turn()

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Generic, Protocol
 
 from coord.codec.envelope import BatchCache, EnvelopeItem, LogItem, NamespacedItem, encode_envelope
@@ -261,7 +262,7 @@ class Proposer(Generic[OutcomeT]):
         limits, now = self._limits, self._scheduler.time()
         requests: list[_Pending] = []
         size = cost_us = 0
-        while self._waiting and len(requests) < limits.max_entry_requests:
+        while self._waiting.count and len(requests) < limits.max_entry_requests:
             pending = self._waiting.first()
             if requests and (
                 size + pending.size > limits.max_entry_bytes
@@ -284,12 +285,14 @@ class Proposer(Generic[OutcomeT]):
 
     def _flush(self) -> None:
         self._flush_scheduled = False
-        if self._waiting or self._empty_wanted:
+        if self._held and (self._waiting.count or self._empty_wanted):
             self._take_held()
         if self._in_flight >= self._limits.pipeline:
             self._look_for_block()
             return
-        while (self._waiting or self._empty_wanted) and self._in_flight < self._limits.pipeline:
+        while (
+            self._waiting.count or self._empty_wanted
+        ) and self._in_flight < self._limits.pipeline:
             requests = self._gather()
             if not requests and not self._empty_wanted:
                 return
@@ -335,7 +338,7 @@ class Proposer(Generic[OutcomeT]):
             return True
         self._clock.start()  # continues if it stood still
         self._in_flight += 1
-        outcome.add_done_callback(lambda done: self._on_outcome(requests, done))
+        outcome.add_done_callback(partial(self._on_outcome, requests))
         return True
 
     def _put_back(self, requests: list[_Pending], retry_after_ms: int) -> None:
@@ -359,7 +362,7 @@ class Proposer(Generic[OutcomeT]):
 
     def _on_outcome(self, requests: list[_Pending], outcome: Outcome[object]) -> None:
         self._in_flight -= 1
-        if self._waiting or self._empty_wanted:
+        if self._waiting.count or self._empty_wanted:
             self._schedule_flush()
         if outcome.cancelled():
             self._fail(requests, OutcomeUnknownError("the proposal was abandoned"))

@@ -58,8 +58,6 @@ class Shares:
     def give_back(self, owner: Hashable, amount: int) -> None:
         """Subtract an amount from the owner's share."""
         self._used -= amount
-        left = self._owners.get(owner, 0) - amount
+        left = self._owners.pop(owner, 0) - amount
         if left > 0:
             self._owners[owner] = left
-        else:
-            self._owners.pop(owner, None)

@@ -111,7 +111,7 @@ class Timers:
 
     def pop_due(self, now_ms: int) -> TimerKey | None:
         """Remove and return the first key whose deadline is not after `now_ms`."""
-        if not self._deadlines.size:
+        if now_ms < self._quiet_until or not self._deadlines.size:
             return None
         due = self._first_due(now_ms)
         if due is None:

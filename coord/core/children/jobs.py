@@ -33,7 +33,7 @@ _CANCEL: Final = int(JobKind.CANCEL)
 
 def _has_jobs(tables: ChildTables) -> bool:
     """Return whether anything is left to do."""
-    return len(tables.family.jobs) > 0
+    return tables.family.jobs.size > 0
 
 
 def follow(ctx: Context, tables: ChildTables) -> None:

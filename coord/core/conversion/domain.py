@@ -73,7 +73,7 @@ def _begin(ctx: Context, tables: ConversionTables, old_level: int) -> None:
 
 
 def _is_pending(tables: ConversionTables) -> bool:
-    return len(tables.cursors) > 0
+    return tables.cursors.size > 0
 
 
 def _convert_some(ctx: Context, tables: ConversionTables, max_steps: int) -> int:

@@ -24,7 +24,7 @@ _MAX_ANCESTORS: Final = 64  # between a run and a descendant that moves with it
 
 def has_moves(tables: DeploymentTables) -> bool:
     """Return whether a move is unfinished."""
-    return len(tables.moves) > 0
+    return tables.moves.size > 0
 
 
 def continue_moves(ctx: Context, tables: DeploymentTables, max_steps: int) -> int:

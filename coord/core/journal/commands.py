@@ -75,6 +75,7 @@ _WRITTEN: Final = (EntryState.STEP, EntryState.BEGUN, EntryState.DONE, EntryStat
 _STATES: Final = frozenset(int(state) for state in _WRITTEN)
 _STATE_NAMES: Final = ", ".join(state.name for state in _WRITTEN)
 _WITH_OUTCOME: Final = frozenset({int(EntryState.STEP), int(EntryState.DONE)})
+_EMPTY: Final = Journal()  # never changed
 _HEDGED_EFFECT: Final = (
     "a hedged task cannot use ctx.once, because its second copy would repeat the effect: remove"
     " hedge_after_ms, or move the effect to the parent"
@@ -188,7 +189,7 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
     if isinstance(held, ItemOutcome):
         return Written(0, False, held.rejected)
     task, lease = held
-    journal = tables.journals.get(task.serial) or Journal()
+    journal = tables.journals.get(task.serial) or _EMPTY
     is_step = item.state == _STEP
     if item.state == _BEGUN and is_hedged(tables.tasks, task):
         return Written(0, False, invalid("hedged", _HEDGED_EFFECT))

@@ -121,7 +121,7 @@ class KvHistory:
     def untidy(self) -> bool:
         """True if rows are left that can no longer be read."""
         revisions = self._revisions
-        return len(revisions) > 0 and revisions[0][0] <= self._compacted
+        return bool(revisions) and revisions[0][0] <= self._compacted
 
     def record(self, revision: int, key: bytes, before: KeyValue | None) -> None:
         """Record the value of `key` before its change at `revision`, which must not be smaller than

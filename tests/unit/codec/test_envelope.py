@@ -146,3 +146,13 @@ def test_the_cache_is_bounded_by_bytes_too() -> None:
     assert len(cache) == 1
     cache.put(b"x" * (3 * size + 1), Batch(1, 0, []))
     assert len(cache) == 0
+
+
+def test_the_cache_tells_apart_entries_that_begin_alike() -> None:
+    cache, start = BatchCache(), b"x" * 100_000
+    cache.put(start + b"a", Batch(1, 1, []))
+    assert cache.take(start + b"b") is None
+    cache.put(start + b"a", Batch(1, 1, []))
+    cache.put(start + b"b", second := Batch(2, 2, []))
+    assert cache.take(start + b"b") is second
+    assert cache.take(start + b"a") is None

@@ -27,7 +27,7 @@ def has_chores(tables: TaskTables) -> bool:
     """Return whether a redrive, a change of order, or a change of a limit with keys is in
     progress."""
     redrives, reorders, rekeyings = tables.redrives, tables.reorders, tables.scheduling.rekeyings
-    return len(redrives) > 0 or len(reorders) > 0 or len(rekeyings) > 0
+    return redrives.size > 0 or reorders.size > 0 or rekeyings.size > 0
 
 
 def go_on(ctx: Context, tables: TaskTables, max_tasks: int) -> int:

@@ -114,7 +114,7 @@ def _do_jobs(ctx: Context, tables: FlowTables) -> None:
 
 def has_left(tables: FlowTables) -> bool:
     """Return whether earlier entries have left something to do."""
-    return len(tables.left) > 0
+    return tables.left.size > 0
 
 
 def run_stored_jobs(ctx: Context, tables: FlowTables, max_steps: int) -> int:
