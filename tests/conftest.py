@@ -44,6 +44,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="write what happened into the scenario files; read the diff before committing it",
     )
     parser.addoption(
+        "--reference-bytes",
+        type=int,
+        default=0,
+        help="keep values of this size or more on disk, in the machines and nodes of this process",
+    )
+    parser.addoption(
         "--stall-ms",
         type=int,
         default=0,
@@ -57,6 +63,15 @@ def stalls(pytestconfig: pytest.Config) -> Iterator[None]:
 
     stall_ms = pytestconfig.getoption("--stall-ms")
     with stalled(stall_ms) if stall_ms else nullcontext():
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def references(pytestconfig: pytest.Config) -> Iterator[None]:
+    from tests.support.references import hold_by_reference  # once its asserts are registered
+
+    min_bytes = pytestconfig.getoption("--reference-bytes")
+    with hold_by_reference(min_bytes) if min_bytes else nullcontext():
         yield
 
 

@@ -40,7 +40,7 @@ def _add_sizes(row: Any, sizes: list[int]) -> None:
         kind = type(item)
         if kind is Ref:
             sizes.append(item.size)
-        elif kind is tuple or kind is list:
+        elif isinstance(item, tuple | list):
             _add_sizes(item, sizes)
 
 

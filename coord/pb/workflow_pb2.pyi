@@ -1015,7 +1015,7 @@ class RedriveWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., redriven: _Optional[int] = ...) -> None: ...
 
 class ForkWorkflowRequest(_message.Message):
-    __slots__ = ("header", "id", "node", "new_id", "input", "definition", "version")
+    __slots__ = ("header", "id", "node", "new_id", "input", "definition", "version", "values")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -1023,6 +1023,7 @@ class ForkWorkflowRequest(_message.Message):
     INPUT_FIELD_NUMBER: _ClassVar[int]
     DEFINITION_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     node: str
@@ -1030,7 +1031,26 @@ class ForkWorkflowRequest(_message.Message):
     input: bytes
     definition: str
     version: _deployment_pb2.AppVersion
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., new_id: _Optional[str] = ..., input: _Optional[bytes] = ..., definition: _Optional[str] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ...) -> None: ...
+    values: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., new_id: _Optional[str] = ..., input: _Optional[bytes] = ..., definition: _Optional[str] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., values: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class SupplyValuesRequest(_message.Message):
+    __slots__ = ("workflow", "kind", "node", "at", "values")
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    AT_FIELD_NUMBER: _ClassVar[int]
+    VALUES_FIELD_NUMBER: _ClassVar[int]
+    workflow: int
+    kind: int
+    node: int
+    at: int
+    values: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, workflow: _Optional[int] = ..., kind: _Optional[int] = ..., node: _Optional[int] = ..., at: _Optional[int] = ..., values: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class SupplyValuesResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class ListApprovalsRequest(_message.Message):
     __slots__ = ("name", "limit", "next_revision", "next_place")

@@ -26,6 +26,7 @@ from coord.runtime.scheduler import OutcomeT, Scheduler
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.task_supply import TaskSupply
 from coord.runtime.ticker import Ticker
+from coord.runtime.workflows.value_supply import ValueSupply
 
 _FINISHED: Final = EventKind.TASK_FINISHED
 _OPENING: Final = frozenset({SchedulingEvent.LIMIT_FREED, SchedulingEvent.KEY_OPENED})
@@ -60,6 +61,7 @@ class Driver(Part, Generic[OutcomeT]):
         self.levels = LevelKeeper(
             replicator, state_machine, self.proposer, leadership, scheduler, founding_level
         )
+        self._supply = ValueSupply(state_machine, self.proposer, scheduler)
         self._ticker = Ticker(
             clock, state_machine.next_deadline_ms, self.proposer.propose_empty, scheduler
         )
@@ -84,12 +86,14 @@ class Driver(Part, Generic[OutcomeT]):
                 self.claims.look_everywhere()
         self.levels.tell()
         self._ticker.look()
+        self._supply.look()
 
     def on_restored(self) -> None:
         """See `Part.on_restored`."""
         self.claims.look_everywhere()
         self.levels.tell()
         self._ticker.look()
+        self._supply.look()
 
     def on_leader_change(self, leadership: Leadership) -> None:
         """See `Part.on_leader_change`."""
@@ -97,6 +101,7 @@ class Driver(Part, Generic[OutcomeT]):
             self._clock.start()
             self._ticker.lead()
             self.levels.lead()
+            self._supply.lead()
             return
         self._clock.stop()
         self.rest()
@@ -113,3 +118,4 @@ class Driver(Part, Generic[OutcomeT]):
         """Propose nothing of itself any more: this node is on its way out, or leads no more."""
         self._ticker.rest()
         self.levels.rest()
+        self._supply.rest()

@@ -31,6 +31,7 @@ _SHARE_OF_MEMORY: Final = 3
 # Of the disk space that values use or could use. The rest is for the log and for snapshots.
 _DISK_LIMIT_PERCENT: Final = 75
 _DISK_CEILING_PERCENT: Final = 90
+_DISK_CLAIMS_PERCENT: Final = 95
 _MEASURE_EVERY_S: Final = 0.05
 # No request makes the state grow by more than this, and at most _MAX_UNSEEN requests are accepted
 # between two checks of the size.
@@ -136,6 +137,15 @@ class StateQuota:
         if spec.continues is not None and spec.continues(state, namespace, command):
             full = [one for one in full if one.exhausted]
         return _exceeded(full[0]) if full else None
+
+    def holds_claims(self, state: State) -> bool:
+        """Return whether no task may start because the disk is about to be full. Results are never
+        refused, so a backlog could otherwise fill it, and then no delete could be logged."""
+        used = state.ctx.refs.size
+        if not used or self._free_disk_bytes is None:
+            return False
+        usable = used + self._free_disk_bytes() // self._nodes_here
+        return used * 100 >= usable * _DISK_CLAIMS_PERCENT
 
     def _memory(self, state: State) -> Usage:
         given = quota_bytes(state.settings)

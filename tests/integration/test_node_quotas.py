@@ -138,3 +138,18 @@ async def test_at_level_0_settings_are_refused() -> None:
         ):
             _, reason, metadata, _ = await refused(call)
             assert (reason, metadata["needed"]) == ("LEVEL_TOO_LOW", "1")
+
+
+async def test_no_task_starts_while_the_disk_is_about_to_be_full() -> None:
+    free_bytes = [1 << 30]
+    async with local_node(free_disk_bytes=lambda: free_bytes[0]) as node:
+        await ready(node)
+        tasks = node.stubs.tasks
+        header = {"session_id": await node.stubs.open_session()}
+        await tasks.Submit(submit("q", b"x" * 100_000))
+        await tasks.Submit(submit("old", b"y" * 900_000))
+        free_bytes[0] = 50_000
+        claim = pb.ClaimRequest(header=header, queues=["q"], max_tasks=1, lease_ttl_ms=5_000)
+        assert not (await tasks.Claim(claim)).tasks
+        await tasks.DeleteQueue(pb.DeleteQueueRequest(queue="old", force=True))
+        assert len((await tasks.Claim(claim)).tasks) == 1

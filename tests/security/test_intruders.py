@@ -41,7 +41,14 @@ NO_RIGHT_NEEDED: Final = {
     "/coord.v1.Auth/Join",  # takes a secret: see test_join.py
     "/etcdserverpb.Auth/Authenticate",
 }
-NO_METHOD: Final = {"MatchTasks", "CancelLockWait", "UseJoinToken", "Bootstrap", "RecordAudit"}
+NO_METHOD: Final = {
+    "MatchTasks",
+    "CancelLockWait",
+    "UseJoinToken",
+    "Bootstrap",
+    "RecordAudit",
+    "SupplyValues",
+}
 """Commands that nodes make themselves, from calls that have cases or from their settings."""
 STREAMS: Final = {
     "/coord.v1.Backups/Create",

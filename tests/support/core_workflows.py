@@ -30,6 +30,7 @@ from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.inputs import input_of_task, results_handed_out
+from coord.core.workflows.data.results import Result
 from coord.core.workflows.definitions.model import (
     Approval,
     Child,
@@ -65,6 +66,7 @@ from coord.core.workflows.queries.explain import explain_workflow
 from coord.core.workflows.queries.views import get_workflow, history, workflow_nodes
 from coord.core.workflows.state.records import Facts
 from coord.core.workflows.state.tables import flow_tables
+from tests.support.references import plain
 
 Args = dict[str, str]
 
@@ -288,7 +290,7 @@ def show_workflow(state: State, a: Args) -> list[str]:
     if isinstance(found, Rejected) or isinstance(nodes, Rejected):
         return ["not found"]
     ended = f"{found.nodes_ended}/{found.node_count}"
-    said = [f" result={found.result.decode()}" if found.result else ""]
+    said = [f" result={plain(found.result).decode()}" if found.result else ""]
     said.append(f" error={found.error!r}" if found.error else "")
     lines = [f"{found.name} {found.state.name} {ended}{''.join(said)}"]
     for node in nodes[0]:
@@ -320,16 +322,20 @@ def show_history(state: State, a: Args) -> list[str]:
     ]
 
 
+def _plain_result(result: Result) -> tuple[int, bytes | None]:
+    return result[0], None if result[1] is None else plain(result[1])
+
+
 def show_input(state: State, a: Args) -> list[str]:
     """What a task works on."""
     tables, task = flow_tables(state), task_of_node(state, a["node"], int(a.get("unit", "-1")))
-    found = input_of_task(tables, task, state.level)
+    found = input_of_task(tables, task, state.level, plain)
     assert task.flow is not None
     results = results_handed_out(tables, tables.workflows[task.flow.workflow], found.before)
-    lines = [f"payload={found.payload.decode()}"]
-    lines += [f"item {item.decode()}" for item in found.items]
+    lines = [f"payload={plain(found.payload).decode()}"]
+    lines += [f"item {plain(item).decode()}" for item in found.items]
     lines += [
-        f"before {one.place} count={one.in_all} {given}"
+        f"before {one.place} count={one.in_all} {given and tuple(map(_plain_result, given))}"
         for one, given in zip(found.before, results, strict=True)
     ]
-    return lines + [f"argument {one.of or one.value.decode()}" for one in found.arguments]
+    return lines + [f"argument {one.of or plain(one.value).decode()}" for one in found.arguments]

@@ -35,6 +35,7 @@ from coord.core.workflows.operations.definitions import DeleteDefinition, PutDef
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
+from coord.core.workflows.operations.supply import SupplyValues
 from coord.core.workflows.operations.upgrade import UpgradeWorkflow
 from coord.pb import common_pb2, task_pb2, task_spec_pb2
 from coord.pb import workflow_pb2 as pb
@@ -224,9 +225,13 @@ WORKFLOW_SAMPLES: dict[K, tuple[Message, Command]] = {
     ),
     K.FORK_WORKFLOW: (
         pb.ForkWorkflowRequest(
-            header=HEADER, id="w1", node="a", new_id="w2", input=b"i", definition="w"
+            header=HEADER, id="w1", node="a", new_id="w2", input=b"i", definition="w", values=[b"v"]
         ),
-        ForkWorkflow("w1", "a", "w2", b"i", "w"),
+        ForkWorkflow("w1", "a", "w2", b"i", "w", values=(b"v",)),
+    ),
+    K.SUPPLY_VALUES: (
+        pb.SupplyValuesRequest(workflow=7, kind=2, node=3, at=4, values=[b"v"]),
+        SupplyValues(7, 2, 3, 4, (b"v",)),
     ),
 }
 

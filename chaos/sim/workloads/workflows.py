@@ -26,6 +26,7 @@ from coord.codec.row import Kind
 from coord.codec.workflows.commands import WorkflowKind
 from coord.codec.workflows.definitions import canonical
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import inline_only
 from coord.core.state import State
 from coord.core.workflows.definitions.model import Node, Wait
 from coord.core.workflows.queries.views import get_workflow, history, node_results, workflow_nodes
@@ -192,7 +193,7 @@ def _taken(state: State, workflow_id: str, spec: Node) -> list[str]:
         return []
     found = node_results(state, workflow_id, spec.name)
     assert not isinstance(found, Rejected)
-    return [result.decode() for _, result in found[0] if result]
+    return [inline_only(result).decode() for _, result in found[0] if result]
 
 
 class Flowing:

@@ -263,7 +263,7 @@ class ClaimResponse:
             claimed.feature_level = state.level
             claimed.cluster_time_ms, claimed.claimed_unix_ms = state.now_ms, state.wall_ms
         if task.flow is not None:
-            claimed.payload, work = part_of(lookup.state, task, claimed.workflow)
+            claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read)
         if state.task_tables.blobs.owners and may_have_pointers(state, task):
             claimed.has_pointers = True
         if task.options.payload_form:

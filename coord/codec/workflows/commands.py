@@ -6,6 +6,7 @@ from functools import partial
 from typing import Final
 
 from coord.codec.deployments import app_version_in
+from coord.codec.lookup import header_only
 from coord.codec.row import MAX_PARTS, Kind, row_of
 from coord.codec.tasks.specs import parent_in
 from coord.codec.workflows.definitions import (
@@ -16,6 +17,7 @@ from coord.codec.workflows.definitions import (
     items_in,
 )
 from coord.core.base.limits import LIMITS
+from coord.core.base.values import VALUES_LEVEL
 from coord.core.workflows.operations.approvals import Decide
 from coord.core.workflows.operations.common import NodeChanged
 from coord.core.workflows.operations.control import (
@@ -33,6 +35,7 @@ from coord.core.workflows.operations.definitions import (
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.redrive import RedriveWorkflow, WorkflowRedriven
 from coord.core.workflows.operations.start import StartWorkflow, WorkflowStarted
+from coord.core.workflows.operations.supply import SupplyValues
 from coord.core.workflows.operations.upgrade import UpgradeWorkflow, WorkflowUpgraded
 from coord.core.workflows.state.records import RESUME_LEVEL
 from coord.pb import workflow_pb2 as pb
@@ -53,6 +56,7 @@ class WorkflowKind(Kind):
     UPGRADE_WORKFLOW = 167
     REDRIVE_WORKFLOW = 170
     FORK_WORKFLOW = 171
+    SUPPLY_VALUES = 231
 
 
 def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
@@ -83,7 +87,9 @@ def _upgrade(m: pb.UpgradeWorkflowRequest) -> UpgradeWorkflow:
 
 def _fork(m: pb.ForkWorkflowRequest) -> ForkWorkflow:
     given = m.input if m.HasField("input") else None
-    return ForkWorkflow(m.id, m.node, m.new_id, given, m.definition, app_version_in(m))
+    return ForkWorkflow(
+        m.id, m.node, m.new_id, given, m.definition, app_version_in(m), tuple(m.values)
+    )
 
 
 K = WorkflowKind
@@ -113,4 +119,11 @@ ROWS: Final = (
     row_of(K.UPGRADE_WORKFLOW, UpgradeWorkflow, _upgrade, reply=WorkflowUpgraded, level=_LEVEL),
     row_of(K.REDRIVE_WORKFLOW, RedriveWorkflow, reply=WorkflowRedriven, level=RESUME_LEVEL),
     row_of(K.FORK_WORKFLOW, ForkWorkflow, _fork, reply=WorkflowStarted, level=RESUME_LEVEL),
+    row_of(
+        K.SUPPLY_VALUES,
+        SupplyValues,
+        encode=header_only(pb.SupplyValuesResponse),
+        request=pb.SupplyValuesRequest,
+        level=VALUES_LEVEL,
+    ),
 )

@@ -9,6 +9,7 @@ from google.protobuf.message import Message
 
 from coord.codec.errors import DecodeError
 from coord.codec.tasks.specs import spec_in
+from coord.core.base.values import Read
 from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
 from coord.core.workflows.definitions.model import (
     Approval,
@@ -149,7 +150,7 @@ def _argument_in(m: pb.Argument) -> Argument:
     return Argument(_ARGUMENTS[kind], m.name, of, m.value, m.in_list, m.field)
 
 
-def put_argument(one: Argument, m: pb.Argument) -> None:
+def put_argument(one: Argument, m: pb.Argument, read: Read) -> None:
     """Write an argument to a message. Facts have become values before that."""
     m.name, m.in_list, m.field = one.name, one.in_list, one.field
     if one.kind == ArgumentKind.NODE:
@@ -157,7 +158,7 @@ def put_argument(one: Argument, m: pb.Argument) -> None:
     elif one.kind == ArgumentKind.INPUT:
         m.input = one.of
     elif one.kind == ArgumentKind.VALUE:
-        m.value = one.value
+        m.value = read(one.value)
     else:
         m.item = True
 

@@ -11,6 +11,7 @@ from typing import Final
 
 from coord.codec.workflows.definitions import put_argument
 from coord.core.base.limits import LIMITS
+from coord.core.base.values import Read
 from coord.core.state import State
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task
@@ -28,22 +29,27 @@ _RESULTS_A_NODE: Final = 8  # to look at a node takes as long as to read so many
 _JSON_BYTES_A_RESULT: Final = 100  # to parse so many bytes takes as long as to read a result
 
 
-def composed(parts: Parts) -> bytes:
+def composed(parts: Parts, read: Read) -> bytes:
     """Return parts as one JSON text."""
-    found = grouped([(part.name, part.in_list, _value(part)) for part in parts])
+    found = grouped([(part.name, part.in_list, _value(part, read)) for part in parts])
     return joined(
         [(name, one if isinstance(one, bytes) else json_list(one)) for name, one in found]
     )
 
 
-def _value(part: Part) -> bytes:
-    data = part.value if isinstance(part.value, bytes) else composed(part.value)
+def _value(part: Part, read: Read) -> bytes:
+    data = composed(part.value, read) if isinstance(part.value, tuple) else read(part.value)
     if part.field and MARK in data:
         return pick_of(part.field, data)
     return (field_of(data, part.field) if part.field else data) or b"null"
 
 
-def _handler_payload(state: State, workflow: Workflow) -> bytes:
+def input_of_workflow(workflow: Workflow, read: Read) -> bytes:
+    """Return what a workflow was started with."""
+    return composed(workflow.parts, read) if workflow.parts else read(workflow.input)
+
+
+def _handler_payload(state: State, workflow: Workflow, read: Read) -> bytes:
     """Return how a workflow has ended, as a JSON object."""
     info = workflow_info(state, workflow, bare=True)
     texts = {
@@ -52,7 +58,7 @@ def _handler_payload(state: State, workflow: Workflow) -> bytes:
         "state": info.state.name.lower(),
         "error": info.error,
     }
-    data = composed(workflow.parts) if workflow.parts else workflow.input
+    data = input_of_workflow(workflow, read)
     fields = joined([(name, json.dumps(text).encode()) for name, text in texts.items()])
     return b"%b,%b}" % (fields[:-1], pick_of("", data) if MARK in data else input_members(data))
 
@@ -68,7 +74,7 @@ def show_place(place: TaskPlace, message: pb.WorkflowPart) -> None:
 
 
 def part_of(
-    state: State, task: Task, message: pb.WorkflowPart, node: FlowNode | None = None
+    state: State, task: Task, message: pb.WorkflowPart, read: Read, node: FlowNode | None = None
 ) -> tuple[bytes, int]:
     """Write the place of a task and all that it works on to a message. Return its payload, and how
     much work this was, in results that were read: one takes some 2 us."""
@@ -78,13 +84,13 @@ def part_of(
     workflow = tables.workflows[task.flow.workflow]
     if message.is_handler:
         message.is_value = True
-        payload = _handler_payload(state, workflow)
+        payload = _handler_payload(state, workflow, read)
         return payload, len(payload) // _JSON_BYTES_A_RESULT
     if task.flow.unit >= 0:
         message.limits_around.extend([name for name, _ in workflow.limits])
         message.items_wanted = items_wanted(tables, workflow, task.flow.node)
-    found = input_of_task(tables, task, state.level, node)
-    message.items.extend(found.items)
+    found = input_of_task(tables, task, state.level, read, node)
+    message.items.extend(map(read, found.items))
     graph, work = tables.graph(workflow), 0
     handed_out = results_handed_out(tables, workflow, found.before)
     for (place, count, is_list), results in zip(found.before, handed_out, strict=True):
@@ -92,22 +98,22 @@ def part_of(
         given.left_out, given.is_list = results is None, is_list
         work += _RESULTS_A_NODE + len(results or ())
         for index, result in results or ():
-            given.results.add(index=index, result=result)
+            given.results.add(index=index, result=None if result is None else read(result))
     for one in found.arguments:
-        put_argument(one, message.arguments.add())
-    message.is_value, payload, whole = found.is_value, found.payload, found.of_workflow
+        put_argument(one, message.arguments.add(), read)
+    message.is_value, payload, whole = found.is_value, read(found.payload), read(found.of_workflow)
     if found.parts and found.arguments:
-        whole = composed(found.parts)
+        whole = composed(found.parts, read)
     elif found.parts:
-        payload = composed(found.parts)
+        payload = composed(found.parts, read)
     message.workflow_input = whole
     return payload, work
 
 
-def input_shown(state: State, task: Task) -> bytes:
+def input_shown(state: State, task: Task, read: Read) -> bytes:
     """Return what a task of a workflow works on. A note stands for what is too large. Empty if it
     has no input, or if that can no longer be reconstructed."""
-    return bounded(_task_input(state, task))
+    return bounded(_task_input(state, task, read))
 
 
 def bounded(data: bytes) -> bytes:
@@ -115,12 +121,12 @@ def bounded(data: bytes) -> bytes:
     return data if len(data) <= LIMITS.max_payload_bytes else TOO_LARGE_TO_SHOW
 
 
-def _task_input(state: State, task: Task) -> bytes:
+def _task_input(state: State, task: Task, read: Read) -> bytes:
     node = as_first_handed_out(flow_tables(state), task)
     if (node is None and not is_handler(task)) or task.options.payload_form == PayloadForm.NONE:
         return b""
     part = pb.WorkflowPart()
-    payload, _ = part_of(state, task, part, node)
+    payload, _ = part_of(state, task, part, read, node)
     if MARK in payload or MARK in part.SerializeToString():
         return TOO_LARGE_TO_SHOW
     if part.items:

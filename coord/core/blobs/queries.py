@@ -106,7 +106,7 @@ def input_names(state: State, task: Task, *, upstream: bool = False) -> list[str
     workflow = flows.workflows[task.flow.workflow]
     if is_handler(task):
         return names_in((workflow.input, workflow.parts))
-    given, graph = input_of_task(flows, task, state.level), flows.graph(workflow)
+    given, graph = input_of_task(flows, task, state.level, _if_inline), flows.graph(workflow)
     places = {one.place for one in given.before}
     if upstream:
         places.update([graph.places[edge.node] for edge in graph.nodes[task.flow.node].after])
@@ -115,6 +115,11 @@ def input_names(state: State, task: Task, *, upstream: bool = False) -> list[str
         for place in sorted(places)
     ]
     return names_in((given, [one.value for one in given.arguments], results))
+
+
+def _if_inline(value: Value) -> bytes:
+    """A `Read` for finding pointers, which are never on disk."""
+    return value if isinstance(value, bytes) else b"null"
 
 
 def may_have_pointers(state: State, task: Task) -> bool:

@@ -14,7 +14,7 @@ from coord.core.cluster.state import level_1_since
 from coord.core.scheduling.state import needs_size
 from coord.core.tasks.attempts.spending import spending_size
 from coord.core.tasks.queues.records import Queue, Tombstone
-from coord.core.tasks.records import FlowPlace, Task
+from coord.core.tasks.records import Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
@@ -84,11 +84,6 @@ def add_size(tables: TaskTables, queue: Queue, size: int) -> None:
     tables.tasks_size += size
     if queue.use is not None:
         queue.use.add(0, size)
-
-
-def holds_references(flow: FlowPlace | None) -> bool:
-    """Return whether the payload and the result of a task with this place may be references."""
-    return flow is None
 
 
 def take_off(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

@@ -17,7 +17,6 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.request import labels_of
 from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.scheduling.versions import version_in
-from coord.core.tasks.accounting import holds_references
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
 from coord.core.tasks.causes import Cause, note_cause
 from coord.core.tasks.family import Link, Parent
@@ -69,7 +68,7 @@ def create_task(
     task = Task(
         serial,
         queue.name,
-        ctx.refs.hold(queue.name[0], spec.payload) if holds_references(flow) else spec.payload,
+        ctx.refs.hold(queue.name[0], spec.payload),
         spec.priority,
         tables.share(spec.type),
         spec.idempotency_key,

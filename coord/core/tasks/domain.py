@@ -10,7 +10,7 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import Table
 from coord.core.domain import Chore, Domain, Holding, Retention, Steps, ValueTable
-from coord.core.tasks.accounting import holds_references, tables_size
+from coord.core.tasks.accounting import tables_size
 from coord.core.tasks.attempts.leases import ItemOutcome, expire_task, lose_held
 from coord.core.tasks.commands import claim, limits, match, queues, reports, submit
 from coord.core.tasks.errors import EARLIER, SENTENCES
@@ -51,9 +51,8 @@ def _convert(ctx: Context, tables: TaskTables, serial: int) -> None:
     if refs.converts(task.payload) or refs.converts(task.checkpoint) or refs.converts(task.result):
         task, namespace = tables.tasks.edit(serial), task.queue[0]
         task.checkpoint = refs.converted(namespace, task.checkpoint)
-        if holds_references(task.flow):
-            task.payload = refs.converted(namespace, task.payload)
-            task.result = refs.converted(namespace, task.result)
+        task.payload = refs.converted(namespace, task.payload)
+        task.result = refs.converted(namespace, task.result)
 
 
 _REPLIES: Final[Mapping[int, ReplyKind]] = {

@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import Value
 from coord.core.tasks.records import Lease, Task
 
 MAP_ITEM_US: Final = 2  # the cost of one item for a map
@@ -19,7 +20,7 @@ MAP_ITEM_US: Final = 2  # the cost of one item for a map
 class CommittedItem(NamedTuple):
     """An item for a map: see coord.v1.MapItem. `limits` are sorted."""
 
-    payload: bytes
+    payload: Value
     fairness_key: str = ""
     limits: tuple[tuple[str, int], ...] = ()
 

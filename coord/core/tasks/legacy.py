@@ -147,7 +147,7 @@ def complete_digest(crc: int, m: Any) -> int:
 def mix_items(crc: int, items: Iterable[CommittedItem]) -> int:
     """Mix the items for maps into a digest."""
     for payload, key, limits in items:
-        crc = crc32(payload, crc ^ len(payload))
+        crc = mix_bytes(crc, payload)
         if key or limits:
             crc = mix_plain(crc, (key, limits))
     return crc

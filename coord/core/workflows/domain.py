@@ -38,8 +38,10 @@ from coord.core.workflows.operations import (
     fork,
     redrive,
     start,
+    supply,
     upgrade,
 )
+from coord.core.workflows.state.holding import VALUE_TABLES
 from coord.core.workflows.state.records import NODE_TIMER, WORKFLOW_TIMER, Job
 from coord.core.workflows.state.tables import FlowTables
 
@@ -70,6 +72,7 @@ WORKFLOWS: Final = Domain(
         *upgrade.COMMANDS,
         *redrive.COMMANDS,
         *fork.COMMANDS,
+        *supply.COMMANDS,
     ),
     rebuild=rebuild,
     check=check,
@@ -88,4 +91,5 @@ WORKFLOWS: Final = Domain(
     chore=Chore(4, has_left, run_stored_jobs),
     follow=Follow(_jobs, follow),
     steps=Steps(mark, check_step),
+    value_tables=VALUE_TABLES,
 )

@@ -23,10 +23,12 @@ def test_the_action_determines_the_method_and_the_request() -> None:
 def test_commands_that_only_nodes_create_have_no_method() -> None:
     names = {row.kind.name for row in ROWS.values() if not row.path}
     assert names == {
+        "ADVANCE_BACKUP_SCHEDULE",
         "BOOTSTRAP",
         "CANCEL_LOCK_WAIT",
         "MATCH_TASKS",
         "RECORD_AUDIT",
+        "SUPPLY_VALUES",
         "USE_JOIN_TOKEN",
     }
 

@@ -36,6 +36,7 @@ from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.operations.definitions import PutDefinition
+from coord.core.workflows.operations.fork import ForkWorkflow
 from tests.support.codec_samples import all_samples, bytes_of
 
 # Fields that may be left out, and something of their type.
@@ -70,7 +71,7 @@ GIVEN: dict[str, Any] = {
 FILLED: dict[str, Any] = {"items": (CommittedItem(b"more"),)}
 digest_of = REGISTRY.digest_of
 # A client that has been upgraded may repeat a submit with the form of its payload.
-MAY_CHANGE = {(AcquireLock, "wait_ms"), (TaskSpec, "payload_form")}
+MAY_CHANGE = {(AcquireLock, "wait_ms"), (TaskSpec, "payload_form"), (ForkWorkflow, "values")}
 
 
 def others(value: Any) -> list[Any]:

@@ -27,7 +27,7 @@ from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
 from coord.core.state import State
 from coord.core.tasks import legacy
-from coord.core.tasks.accounting import holds_references, resize, task_size
+from coord.core.tasks.accounting import resize, task_size
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under, note_progress, settle_task
 from coord.core.tasks.attempts.reservations import waive_estimates
 from coord.core.tasks.attempts.retrying import MAX_OVERLOADS, end_failed_attempt
@@ -185,9 +185,7 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
         tables.flows.commit(ctx, task, lease, item.commit)
     elif item.commit is not None:
         return ItemOutcome(int(task.state), task.mod_revision, not_in_workflow(task))
-    task.result = (
-        ctx.refs.hold(task.queue[0], item.result) if holds_references(task.flow) else item.result
-    )
+    task.result = ctx.refs.hold(task.queue[0], item.result)
     if may_point:
         owner = task.serial if task.flow is None else task.flow.workflow
         take_upload(ctx, tables.blobs, item.result, owner, RESULT)

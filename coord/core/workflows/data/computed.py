@@ -13,9 +13,11 @@ from coord.core.base.bounds import validate_name
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import Value
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.conditions import fact_of
 from coord.core.workflows.data.json_text import LARGE, MISSING, Reader
+from coord.core.workflows.data.reading import are_at_hand, too_much_to_read
 from coord.core.workflows.data.results import has_list, single_result
 from coord.core.workflows.definitions.model import (
     DELAY,
@@ -27,6 +29,7 @@ from coord.core.workflows.definitions.model import (
     with_values,
 )
 from coord.core.workflows.errors import bad_option
+from coord.core.workflows.state.holding import values_in
 from coord.core.workflows.state.records import Parts, Workflow
 from coord.core.workflows.state.tables import FlowTables
 
@@ -36,9 +39,11 @@ _MAX_DELAY_LENGTH: Final = 40  # characters
 
 
 def values_of_input(
-    ctx: Context, options: tuple[Argument, ...], given: bytes | Parts
+    ctx: Context, options: tuple[Argument, ...], given: Value | Parts
 ) -> Values | Rejected:
     """Return the keys of a workflow that is about to start with this input."""
+    if options and not are_at_hand(ctx, values_in(given)):
+        return too_much_to_read()
     reader = Reader(ctx)
     found = [
         reader.value(given, one.of) if one.kind == ArgumentKind.INPUT else reader.value(one.value)
@@ -52,28 +57,54 @@ def values_of_node(
     tables: FlowTables,
     workflow: Workflow,
     options: tuple[Argument, ...],
-    item: bytes | None = None,
-    others: Sequence[bytes] = (),
+    item: Value | None = None,
+    others: Sequence[Value] = (),
 ) -> Values | Rejected:
     """Return the values of the options of a node."""
+    if not are_at_hand(ctx, read_by_options(tables, workflow, options, item, others)):
+        return too_much_to_read()
     reader, places = Reader(ctx), tables.graph(workflow).places
 
     def value_of(one: Argument) -> Any:
-        if one.kind == ArgumentKind.INPUT:
-            return reader.value(workflow.parts or workflow.input, one.of)
-        if one.kind == ArgumentKind.ITEM:
-            return reader.value(others[int(one.of) - 1] if one.of else item, one.field)
-        if one.kind == ArgumentKind.VALUE:
-            return reader.value(one.value)
-        place = places[one.of]
         if one.kind == ArgumentKind.FACT:
-            fact = fact_of(tables.nodes.get((workflow.serial, place)), one.field)
+            fact = fact_of(tables.nodes.get((workflow.serial, places[one.of])), one.field)
             return MISSING if fact is None else fact
-        if has_list(tables, workflow, place):
-            return []
-        return reader.value(single_result(tables, workflow, place), one.field)
+        return reader.value(*_place_of(tables, workflow, one, item, others))
 
     return _converted(options, [value_of(one) for one in options])
+
+
+def read_by_options(
+    tables: FlowTables,
+    workflow: Workflow,
+    options: tuple[Argument, ...],
+    item: Value | None = None,
+    others: Sequence[Value] = (),
+) -> list[Value]:
+    """Return the values that `values_of_node` looks inside."""
+    read = [one for one in options if one.kind != ArgumentKind.FACT]
+    data = [_place_of(tables, workflow, one, item, others)[0] for one in read]
+    return [value for one in data for value in values_in(one)]
+
+
+def _place_of(
+    tables: FlowTables,
+    workflow: Workflow,
+    one: Argument,
+    item: Value | None,
+    others: Sequence[Value],
+) -> tuple[Value | Parts | None, str]:
+    """Return the JSON that has the value of an option, and the path in it."""
+    if one.kind == ArgumentKind.INPUT:
+        return workflow.parts or workflow.input, one.of
+    if one.kind == ArgumentKind.ITEM:
+        return others[int(one.of) - 1] if one.of else item, one.field
+    if one.kind == ArgumentKind.VALUE:
+        return one.value, ""
+    place = tables.graph(workflow).places[one.of]
+    if has_list(tables, workflow, place):
+        return b"[]", ""
+    return single_result(tables, workflow, place), one.field
 
 
 def task_of_node(
@@ -82,8 +113,8 @@ def task_of_node(
     workflow: Workflow,
     place: int,
     spec: TaskSpec,
-    item: bytes | None = None,
-    others: Sequence[bytes] = (),
+    item: Value | None = None,
+    others: Sequence[Value] = (),
 ) -> TaskSpec | Rejected:
     """Return the task of a node, or its compensation, with the computed options filled in. `item`:
     that of a map or, for a compensation, the result that is undone. `others`: the items of the

@@ -10,8 +10,9 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from coord.core.base.context import Context
+from coord.core.base.values import Ref
 from coord.core.workflows.data.json_text import is_list, is_null
-from coord.core.workflows.data.results import has_list, single_result
+from coord.core.workflows.data.results import GATHERED, has_list, single_result
 from coord.core.workflows.definitions.graph import needed_of
 from coord.core.workflows.definitions.model import (
     Combine,
@@ -197,17 +198,21 @@ def doubts_about(tables: FlowTables, workflow: Workflow, place: int) -> str:
         found += _doubts_in(tables, workflow, place, spec.loop.until)
     texts = [_in_words(one) for one in found]
     if spec.map is not None and node.state is NodeState.DONE and not node.total:
-        texts += _lacking_items(tables, workflow, spec.map.over)
+        texts += _lacking_items(tables, workflow, place, spec.map.over)
     return "; ".join(texts)
 
 
-def _lacking_items(tables: FlowTables, workflow: Workflow, name: str) -> list[str]:
+def _lacking_items(tables: FlowTables, workflow: Workflow, of_map: int, name: str) -> list[str]:
     """Explain an empty map over a node that has a result, but said nothing about items."""
     place = tables.graph(workflow).places.get(name) if name else None
     if place is None or (workflow.serial, place) in tables.items:
         return []
     result = b"" if has_list(tables, workflow, place) else single_result(tables, workflow, place)
-    if not result or is_null(result) or is_list(result):
+    if isinstance(result, Ref):  # the map has looked inside it, and gathered it if it is a list
+        gathered = tables.lists.get((workflow.serial, of_map, GATHERED))
+        if gathered is not None and gathered.items and gathered.items[0] is not None:
+            return []
+    elif not result or is_null(result) or is_list(result):
         return []
     return [f"it had nothing to do: {name} committed no items, and its result is not a list"]
 

@@ -20,7 +20,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from coord.core.base.values import size_of
+from coord.core.base.values import Read, Value, size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task, serial_of
 from coord.core.workflows.data.conditions import fact_of
@@ -66,16 +66,16 @@ class Input(NamedTuple):
     arguments of the task. `parts`: the input of the workflow, if it has parts. Put together, they
     are the payload or, if there are `arguments`, `of_workflow`."""
 
-    payload: bytes = b""
-    items: tuple[bytes, ...] = ()
+    payload: Value = b""
+    items: tuple[Value, ...] = ()
     before: tuple[Before, ...] = ()
     arguments: tuple[Argument, ...] = ()
-    of_workflow: bytes = b""  # the input of the workflow, if an argument is in it
+    of_workflow: Value = b""  # the input of the workflow, if an argument is in it
     is_value: bool = False
     parts: Parts = ()
 
 
-def _value(data: bytes | None) -> Input:
+def _value(data: Value | None) -> Input:
     return Input(data or b"", is_value=True)
 
 
@@ -145,8 +145,11 @@ def _arguments(spec: Node) -> tuple[str, tuple[Argument, ...]]:
     return first.name, tuple(others)
 
 
-def input_of_unit(tables: FlowTables, workflow: Workflow, place: int, unit: int) -> Input:
-    """Return what one task, or workflow, of a map works on."""
+def input_of_unit(
+    tables: FlowTables, workflow: Workflow, place: int, unit: int, read: Read
+) -> Input:
+    """Return what one task, or workflow, of a map works on. `read` is called only to join a batch
+    of items from a list other than the first."""
     spec = tables.graph(workflow).nodes[place]
     assert spec.map is not None
     rows = _rows_of_unit(tables, workflow, place, spec.map, unit)
@@ -155,7 +158,7 @@ def input_of_unit(tables: FlowTables, workflow: Workflow, place: int, unit: int)
     parts = spec.input
     if len(spec.map.lists) > 1:
         every = [Argument(ArgumentKind.ITEM, of=str(at or "")) for at in range(len(spec.map.lists))]
-        parts = tuple([_with_item(one, rows, is_single) for one in parts or every])
+        parts = tuple([_with_item(one, rows, is_single, read) for one in parts or every])
     return _in_parts(tables, workflow, parts, found, 0) if parts else found
 
 
@@ -167,13 +170,14 @@ def _rows_of_unit(
     return [row for row in rows if row is not None]
 
 
-def _with_item(one: Argument, rows: list[ItemRow], is_single: bool) -> Argument:
+def _with_item(one: Argument, rows: list[ItemRow], is_single: bool, read: Read) -> Argument:
     """Return an argument with its value, if that is the item of a list other than the first."""
     if one.kind != ArgumentKind.ITEM or not one.of:
         return one
     values = [row[int(one.of)].payload for row in rows]
-    batch = b"[%b]" % b",".join([value or b"null" for value in values])
-    value = b"".join(values) if is_single else batch
+    value = values[0] if values else b""
+    if not is_single:
+        value = b"[%b]" % b",".join([read(each or b"null") for each in values])
     return Argument(ArgumentKind.VALUE, one.name, value=value, in_list=one.in_list)
 
 
@@ -195,7 +199,7 @@ def as_first_handed_out(tables: FlowTables, task: Task) -> FlowNode | None:
 
 
 def input_of_task(
-    tables: FlowTables, task: Task, level: int, node: FlowNode | None = None
+    tables: FlowTables, task: Task, level: int, read: Read, node: FlowNode | None = None
 ) -> Input:
     """Return what the task of a workflow works on. `node`: see `as_first_handed_out`."""
     assert task.flow is not None
@@ -205,7 +209,7 @@ def input_of_task(
         return _value(result_to_undo(tables, workflow, place, node, ~unit))
     if tables.graph(workflow).nodes[place].map is None:
         return input_of(tables, workflow, place, node, level)
-    return input_of_unit(tables, workflow, place, unit)
+    return input_of_unit(tables, workflow, place, unit, read)
 
 
 def _in_parts(
@@ -261,7 +265,7 @@ def input_size(tables: FlowTables, task: Task, level: int) -> int:
     if workflow.inputs and unit >= 0 and tables.nodes[serial, place].iteration <= 1:
         given = dict(workflow.inputs).get(spec.name)
         if given is not None:
-            return len(given)
+            return size_of(given)
     is_plain = spec.loop is None and not spec.input
     if unit >= 0 and is_plain and spec.map is None and spec.args is None and spec.after:
         node = tables.nodes.get((serial, graph.places[spec.after[0].node]))
@@ -275,12 +279,17 @@ def input_size(tables: FlowTables, task: Task, level: int) -> int:
         size = _most_in_parts(tables, workflow, place, unit)
         node = tables.nodes[serial, place]
         if level >= _OTHERS_LEVEL and node.iteration > 1:
-            size += len(_of_last_time(tables, workflow, place, node).payload)
+            size += size_of(_of_last_time(tables, workflow, place, node).payload)
         return size
-    found = input_of_task(tables, task, level)
-    size = len(found.payload) + sum([len(item) for item in found.items]) + len(found.of_workflow)
-    size += sum([len(one.value) for one in found.arguments]) + parts_size(found.parts)
+    found = input_of_task(tables, task, level, _blank)
+    size = sum([size_of(one) for one in (found.payload, found.of_workflow, *found.items)])
+    size += sum([size_of(one.value) for one in found.arguments]) + parts_size(found.parts)
     return size + MAX_INPUT_BYTES if found.before else size
+
+
+def _blank(value: Value) -> bytes:
+    """A `Read` for a caller that needs only the size."""
+    return bytes(size_of(value))
 
 
 def _is_value(tables: FlowTables, workflow: Workflow, parts: tuple[Argument, ...]) -> bool:
@@ -297,21 +306,21 @@ def _most_in_parts(tables: FlowTables, workflow: Workflow, place: int, unit: int
     tasks that are claimed at once may name the same ones."""
     spec = tables.graph(workflow).nodes[place]
     kinds = {one.kind for one in spec.input}
-    size = sum([len(_known(tables, workflow, one).value) for one in spec.input])
+    size = sum([size_of(_known(tables, workflow, one).value) for one in spec.input])
     if ArgumentKind.NODE in kinds:
         size += MAX_INPUT_BYTES
     if ArgumentKind.INPUT in kinds:
-        size += len(workflow.input) + parts_size(workflow.parts)
+        size += size_of(workflow.input) + parts_size(workflow.parts)
     if spec.map is not None:
         rows = _rows_of_unit(tables, workflow, place, spec.map, unit)
         others = [int(one.of) for one in spec.input if one.kind == ArgumentKind.ITEM and one.of]
-        size += sum([len(row[at].payload) for row in rows for at in (0, *others)])
+        size += sum([size_of(row[at].payload) for row in rows for at in (0, *others)])
     return size
 
 
 def result_to_undo(
     tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, unit: int
-) -> bytes:
+) -> Value:
     """Return the result that a compensation works on."""
     if node.tasks:
         return result_of_unit(tables, workflow, place, node, unit) or b""
@@ -361,7 +370,7 @@ def results_handed_out(
             yield None
         else:
             found = results_of(tables, workflow, place, 0, count)
-            bytes_left -= sum([len(result or b"") for _, result in found])
+            bytes_left -= sum([size_of(result or b"") for _, result in found])
             results_left -= count if count > 1 else 0
             yield tuple(found) if bytes_left >= 0 else None
 

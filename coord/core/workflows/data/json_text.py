@@ -15,6 +15,8 @@ from json.decoder import WHITESPACE  # type: ignore[attr-defined]
 from typing import Any, Final
 
 from coord.core.base.context import Context
+from coord.core.base.values import Value
+from coord.core.workflows.data.reading import plain
 from coord.core.workflows.state.records import Part, Parts
 from coord.pointers import MARK
 
@@ -41,11 +43,13 @@ class Reader:
         self._ctx = ctx
         self._parsed: dict[bytes, Any] = {}
 
-    def value(self, data: bytes | Parts | None, path: str = "") -> Any:
-        """Return the value at a dotted path, or MISSING."""
+    def value(self, data: Value | Parts | None, path: str = "") -> Any:
+        """Return the value at a dotted path, or MISSING. All of `data` must be at hand."""
         if data is None:
             return MISSING
-        return _at(self._parse(data) if isinstance(data, bytes) else self._composed(data), path)
+        if isinstance(data, tuple):
+            return _at(self._composed(data), path)
+        return _at(self._parse(plain(self._ctx, data)), path)
 
     def _parse(self, data: bytes) -> Any:
         if MARK in data:

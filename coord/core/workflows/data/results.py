@@ -12,31 +12,30 @@ from __future__ import annotations
 
 from typing import Final
 
-from coord.core.base.values import inline_only
+from coord.core.base.values import Read, Value, size_of
 from coord.core.tasks.flows import CommittedItem
 from coord.core.tasks.states import COMPLETED
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import Child, ListKind, MapList, lists_of
 from coord.core.workflows.state.records import (
     FlowNode,
-    Lists,
     NodeState,
-    UnitKey,
+    Results,
     Workflow,
     WorkflowState,
 )
-from coord.core.workflows.state.tables import FlowTables, lists_size
+from coord.core.workflows.state.tables import FlowTables
 
 _WITHOUT_RESULT: Final = frozenset({NodeState.FAILED, NodeState.CANCELLED, NodeState.SKIPPED})
 
-Result = tuple[int, bytes | None]
+Result = tuple[int, Value | None]
 """The index of the first item, and the result; None if the item has none."""
 
 
-def result_of_task(tables: FlowTables, serial: int) -> bytes | None:
+def result_of_task(tables: FlowTables, serial: int) -> Value | None:
     """Return the result of a task; None if it has none, or its queue was deleted."""
     task = tables.tasks.tasks.get(serial)
-    return inline_only(task.result) if task is not None and task.state is COMPLETED else None
+    return task.result if task is not None and task.state is COMPLETED else None
 
 
 def has_list(tables: FlowTables, workflow: Workflow, place: int) -> bool:
@@ -71,7 +70,7 @@ def result_count(tables: FlowTables, workflow: Workflow, place: int) -> int:
     return int(_single(tables, node) is not None)
 
 
-def _single(tables: FlowTables, node: FlowNode) -> bytes | None:
+def _single(tables: FlowTables, node: FlowNode) -> Value | None:
     """Return the result of the latest task of a node, unless the node itself has failed, or was
     skipped."""
     return None if node.state in _WITHOUT_RESULT else result_of_task(tables, node.task)
@@ -101,7 +100,7 @@ def results_of(
 
 def result_of_unit(
     tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, unit: int
-) -> bytes | None:
+) -> Value | None:
     """Return what came of one task, or workflow, of a map. If the task has added nodes, it is the
     result of the last one, unless that has a list of them."""
     assert node.tasks is not None
@@ -114,24 +113,24 @@ def result_of_unit(
     return single_result(tables, workflow, tail)
 
 
-def single_result(tables: FlowTables, workflow: Workflow, place: int) -> bytes | None:
+def single_result(tables: FlowTables, workflow: Workflow, place: int) -> Value | None:
     """Return the only result of a node, or its first one; None if it has none."""
     found = results_of(tables, workflow, place, 0, 1)
     return found[0][1] if found else None
 
 
-def as_list(results: list[Result]) -> bytes:
+def as_list(results: list[Result], read: Read) -> bytes:
     """Return results as a JSON list, in which missing ones are null."""
-    return b"[%b]" % b",".join([result or b"null" for _, result in results])
+    return b"[%b]" % b",".join([read(result or b"null") for _, result in results])
 
 
 def result_size(tables: FlowTables, workflow: Workflow, place: int) -> int:
     """Return the bytes of all results of a node."""
     found = results_of(tables, workflow, place, 0, result_count(tables, workflow, place))
-    return sum([len(result or b"") for _, result in found])
+    return sum([size_of(result or b"") for _, result in found])
 
 
-def workflow_result(tables: FlowTables, workflow: Workflow) -> bytes | None:
+def workflow_result(tables: FlowTables, workflow: Workflow) -> Value | None:
     """Return the result of a workflow, as its output node has it; empty if it has none, and None if
     it has a list of results."""
     output = tables.graph(workflow).output
@@ -142,7 +141,7 @@ def workflow_result(tables: FlowTables, workflow: Workflow) -> bytes | None:
     return single_result(tables, workflow, output) or b""
 
 
-def workflow_results(tables: FlowTables, workflow: Workflow) -> tuple[bytes | None, ...]:
+def workflow_results(tables: FlowTables, workflow: Workflow) -> Results:
     """Return what a workflow has for a result: what its output node has, or one empty result."""
     output = tables.graph(workflow).output
     if output == NO_NODE:
@@ -189,14 +188,6 @@ def items_wanted(tables: FlowTables, workflow: Workflow, place: int) -> bool:
     if place not in graph.item_sources:
         return False
     return graph.nodes[place].map is not None or maps_returned_lists(workflow)
-
-
-def put_lists(tables: FlowTables, key: UnitKey, lists: Lists) -> None:
-    """Store lists in place of those that the key had."""
-    if key in tables.lists:
-        tables.size -= lists_size(tables.lists.remove(key))
-    tables.lists.insert(key, lists)
-    tables.size += lists_size(lists)
 
 
 def item_counts(tables: FlowTables, workflow: Workflow, place: int) -> list[int]:

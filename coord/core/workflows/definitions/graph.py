@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from typing import Final
-from zlib import crc32
 
+from coord.core.base.values import crc_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.definitions.model import (
     NODE_ARGUMENTS,
@@ -230,7 +230,7 @@ def repeat_key(node: Node) -> Repeat | None:
     """Return what a node that was added at run time has in common with its repetitions. None if it
     works on results, since it is not known yet whether these are the same."""
     kind = kind_of(node)
-    return None if kind is None or node.args is None else (kind, crc32(node.args))
+    return None if kind is None or node.args is None else (kind, crc_of(node.args))
 
 
 def kind_of(node: Node) -> str | None:

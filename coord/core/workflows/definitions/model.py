@@ -10,6 +10,7 @@ from dataclasses import replace
 from enum import IntEnum
 from typing import Any, Final, NamedTuple
 
+from coord.core.base.values import Value
 from coord.core.scheduling.affinity import DEFAULT_WAIT_MS
 from coord.core.scheduling.needs import Needs
 from coord.core.tasks.spec import TaskSpec
@@ -122,7 +123,7 @@ class Argument(NamedTuple):
     kind: int
     name: str = ""
     of: str = ""
-    value: bytes = b""
+    value: Value = b""
     in_list: bool = False
     field: str = ""
 
@@ -144,7 +145,7 @@ class MapList(NamedTuple):
     kind: int
     of: str = ""
     field: str = ""
-    value: bytes = b""
+    value: Value = b""
 
 
 class MapOver(NamedTuple):
@@ -181,7 +182,7 @@ class Node(NamedTuple):
     after: tuple[Edge, ...] = ()
     join: int = 0
     when: Condition | None = None
-    args: bytes | None = None
+    args: Value | None = None
     map: MapOver | None = None
     loop: Loop | None = None
     compensate: TaskSpec | None = None
@@ -301,3 +302,12 @@ def with_values(spec: TaskSpec, values: Values) -> TaskSpec:
         labels={**spec.labels, **labels},
         delay_ms=values.get(DELAY, spec.delay_ms),
     )
+
+
+def values_in_node(node: Node) -> list[Value]:
+    """Return the arguments and the literal lists of a node. Those of a definition are always bytes;
+    a node that a task has added holds large ones by reference."""
+    found = [one.value for one in node.input]
+    if node.map is not None:
+        found += [one.value for one in node.map.lists]
+    return found if node.args is None else [*found, node.args]

@@ -19,6 +19,7 @@ from coord.core.base.bounds import (
 )
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import inline_only, size_of
 from coord.core.scheduling.needs import Needs, check_amounts, check_needs
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.spec import TaskSpec, check_spec
@@ -136,7 +137,8 @@ def _check_node(at: str, node: Node, known: _Known) -> Rejected | None:
         or _check_edges(at, node, known)
         or _check_work(f"{at}.does", node.does)
         or (
-            node.args is not None and check_bytes(f"{at}.args", node.args, LIMITS.max_payload_bytes)
+            node.args is not None
+            and check_bytes(f"{at}.args", inline_only(node.args), LIMITS.max_payload_bytes)
         )
         or (node.input and _check_arguments(f"{at}.input", node, known))
         or (node.when and _check_condition(f"{at}.when", node.when, node, known))
@@ -174,7 +176,9 @@ def _check_arguments(at: str, node: Node, known: _Known) -> Rejected | None:
             and int(one.of or 0) >= len(lists_of(node.map))
         ):
             return invalid(at, f"{at}: the map has no list at index {one.of}")
-    return check_bytes(at, b"".join([one.value for one in node.input]), LIMITS.max_payload_bytes)
+    return check_bytes(
+        at, b"".join([inline_only(one.value) for one in node.input]), LIMITS.max_payload_bytes
+    )
 
 
 def _check_edges(at: str, node: Node, known: _Known) -> Rejected | None:
@@ -304,7 +308,7 @@ def _check_list(at: str, one: MapList, node: Node, known: _Known) -> Rejected | 
     ):
         return invalid(at, f"{at}: {one.of!a} has neither items nor a list of results")
     return validate_name(f"{at}.field", one.field, empty_allowed=True) or check_bytes(
-        f"{at}.value", one.value, LIMITS.max_payload_bytes
+        f"{at}.value", inline_only(one.value), LIMITS.max_payload_bytes
     )
 
 
@@ -391,7 +395,7 @@ def check_items(field: str, items: tuple[CommittedItem, ...]) -> Rejected | None
     if len(items) > LIMITS.max_map_items:
         return too_large(field, len(items), LIMITS.max_map_items, "items")
     for payload, key, limits in items:
-        size += len(payload)
+        size += size_of(payload)
         if key or limits:
             refused = _check_item_needs(field, key, limits)
             if refused is not None:
@@ -514,7 +518,7 @@ def _check_sources(at: str, options: tuple[Argument, ...]) -> Rejected | None:
             validate_name(f"{at}.name", one.name)
             or validate_name(at, one.of, empty_allowed=True)
             or validate_name(f"{at}.field", one.field, empty_allowed=one.kind != ArgumentKind.FACT)
-            or check_bytes(f"{at}.value", one.value, _MAX_VALUE_BYTES)
+            or check_bytes(f"{at}.value", inline_only(one.value), _MAX_VALUE_BYTES)
         )
         if refused is not None:
             return refused

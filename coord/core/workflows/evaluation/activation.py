@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import Value
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import COMPLETED
-from coord.core.workflows.data.computed import task_of_node, values_of_node
+from coord.core.workflows.data.computed import read_by_options, task_of_node, values_of_node
 from coord.core.workflows.data.conditions import condition_holds, map_facts, note_doubts
+from coord.core.workflows.data.reading import are_at_hand, wait_for_values
 from coord.core.workflows.data.results import ItemRow, item_counts, rows_between
 from coord.core.workflows.definitions.graph import NO_NODE, is_partial, needed_of
-from coord.core.workflows.definitions.model import SLEEP, Approval, Wait, options_of
+from coord.core.workflows.definitions.model import SLEEP, Approval, Child, Wait, options_of
 from coord.core.workflows.errors import reason_of
-from coord.core.workflows.evaluation.children import start_child
+from coord.core.workflows.evaluation.children import read_by_start, start_child
 from coord.core.workflows.evaluation.commits import drop_items
 from coord.core.workflows.evaluation.map_lists import must_gather
 from coord.core.workflows.evaluation.node_tasks import (
@@ -53,6 +56,7 @@ from coord.core.workflows.state.records import (
 from coord.core.workflows.state.tables import FlowTables, unended_needs
 
 DEFAULT_WINDOW: Final = 100
+_READ_AHEAD: Final = 32  # tasks of a map whose values are supplied together
 
 
 def resolve_edge(
@@ -97,14 +101,27 @@ def open_node(
         return
     if unended_needs(tables, workflow, place) or (workflow.turn and is_queued(workflow)):
         return
+    if spec.map is None and _waits_to_begin(ctx, tables, workflow, place, node, JobKind.OPEN):
+        return
     if spec.when is not None and not gathered:
         note_doubts(ctx, tables, workflow, place, spec.when)
         if not condition_holds(tables, workflow, spec.when):
             end_node(ctx, tables, workflow, place, NodeState.SKIPPED)
             return
-    if spec.map is not None and not gathered and must_gather(tables, workflow, place, spec.map):
+    if (
+        spec.map is not None
+        and not gathered
+        and must_gather(ctx, tables, workflow, place, spec.map)
+    ):
         tables.jobs.append(Job(JobKind.GATHER, workflow.serial, place))
         return
+    _begin(ctx, tables, workflow, place, node)
+
+
+def _begin(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode
+) -> None:
+    spec = tables.graph(workflow).nodes[place]
     node.state = NodeState.OPEN
     workflow.open += 1
     note(ctx, tables, workflow, EventKind.OPENED, place)
@@ -125,6 +142,59 @@ def open_node(
     else:
         node.iteration = 1 if spec.loop is not None else 0
         _start_child(ctx, tables, workflow, place, node)
+
+
+def _waits_to_begin(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, kind: JobKind
+) -> bool:
+    """Return whether a node that is not a map has to wait for values before it opens, or before the
+    next round of its loop."""
+    spec = tables.graph(workflow).nodes[place]
+    if not ctx.refs.count or not (spec.computed or isinstance(spec.does, Child)):
+        return False
+    if kind is JobKind.REPEAT:
+        node = replace(node, iteration=node.iteration + 1)
+    elif spec.when is not None and not condition_holds(tables, workflow, spec.when):
+        return False
+    if isinstance(spec.does, Child):
+        needed = read_by_start(ctx, tables, workflow, place, node)
+    else:
+        needed = read_by_options(tables, workflow, options_of(spec.computed, undo=False))
+    return wait_for_values(ctx, tables, Job(kind, workflow.serial, place), needed)
+
+
+def _waits_to_fill(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, room: int
+) -> bool:
+    """Return whether a map has to wait for values before its next task. It has `room` for so many
+    tasks."""
+    spec = tables.graph(workflow).nodes[place]
+    if not ctx.refs.count or not (spec.computed or isinstance(spec.does, Child)):
+        return False
+    first = len(node.tasks or ())
+    needed = _read_by_unit(ctx, tables, workflow, place, node, first)
+    if are_at_hand(ctx, needed):
+        return False
+    units = range(first + 1, first + min(room, _READ_AHEAD))
+    later = [one for at in units for one in _read_by_unit(ctx, tables, workflow, place, node, at)]
+    return wait_for_values(ctx, tables, Job(JobKind.FILL, workflow.serial, place), needed, later)
+
+
+def _read_by_unit(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, unit: int
+) -> list[Value]:
+    """Return the values that `_begin_unit` looks inside."""
+    spec = tables.graph(workflow).nodes[place]
+    assert spec.map is not None
+    batch = spec.map.batch or 1
+    rows = rows_between(tables, workflow, place, unit * batch, (unit + 1) * batch)
+    found = [one for one in rows if one is not None]
+    if not found:
+        return []
+    if isinstance(spec.does, Child):
+        return read_by_start(ctx, tables, workflow, place, node, unit)
+    first, *others = [one.payload for one in found[0]]
+    return read_by_options(tables, workflow, options_of(spec.computed, undo=False), first, others)
 
 
 def _begin_wait(
@@ -190,6 +260,8 @@ def repeat(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> 
         return  # the workflow was resumed, and this round is about to run again
     if node.iteration >= spec.loop.max_iterations or is_loop_done(tables, workflow, spec.loop):
         return  # its end is already under way
+    if _waits_to_begin(ctx, tables, workflow, place, node, JobKind.REPEAT):
+        return
     if not isinstance(spec.does, TaskSpec):
         node.iteration += 1
         _start_child(ctx, tables, workflow, place, node)
@@ -199,7 +271,7 @@ def repeat(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> 
         end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(refused))
         return
     promise_tasks(tables, workflow, 1)
-    drop_items(tables, workflow, place)
+    drop_items(ctx, tables, workflow, place)
     node.iteration += 1
     node.before, node.tail_before, node.tail = node.task, node.tail, NO_NODE
     _make_single(ctx, tables, workflow, place, node, spec.does)
@@ -241,6 +313,8 @@ def fill_map(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -
         if steps >= ctx.steps_left:
             tables.jobs.append(Job(JobKind.FILL, workflow.serial, place))
             return steps
+        if _waits_to_fill(ctx, tables, workflow, place, node, window - node.live):
+            return steps + 1
         unit, end = len(node.tasks), min(node.next + batch, node.total)
         items = rows_between(tables, workflow, place, node.next, end)
         refused = _begin_unit(ctx, tables, workflow, place, node, unit, items)

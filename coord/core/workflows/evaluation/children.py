@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.values import Value, inline_only
 from coord.core.blobs.attaching import INPUT, RESULT, pass_on
 from coord.core.workflows.data.conditions import note_doubts_of_loop
 from coord.core.workflows.data.inputs import MAX_INPUT_BYTES, Input, input_of, input_of_unit
+from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
     as_list,
     has_list,
@@ -30,9 +33,10 @@ from coord.core.workflows.lifecycle.instances import (
     create_workflow,
     free_name,
 )
-from coord.core.workflows.lifecycle.keys import keys_for
+from coord.core.workflows.lifecycle.keys import has_computed_keys, keys_for
 from coord.core.workflows.lifecycle.transitions import end_node, stop
 from coord.core.workflows.state.history import note
+from coord.core.workflows.state.holding import keep_outcome, remove_outcome, set_results, values_in
 from coord.core.workflows.state.records import (
     GOES_ON,
     RESUME_LEVEL,
@@ -47,7 +51,7 @@ from coord.core.workflows.state.records import (
     Workflow,
     WorkflowState,
 )
-from coord.core.workflows.state.tables import FlowTables, outcome_size, results_size
+from coord.core.workflows.state.tables import FlowTables
 
 _NO_UNIT: Final = -1
 _RESULTS_A_STEP: Final = 10  # of `Context.steps_left`: to read so many takes as long
@@ -76,14 +80,12 @@ def start_child(
     )
     if refused is not None:
         return refused
-    if unit == _NO_UNIT:
-        found = input_of(tables, workflow, place, node, ctx.level)
-        limit = ctx.limits.max_payload_bytes
-    else:  # many workflows of a map may be started with the same results, and each keeps them
-        found, limit = input_of_unit(tables, workflow, place, unit), MAX_INPUT_BYTES
-    if sum([result_size(tables, workflow, one.place) for one in found.before]) > limit:
-        return limit_exceeded("bytes_of_the_input_of_a_workflow", limit)
-    given, parts = _put_together(tables, workflow, found)
+    found = _input(ctx, tables, workflow, place, node, unit)
+    if isinstance(found, Rejected):
+        return found
+    if not are_at_hand(ctx, _joined_in(tables, workflow, found)):
+        return too_much_to_read()
+    given, parts = _put_together(ctx, tables, workflow, found)
     ctx.steps_left -= sum([one.in_all for one in found.before]) // _RESULTS_A_STEP
     keys = keys_for(ctx, tables, stored, parts or given, workflow.serial)
     if isinstance(keys, Rejected):
@@ -96,6 +98,53 @@ def start_child(
     child = create_workflow(ctx, tables, stored, start)
     pass_on(tables.tasks.blobs, workflow.serial, child.serial, (given, parts), INPUT)
     return child
+
+
+def _input(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, unit: int
+) -> Input | Rejected:
+    if unit == _NO_UNIT:
+        found = input_of(tables, workflow, place, node, ctx.level)
+        limit = ctx.limits.max_payload_bytes
+    else:  # many workflows of a map may be started with the same results, and each keeps them
+        found, limit = input_of_unit(tables, workflow, place, unit, inline_only), MAX_INPUT_BYTES
+    if sum([result_size(tables, workflow, one.place) for one in found.before]) > limit:
+        return limit_exceeded("bytes_of_the_input_of_a_workflow", limit)
+    return found
+
+
+def read_by_start(
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    node: FlowNode,
+    unit: int = _NO_UNIT,
+) -> list[Value]:
+    """Return the values that `start_child` looks inside: the lists of results that it joins, and
+    the whole input if the child takes its keys from that."""
+    does = tables.graph(workflow).nodes[place].does
+    assert isinstance(does, Child)
+    stored = tables.definitions.get((workflow.name[0], does.digest))
+    found = _input(ctx, tables, workflow, place, node, unit)
+    if stored is None or isinstance(found, Rejected):
+        return []
+    if not has_computed_keys(stored):
+        return _joined_in(tables, workflow, found)
+    values = [found.payload, found.of_workflow, *values_in(found.parts)]
+    values += [one.value for one in found.arguments]
+    for one in found.before:
+        values += _results(tables, workflow, one.place, one.in_all)
+    return values
+
+
+def _joined_in(tables: FlowTables, workflow: Workflow, found: Input) -> list[Value]:
+    lists = [one for one in found.before if one.is_list]
+    return [value for one in lists for value in _results(tables, workflow, one.place, one.in_all)]
+
+
+def _results(tables: FlowTables, workflow: Workflow, place: int, count: int) -> list[Value]:
+    return [one for _, one in results_of(tables, workflow, place, 0, count) if one is not None]
 
 
 def _name_of(ctx: Context, tables: FlowTables, workflow: Workflow, place: int, unit: int) -> Name:
@@ -111,17 +160,21 @@ def _name_of(ctx: Context, tables: FlowTables, workflow: Workflow, place: int, u
     return (namespace, name)
 
 
-def _put_together(tables: FlowTables, workflow: Workflow, found: Input) -> tuple[bytes, Parts]:
+def _put_together(
+    ctx: Context, tables: FlowTables, workflow: Workflow, found: Input
+) -> tuple[Value, Parts]:
     """Return what a workflow is started with: as it is, or in parts."""
     if found.arguments:
-        return b"", tuple([_part(tables, workflow, found, one) for one in found.arguments])
-    results = [_whole(tables, workflow, one.place, one.in_all) for one in found.before]
+        return b"", tuple([_part(ctx, tables, workflow, found, one) for one in found.arguments])
+    results = [_whole(ctx, tables, workflow, one.place, one.in_all) for one in found.before]
     if len(results) == 1:
         return results[0], ()
     return found.payload, tuple([Part("", one) for one in results]) or found.parts
 
 
-def _part(tables: FlowTables, workflow: Workflow, found: Input, one: Argument) -> Part:
+def _part(
+    ctx: Context, tables: FlowTables, workflow: Workflow, found: Input, one: Argument
+) -> Part:
     if one.kind == ArgumentKind.INPUT:
         return Part(one.name, workflow.parts or workflow.input, one.of, one.in_list)
     value = one.value
@@ -130,14 +183,14 @@ def _part(tables: FlowTables, workflow: Workflow, found: Input, one: Argument) -
     elif one.kind == ArgumentKind.NODE:
         place = tables.graph(workflow).places[one.of]
         count = next(each.in_all for each in found.before if each.place == place)
-        value = _whole(tables, workflow, place, count)
+        value = _whole(ctx, tables, workflow, place, count)
     return Part(one.name, value, one.field, one.in_list)
 
 
-def _whole(tables: FlowTables, workflow: Workflow, place: int, count: int) -> bytes:
-    """Return what came of a node as JSON."""
+def _whole(ctx: Context, tables: FlowTables, workflow: Workflow, place: int, count: int) -> Value:
+    """Return what came of a node as JSON. A list of results must be at hand."""
     if has_list(tables, workflow, place):
-        return as_list(results_of(tables, workflow, place, 0, count))
+        return as_list(results_of(tables, workflow, place, 0, count), partial(plain, ctx))
     return (single_result(tables, workflow, place) if count else None) or b"null"
 
 
@@ -149,6 +202,10 @@ def child_ended(
         tables.nodes.edit((workflow.serial, place)),
         child.state is WorkflowState.COMPLETED,
     )
+    if is_done and ctx.refs.count and _takes_outcome(tables, workflow, place, node, child):
+        job = Job(JobKind.CHILD_ENDED, workflow.serial, place, child.serial)
+        if wait_for_values(ctx, tables, job, _read_by_outcome(ctx, tables, child)):
+            return
     if is_done and child.serial in tables.tasks.blobs.owners:
         results = workflow_results(tables, child)
         pass_on(tables.tasks.blobs, child.serial, workflow.serial, results, RESULT)
@@ -156,7 +213,7 @@ def child_ended(
         unit = child.parent[2]
         if (workflow.serial, place, unit) not in tables.outcomes:
             result = _outcome_of(ctx, tables, child) if is_done else None
-            _keep_outcome(tables, workflow, place, unit, result)
+            keep_outcome(ctx, tables, workflow, place, unit, result)
             node.live -= 1
             if workflow.undoable:
                 ctx.next_revision()  # its own place in the order of compensation
@@ -170,6 +227,15 @@ def child_ended(
         is_cancelled = child.state is WorkflowState.CANCELLED
         state = NodeState.CANCELLED if is_cancelled else NodeState.FAILED
         end_node(ctx, tables, workflow, place, state, (int(Why.CHILD), child.name[1]))
+
+
+def _takes_outcome(
+    tables: FlowTables, workflow: Workflow, place: int, node: FlowNode, child: Workflow
+) -> bool:
+    """Return whether a map or a loop has yet to take the one result of a child."""
+    if node.tasks is not None:
+        return (workflow.serial, place, child.parent[2]) not in tables.outcomes
+    return node.workflow == child.serial and tables.graph(workflow).nodes[place].loop is not None
 
 
 def _child_completed(
@@ -191,9 +257,8 @@ def _child_completed(
         if workflow.state in GOES_ON and not is_loop_done(tables, workflow, loop):
             _round_ended(ctx, tables, workflow, place, node, child, loop)
             return
-    node.results = workflow_results(tables, child)
+    set_results(ctx, tables, workflow, node, workflow_results(tables, child))
     node.is_list = workflow_result(tables, child) is None
-    tables.size += results_size(node.results)
     end_node(ctx, tables, workflow, place, NodeState.DONE)
 
 
@@ -214,8 +279,8 @@ def _round_ended(
         end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(refused))
         return
     if key in tables.outcomes:
-        tables.size -= outcome_size(tables.outcomes.remove(key))
-    _keep_outcome(tables, workflow, place, 0, result)
+        remove_outcome(ctx, tables, workflow, place, 0)
+    keep_outcome(ctx, tables, workflow, place, 0, result)
     if node.iteration >= loop.max_iterations:
         why = (int(Why.LOOP), str(loop.max_iterations))
         end_node(ctx, tables, workflow, place, NodeState.FAILED, why)
@@ -225,7 +290,17 @@ def _round_ended(
     tables.jobs.append(Job(JobKind.REPEAT, workflow.serial, place))
 
 
-def _outcome_of(ctx: Context, tables: FlowTables, child: Workflow) -> bytes | None:
+def _read_by_outcome(ctx: Context, tables: FlowTables, child: Workflow) -> list[Value]:
+    """Return the results that `_outcome_of` joins."""
+    output = tables.graph(child).output
+    if workflow_result(tables, child) is not None:
+        return []
+    if result_size(tables, child, output) > ctx.limits.max_payload_bytes:
+        return []
+    return _results(tables, child, output, result_count(tables, child, output))
+
+
+def _outcome_of(ctx: Context, tables: FlowTables, child: Workflow) -> Value | None:
     """Return the one result that a workflow gives to a map. A list of results becomes JSON; None if
     that is too large."""
     result = workflow_result(tables, child)
@@ -234,14 +309,7 @@ def _outcome_of(ctx: Context, tables: FlowTables, child: Workflow) -> bytes | No
     output = tables.graph(child).output
     if result_size(tables, child, output) > ctx.limits.max_payload_bytes:
         return None
-    return _whole(tables, child, output, result_count(tables, child, output))
-
-
-def _keep_outcome(
-    tables: FlowTables, workflow: Workflow, place: int, unit: int, result: bytes | None
-) -> None:
-    tables.outcomes.insert((workflow.serial, place, unit), result)
-    tables.size += outcome_size(result)
+    return _whole(ctx, tables, child, output, result_count(tables, child, output))
 
 
 def stop_child(
@@ -261,6 +329,6 @@ def stop_child(
     node = tables.nodes.edit((workflow.serial, place))
     if node.tasks is not None:
         unit = child.parent[2]
-        _keep_outcome(tables, workflow, place, unit, None)
+        keep_outcome(ctx, tables, workflow, place, unit, None)
         node.live -= 1
         count_unit(ctx, tables, workflow, place, node, unit, child.name[1])

@@ -21,12 +21,15 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import size_of
 from coord.core.tasks.flows import TaskPlace
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import TaskState
-from coord.core.workflows.data.computed import task_of_node
+from coord.core.workflows.data.computed import read_by_options, task_of_node
 from coord.core.workflows.data.inputs import result_to_undo
+from coord.core.workflows.data.reading import wait_for_values
+from coord.core.workflows.definitions.model import options_of
 from coord.core.workflows.errors import node_not_open, reason_of
 from coord.core.workflows.evaluation.node_tasks import make_task, refuse_task
 from coord.core.workflows.evaluation.outcomes import Trace, trace_of
@@ -143,6 +146,11 @@ def _make_next_task(
             _give_up(node, (int(Why.UNKNOWN_EFFECT), task_id_of(serial)))
             continue
         undone = result_to_undo(tables, workflow, place, node, node.undoing)
+        options = options_of(tables.graph(workflow).nodes[place].computed, undo=True)
+        needed = read_by_options(tables, workflow, options, undone)
+        if wait_for_values(ctx, tables, Job(JobKind.UNDO, workflow.serial), needed):
+            node.undoing += 1
+            return True
         task = task_of_node(ctx, tables, workflow, place, spec, undone)
         if isinstance(task, Rejected):
             _give_up(node, reason_of(task))
@@ -276,7 +284,7 @@ def place_of_handler(tables: FlowTables, task: Task) -> TaskPlace:
 def handler_input_size(tables: FlowTables, task: Task) -> int:
     """Return the most bytes that a handler's payload has. The input may be in base64."""
     workflow = tables.workflows[_serial_of(task)]
-    return _END_BYTES + (len(workflow.input) + parts_size(workflow.parts)) * 4 // 3
+    return _END_BYTES + (size_of(workflow.input) + parts_size(workflow.parts)) * 4 // 3
 
 
 def _serial_of(task: Task) -> int:

@@ -19,7 +19,7 @@ from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.records import FlowPlace, Task
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows import legacy
-from coord.core.workflows.data.results import items_wanted, maps_returned_lists, put_lists
+from coord.core.workflows.data.results import items_wanted, maps_returned_lists
 from coord.core.workflows.definitions.graph import NO_NODE
 from coord.core.workflows.definitions.model import (
     NODE_ARGUMENTS,
@@ -44,6 +44,7 @@ from coord.core.workflows.lifecycle.guards import (
 )
 from coord.core.workflows.lifecycle.transitions import By
 from coord.core.workflows.state.history import note
+from coord.core.workflows.state.holding import changed_node, holder, set_items, set_lists
 from coord.core.workflows.state.records import (
     CLEANUP_LEVEL,
     GOES_ON,
@@ -58,7 +59,11 @@ from coord.core.workflows.state.records import (
     Workflow,
     is_handler,
 )
-from coord.core.workflows.state.tables import NODE_BYTES, FlowTables, find_definition, items_size
+from coord.core.workflows.state.tables import (
+    FlowTables,
+    added_size,
+    find_definition,
+)
 
 _SHARING_LEVEL: Final = 7  # from which on added workflows share the budgets of their adder
 _RIGHTS_LEVEL: Final = 7  # from which on a definition gives its workers no right to add nodes
@@ -236,7 +241,7 @@ def give_items(
     if refused is not None:
         return refused
     promise_tasks(tables, workflow, tasks)
-    _put_items(ctx, tables, (workflow.serial, place), items)
+    _put_items(ctx, tables, workflow, place, items)
     return None
 
 
@@ -278,28 +283,29 @@ def _keep_items(
         return
     if tables.graph(workflow).nodes[flow.node].map is None:
         if items or maps_returned_lists(workflow):
-            _put_items(ctx, tables, (workflow.serial, flow.node), items)
+            _put_items(ctx, tables, workflow, flow.node, items)
     elif items_wanted(tables, workflow, flow.node):
-        put_lists(tables, (workflow.serial, flow.node, flow.unit), Lists(0, (items,)))
+        set_lists(ctx, tables, workflow, flow.node, flow.unit, Lists(0, (items,)))
         ctx.steps_left -= len(items) // _ITEMS_A_STEP
 
 
-def drop_items(tables: FlowTables, workflow: Workflow, place: int) -> None:
+def drop_items(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> None:
     """Drop the items of a loop that begins another round: maps work on those of the last one."""
     key = (workflow.serial, place)
     if maps_returned_lists(workflow) and key in tables.items:
         promise_tasks(tables, workflow, -tasks_over_items(tables, workflow, place))
-        tables.size -= items_size(tables.items.remove(key))
+        set_items(ctx, tables, workflow, place, None)
 
 
 def _put_items(
-    ctx: Context, tables: FlowTables, key: tuple[int, int], items: tuple[CommittedItem, ...]
+    ctx: Context,
+    tables: FlowTables,
+    workflow: Workflow,
+    place: int,
+    items: tuple[CommittedItem, ...],
 ) -> None:
     """Keep the items of a node; those of the last time, if it is a loop, go."""
-    if key in tables.items:
-        tables.size -= items_size(tables.items.remove(key))
-    tables.items.insert(key, items)
-    tables.size += items_size(items)
+    set_items(ctx, tables, workflow, place, items)
     ctx.steps_left -= len(items) // _ITEMS_A_STEP
 
 
@@ -320,7 +326,8 @@ def _add_nodes(
     unit = flow.unit if graph.nodes[place].map is not None else NO_NODE
     budgets = _budgets_of(ctx, tables, graph.nodes[place])
     sharing = [_sharing(ctx.level, budgets, below(prefix, child)) for child in children]
-    added = list(enumerate(sharing, first))
+    held = [changed_node(holder(ctx), workflow.name[0], child) for child in sharing]
+    added = list(enumerate(held, first))
     graph.grow(place, unit, added)
     workflow.added += count
     node.children += count
@@ -329,8 +336,9 @@ def _add_nodes(
     else:
         workflow.groups[place, unit] = count
     for at, child in added:
-        tables.added.insert((workflow.serial, at), Added(place, child, unit))
-        tables.size += NODE_BYTES
+        row = Added(place, child, unit)
+        tables.added.insert((workflow.serial, at), row)
+        tables.size += added_size(row)
         if not child.after:
             tables.jobs.append(Job(JobKind.OPEN, workflow.serial, at))
     note(ctx, tables, workflow, EventKind.ADDED, place, by.actor, by.token, str(count))

@@ -11,21 +11,24 @@ import json
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.values import Value, size_of
 from coord.core.tasks.flows import CommittedItem
 from coord.core.workflows.data.json_text import elements_of, is_list, is_null, value_at
+from coord.core.workflows.data.reading import are_at_hand, plain, too_much_to_read, wait_for_values
 from coord.core.workflows.data.results import (
     GATHERED,
     has_list,
     item_counts,
     maps_returned_lists,
-    put_lists,
     result_count,
     results_of,
     single_result,
     source_of,
 )
 from coord.core.workflows.definitions.model import ListKind, MapList, MapOver, lists_of
+from coord.core.workflows.errors import reason_of
 from coord.core.workflows.lifecycle.transitions import end_node
+from coord.core.workflows.state.holding import set_lists, values_in
 from coord.core.workflows.state.records import (
     Items,
     Job,
@@ -39,12 +42,13 @@ from coord.core.workflows.state.records import (
     Workflow,
     WorkflowState,
 )
-from coord.core.workflows.state.tables import FlowTables, lists_size, parts_size
+from coord.core.workflows.state.tables import FlowTables, parts_size
 from coord.pointers import MARK
 
 _STRIDE: Final = 1 << 20  # a cursor is the index of a list times this, plus that of a task
 _BYTES_A_STEP: Final = 1_024  # of `Context.steps_left`: reading so much JSON takes as long
 _ITEMS_A_STEP: Final = 20
+_READ_AHEAD: Final = 32  # results of a flattened map
 
 
 class _UnusableError(Exception):
@@ -55,19 +59,29 @@ class _UnusableError(Exception):
         self.reason: Reason = (int(why), detail)
 
 
-def must_gather(tables: FlowTables, workflow: Workflow, place: int, over: MapOver) -> bool:
+class _NotAtHandError(Exception):
+    """A list is in values that are on disk. The map will need the `later` ones too."""
+
+    def __init__(self, needed: list[Value], later: list[Value]) -> None:
+        super().__init__()
+        self.needed = needed
+        self.later = later
+
+
+def must_gather(
+    ctx: Context, tables: FlowTables, workflow: Workflow, place: int, over: MapOver
+) -> bool:
     """Return whether a map has lists to gather before it opens. If not, this drops those that it
     gathered earlier, for example under another definition."""
-    if over.lists or _has_items_elsewhere(tables, workflow, over.over):
+    if over.lists or _has_items_elsewhere(ctx, tables, workflow, over.over):
         return True
-    key = (workflow.serial, place, GATHERED)
-    if key in tables.lists:
-        tables.size -= lists_size(tables.lists.remove(key))
+    set_lists(ctx, tables, workflow, place, GATHERED, None)
     return False
 
 
-def _has_items_elsewhere(tables: FlowTables, workflow: Workflow, name: str) -> bool:
-    """Return whether the items of a node are in its result, or with a node that its task added."""
+def _has_items_elsewhere(ctx: Context, tables: FlowTables, workflow: Workflow, name: str) -> bool:
+    """Return whether the items of a node are in its result, or with a node that its task added.
+    A result that is not at hand may have them."""
     graph, serial = tables.graph(workflow), workflow.serial
     place = graph.places[name]
     if not maps_returned_lists(workflow) or (serial, place) in tables.items:
@@ -76,7 +90,8 @@ def _has_items_elsewhere(tables: FlowTables, workflow: Workflow, name: str) -> b
         return False
     if (serial, source_of(tables, workflow, place)) in tables.items:
         return True
-    return is_list(single_result(tables, workflow, place) or b"")
+    result = ctx.refs.at_hand(single_result(tables, workflow, place) or b"")
+    return result is None or is_list(result)
 
 
 def gather(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> bool:
@@ -92,11 +107,15 @@ def gather(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> bo
     sources = lists_of(over)
     try:
         found = _advanced(ctx, tables, workflow, sources, known)
-        put_lists(tables, key, found)
+        set_lists(ctx, tables, workflow, place, GATHERED, found)
         if found.at < len(sources) * _STRIDE:
             tables.jobs.append(Job(JobKind.GATHER, workflow.serial, place, found.at))
             return False
         _check_lengths(sources, item_counts(tables, workflow, place))
+    except _NotAtHandError as error:
+        if not wait_for_values(ctx, tables, job, error.needed, error.later):
+            end_node(ctx, tables, workflow, place, NodeState.FAILED, reason_of(too_much_to_read()))
+        return False
     except _UnusableError as error:
         end_node(ctx, tables, workflow, place, NodeState.FAILED, error.reason)
         return False
@@ -119,7 +138,7 @@ def _advanced(
     if len(items or ()) > ctx.limits.max_map_items:
         raise _UnusableError(Why.TOO_MANY_ITEMS, _name_of(source))
     if (
-        sum([len(one.payload) for each in found for one in each or ()])
+        sum([size_of(one.payload) for each in found for one in each or ()])
         > ctx.limits.max_commit_bytes
     ):
         raise _UnusableError(Why.TOO_MANY_ITEMS, _name_of(source))
@@ -131,14 +150,14 @@ def _items_of(
 ) -> Items | None:
     """Return the items of a list; None if they can be read from its node."""
     if source.kind == ListKind.VALUE:
-        return _split(ctx, source.value, _name_of(source))
+        return _split(ctx, _value_at(ctx, source.value, ""), _name_of(source))
     if source.kind == ListKind.INPUT:
-        ctx.steps_left -= (len(workflow.input) + parts_size(workflow.parts)) // _BYTES_A_STEP
-        data = _value_at(workflow.parts or workflow.input, source.field)
+        ctx.steps_left -= (size_of(workflow.input) + parts_size(workflow.parts)) // _BYTES_A_STEP
+        data = _value_at(ctx, workflow.parts or workflow.input, source.field)
         return _split(ctx, data, _name_of(source))
     place = tables.graph(workflow).places[source.of]
     if source.kind == ListKind.ITEMS:
-        if not _has_items_elsewhere(tables, workflow, source.of):
+        if not _has_items_elsewhere(ctx, tables, workflow, source.of):
             return None
         committed = tables.items.get((workflow.serial, source_of(tables, workflow, place)))
         if committed is not None:
@@ -148,8 +167,8 @@ def _items_of(
     result = single_result(tables, workflow, place)
     if result is None:  # the node has failed or was skipped, and the map follows it all the same
         return ()
-    ctx.steps_left -= len(result) // _BYTES_A_STEP if source.field else 0
-    return _split(ctx, _value_at(result, source.field), _name_of(source))
+    ctx.steps_left -= size_of(result) // _BYTES_A_STEP if source.field else 0
+    return _split(ctx, _value_at(ctx, result, source.field), _name_of(source))
 
 
 def _flattened(
@@ -171,8 +190,13 @@ def _flattened(
         if result is not None and committed is not None:
             found += committed.items[0] or ()
             ctx.steps_left -= len(committed.items[0] or ()) // _ITEMS_A_STEP
+        elif result is not None and are_at_hand(ctx, [result]):
+            found += _split(ctx, plain(ctx, result), f"{source.of}[{index}]")
+        elif result is not None and unit > first:
+            return tuple(found), unit
         elif result is not None:
-            found += _split(ctx, result, f"{source.of}[{index}]")
+            later = results_of(tables, workflow, place, unit + 1, _READ_AHEAD)
+            raise _NotAtHandError([result], [one for _, one in later if one is not None])
     return tuple(found), 0
 
 
@@ -189,23 +213,26 @@ def _split(ctx: Context, data: bytes | None, name: str) -> Items:
     return tuple([CommittedItem(one) for one in found])
 
 
-def _value_at(value: bytes | Parts, path: str) -> bytes | None:
+def _value_at(ctx: Context, value: Value | Parts, path: str) -> bytes | None:
     """Return the value at a path of JSON text, or of an input in parts; "": all of it. Text with
     pointers is returned whole, for `_split` to refuse."""
-    if not isinstance(value, bytes):
+    if isinstance(value, tuple):
         wanted = tuple([one for one in value if one.name and one.name == path.partition(".")[0]])
-        value = _composed(wanted or value)
-    return value_at(value, path) if path and MARK not in value else value
+        value = wanted or value
+    if not are_at_hand(ctx, values_in(value)):
+        raise _NotAtHandError(values_in(value), [])
+    data = _composed(ctx, value) if isinstance(value, tuple) else plain(ctx, value)
+    return value_at(data, path) if path and MARK not in data else data
 
 
-def _composed(parts: Parts) -> bytes:
+def _composed(ctx: Context, parts: Parts) -> bytes:
     """Return parts as the JSON text that a worker would get."""
     groups: dict[str | int, list[Part]] = {}
     for number, part in enumerate(parts):
         groups.setdefault(part.name if part.name or part.in_list else number, []).append(part)
     values = []
     for group in groups.values():
-        text = b",".join([_value_at(one.value, one.field) or b"null" for one in group])
+        text = b",".join([_value_at(ctx, one.value, one.field) or b"null" for one in group])
         values.append(b"[%b]" % text if group[0].in_list else text)
     if not all(part.name for part in parts):
         return values[0] if len(values) == 1 else b"[%b]" % b",".join(values)

@@ -30,6 +30,7 @@ from coord.core.workflows.lifecycle.transitions import (
     has_pending_handlers,
 )
 from coord.core.workflows.state.history import note
+from coord.core.workflows.state.holding import remove_outcome, set_results
 from coord.core.workflows.state.records import (
     GOES_ON,
     NO_REASON,
@@ -44,7 +45,7 @@ from coord.core.workflows.state.records import (
     Workflow,
     WorkflowState,
 )
-from coord.core.workflows.state.tables import FlowTables, Rows, outcome_size, results_size, rows_of
+from coord.core.workflows.state.tables import FlowTables, Rows, rows_of
 
 LOOKS_A_STEP: Final = 16
 """Rows that can be read in the time of one step of `Context.steps_left`."""
@@ -161,8 +162,8 @@ def _reset(ctx: Context, tables: FlowTables, workflow: Workflow, place: int) -> 
     else:
         node.state, node.tasks, node.total, node.iteration = NodeState.BLOCKED, None, 0, 0
         node.next = node.done = node.failed = 0
-    tables.size -= results_size(node.results)
-    node.results, node.is_list = None, False
+    set_results(ctx, tables, workflow, node, None)
+    node.is_list = False
     if node.state is NodeState.BLOCKED or node.tasks is not None:
         node.facts = ()
     node.goal, node.why = 0, NO_REASON
@@ -288,7 +289,7 @@ def _redo_unit(
     if isinstance(tables.graph(workflow).nodes[place].does, Child):
         child = kept_child(tables, serial)
         if child is not None:
-            tables.size -= outcome_size(tables.outcomes.remove((workflow.serial, place, unit)))
+            remove_outcome(ctx, tables, workflow, place, unit)
             node.live += 1
             _wait_for(ctx, tables, child)
             return

@@ -12,9 +12,11 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.values import Value, size_of
 from coord.core.workflows.definitions.model import Approval, OnTimeout, Wait
 from coord.core.workflows.lifecycle.transitions import By, end_node, wait_until
 from coord.core.workflows.state.history import note
+from coord.core.workflows.state.holding import add_signal, drop_values, set_results
 from coord.core.workflows.state.records import (
     EventKind,
     FlowNode,
@@ -28,7 +30,7 @@ from coord.core.workflows.state.records import (
     index_signal,
     mailbox_of,
 )
-from coord.core.workflows.state.tables import FlowTables, around, results_size, signal_size
+from coord.core.workflows.state.tables import FlowTables, around
 
 _APPROVED: Final = {OnTimeout.APPROVE: True, OnTimeout.REJECT: False}
 
@@ -41,9 +43,7 @@ def deliver(
     box = mailbox_of(workflow)
     if signal.id in box.by_id:
         return False
-    workflow.signals += 1
-    tables.signals.insert((workflow.serial, workflow.signals), signal)
-    tables.size += signal_size(signal)
+    add_signal(ctx, tables, workflow, signal)
     index_signal(box, workflow.signals, signal)
     note(ctx, tables, workflow, EventKind.SIGNALLED, actor=actor, detail=signal.name)
     for place in sorted(box.waits):
@@ -90,7 +90,8 @@ def _take_signals(
     if not found or (wait.all and len(found) < len(wait.signals)):
         return False
     taken = [
-        _take(tables, -serial, number) for serial, number in (found if wait.all else [min(found)])
+        _take(ctx, tables, -serial, number)
+        for serial, number in (found if wait.all else [min(found)])
     ]
     node.facts = (("signal", taken[0][0]), ("timed_out", False))
     _end_wait(ctx, tables, workflow, place, node, tuple([value for _, value in taken]))
@@ -119,11 +120,12 @@ def _waits_for(tables: FlowTables, workflow: Workflow, name: str) -> bool:
     )
 
 
-def _take(tables: FlowTables, serial: int, number: int) -> tuple[str, bytes]:
+def _take(ctx: Context, tables: FlowTables, serial: int, number: int) -> tuple[str, Value]:
     """Take a signal; its name and its id stay. Return its name and its value."""
     box, signal = mailbox_of(tables.workflows[serial]), tables.signals.edit((serial, number))
     value, signal.value, signal.taken = signal.value, b"", True
-    tables.size -= len(value)
+    tables.size -= size_of(value)
+    drop_values(ctx, tables.workflows[serial], [value])
     box.unread[signal.name].popleft()
     if not box.unread[signal.name]:
         del box.unread[signal.name]
@@ -136,10 +138,9 @@ def _end_wait(
     workflow: Workflow,
     place: int,
     node: FlowNode,
-    results: tuple[bytes, ...],
+    results: tuple[Value, ...],
 ) -> None:
-    node.results = results
-    tables.size += results_size(results)
+    set_results(ctx, tables, workflow, node, results)
     end_node(ctx, tables, workflow, place, NodeState.DONE)
 
 
@@ -166,8 +167,7 @@ def end_approval(
 ) -> None:
     """End an approval with the deciding answer."""
     node.facts = (("approved", approved), ("decided_by", user))
-    node.results = (answer,)
-    tables.size += results_size(node.results)
+    set_results(ctx, tables, workflow, node, (answer,))
     end_node(ctx, tables, workflow, place, NodeState.DONE, by=By(user))
 
 

@@ -22,6 +22,7 @@ from zlib import crc32
 from coord.core.base.context import Context
 from coord.core.base.digests import mix_bytes, mix_plain
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import size_of
 from coord.core.tasks.flows import Commit
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.data.inputs import Input, input_of, results_handed_out
@@ -258,7 +259,7 @@ def refuse_call(
     if not _is_small(tables, workflow, graph.nodes[place]):
         return None
     found = input_of(tables, workflow, place, node, ctx.level)
-    ctx.steps_left -= (len(found.payload) + len(found.of_workflow)) // _BYTES_A_STEP
+    ctx.steps_left -= (size_of(found.payload) + size_of(found.of_workflow)) // _BYTES_A_STEP
     node.call = _hash_of(tables, workflow, found, crc32(kind.encode()))
     count = 1
     for one, before in islice(_led_to(tables, workflow, place), _LOOKED_AT if node.call else 0):
@@ -317,5 +318,5 @@ def _mix_parts(crc: int, parts: Parts) -> int:
     for part in parts:
         crc = mix_plain(crc, (part.name, part.field, part.in_list))
         value = part.value
-        crc = mix_bytes(crc, value) if isinstance(value, bytes) else _mix_parts(crc, value)
+        crc = _mix_parts(crc, value) if isinstance(value, tuple) else mix_bytes(crc, value)
     return crc

@@ -6,19 +6,28 @@ purged over several log entries, and so is a deleted definition that nothing els
 from __future__ import annotations
 
 from itertools import chain, islice
-from typing import Any, Final
+from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected, limit_exceeded
-from coord.core.base.table import Table
+from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
 from coord.core.tasks.transitions import forget
+from coord.core.workflows.data.reading import end_waits_of, is_awaited
 from coord.core.workflows.definitions.model import digests_of
 from coord.core.workflows.lifecycle.guards import is_prepaid, nested_tasks
 from coord.core.workflows.lifecycle.keys import RunKeys, is_queued, join_line, leave_line, line_of
 from coord.core.workflows.lifecycle.transitions import DEFAULT_GRACE_MS, arm, stop
 from coord.core.workflows.state.history import note
+from coord.core.workflows.state.holding import (
+    PartTable,
+    drop_values,
+    hold_input,
+    holder,
+    part_tables,
+    values_in_workflow,
+)
 from coord.core.workflows.state.records import (
     CLEANUP_LEVEL,
     GOES_ON,
@@ -34,15 +43,9 @@ from coord.core.workflows.state.records import (
     WorkflowState,
 )
 from coord.core.workflows.state.tables import (
-    NODE_BYTES,
     FlowTables,
     event_size,
-    items_size,
-    lists_size,
-    outcome_size,
-    results_size,
     set_version,
-    signal_size,
     stored_size,
     version_of,
     workflow_size,
@@ -71,7 +74,7 @@ class Start:
         "version",
     )
 
-    def __init__(self, name: Name, given: bytes, by: str) -> None:
+    def __init__(self, name: Name, given: Value, by: str) -> None:
         self.name = name
         self.input = given
         self.by = by
@@ -129,6 +132,7 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
     workflow.turn, workflow.fairness_key = start.keys
     if is_prepaid(workflow):
         workflow.tasks = nested_tasks(tables, stored)
+    hold_input(holder(ctx), workflow)
     tables.workflows.insert(serial, workflow)
     tables.size += workflow_size(workflow)
     tables.by_name.put(start.name, serial)
@@ -201,7 +205,10 @@ def begin_purge(ctx: Context, tables: FlowTables, workflow: Workflow) -> None:
 
 def purge_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> int:
     """Remove the next rows of a workflow, and itself in the end. Return the steps that it took."""
+    if is_awaited(tables, workflow):
+        return 1  # the end of that wait queues this job again
     left = most = ctx.steps_left * _ROWS_A_STEP
+    left -= end_waits_of(ctx, tables, workflow, left)
     left -= _release_children(ctx, tables, workflow, left)
     while workflow.made and left > 0:
         serial = workflow.made.pop()
@@ -211,12 +218,13 @@ def purge_workflow(ctx: Context, tables: FlowTables, workflow: Workflow) -> int:
     while workflow.log and left > 0:
         tables.size -= event_size(tables.events.remove(workflow.log.pop()))
         left -= 1
-    for table, size_of in _parts(tables):
-        left -= _remove_rows(tables, table, size_of, workflow.serial, left)
+    for part in part_tables(tables):
+        left -= _remove_rows(ctx, tables, workflow, part, left)
     if left <= 0:
         tables.jobs.append(Job(JobKind.FORGET, workflow.serial))
         return most // _ROWS_A_STEP
     tables.size -= workflow_size(workflow)
+    drop_values(ctx, workflow, values_in_workflow(workflow))
     tables.workflows.remove(workflow.serial)
     if workflow.serial in tables.tasks.blobs.owners:
         tables.tasks.blobs.left_owners.add(workflow.serial)
@@ -237,27 +245,19 @@ def _release_children(ctx: Context, tables: FlowTables, workflow: Workflow, at_m
     return released
 
 
-def _parts(tables: FlowTables) -> tuple[tuple[Table[Any, Any], Any], ...]:
-    """Return the tables whose rows belong to workflows, and what a row takes."""
-    return (
-        (tables.nodes, lambda node: NODE_BYTES + results_size(node.results)),
-        (tables.items, items_size),
-        (tables.lists, lists_size),
-        (tables.signals, signal_size),
-        (tables.added, lambda added: NODE_BYTES),
-        (tables.outcomes, outcome_size),
-    )
-
-
 def _remove_rows(
-    tables: FlowTables, table: Table[Any, Any], size_of: Any, serial: int, at_most: int
+    ctx: Context, tables: FlowTables, workflow: Workflow, part: PartTable, at_most: int
 ) -> int:
     """Remove rows from the last one on, so that nodes name only those that are still there."""
     if at_most <= 0:
         return 0
+    table, serial = part.table, workflow.serial
     keys = list(islice(table.keys_between((serial,), (serial + 1,), reverse=True), at_most))
     for key in keys:
-        tables.size -= size_of(table.remove(key))
+        row = table.remove(key)
+        tables.size -= part.size(row)
+        if ctx.refs.count:
+            drop_values(ctx, workflow, part.values(row))
     return len(keys)
 
 

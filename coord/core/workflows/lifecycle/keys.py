@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 from coord.core.base.context import Context
 from coord.core.base.lines import Line
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import Value
 from coord.core.scheduling.needs import Strategy
 from coord.core.tasks.queues.turns import MAX_CALLERS, caller_of
 from coord.core.workflows.data.computed import values_of_input
@@ -46,7 +47,7 @@ class RunKeys(NamedTuple):
 
 
 def keys_for(
-    ctx: Context, tables: FlowTables, stored: Stored, given: bytes | Parts, above: int
+    ctx: Context, tables: FlowTables, stored: Stored, given: Value | Parts, above: int
 ) -> RunKeys | Rejected:
     """Return the keys of a new workflow, or why its input does not have them. `above`: the serial
     of the workflow or task that waits for it; 0 if none does."""
@@ -62,6 +63,12 @@ def keys_for(
         owner = _above_with_key(tables, stored.definition.name, key, above)
         turn = Turn(key, keys.limit or 1, keys.strategy, owner)
     return RunKeys(turn, values.get(FAIRNESS) or inherited)
+
+
+def has_computed_keys(stored: Stored) -> bool:
+    """Return whether `keys_for` looks inside the input."""
+    keys = stored.definition.keys
+    return keys is not None and bool(keys.computed)
 
 
 def _above_with_key(tables: FlowTables, name: str, key: str, serial: int) -> int:

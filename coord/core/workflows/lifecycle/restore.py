@@ -7,6 +7,7 @@ from coord.core.workflows.definitions.model import Wait
 from coord.core.workflows.lifecycle.instances import need_children
 from coord.core.workflows.lifecycle.keys import is_in_line, line_name
 from coord.core.workflows.lifecycle.transitions import arm, index_undoable
+from coord.core.workflows.state.holding import count_references
 from coord.core.workflows.state.records import (
     NODE_TIMER,
     TERMINAL,
@@ -50,6 +51,7 @@ def rebuild(ctx: Context, tables: FlowTables) -> None:
     for revision, event in tables.events.items():
         tables.workflows[event.workflow].log.append(revision)
     tables.size = counted_size(tables)
+    count_references(ctx, tables)
 
 
 def _enter_nodes(ctx: Context, tables: FlowTables) -> None:

@@ -56,6 +56,7 @@ from coord.core.workflows.operations.redrive import (
     whole_graph_cost,
 )
 from coord.core.workflows.state.history import user_of
+from coord.core.workflows.state.holding import set_results
 from coord.core.workflows.state.records import (
     GOES_ON,
     NOT_ENDED,
@@ -69,7 +70,7 @@ from coord.core.workflows.state.records import (
     Workflow,
     WorkflowState,
 )
-from coord.core.workflows.state.tables import FlowTables, node_within, results_size
+from coord.core.workflows.state.tables import FlowTables, node_within
 
 
 @dataclass(slots=True)
@@ -309,8 +310,8 @@ def _control_node(ctx: Context, tables: FlowTables, command: ControlNode) -> Rej
     workflow, node = tables.workflows.edit(found.serial), tables.node_for_edit(found, place)
     goal = NodeState.SKIPPED
     if command.control == NodeControl.COMPLETE:
-        goal, node.facts, node.results = NodeState.DONE, command.facts, (command.result,)
-        tables.size += results_size(node.results)
+        goal, node.facts = NodeState.DONE, command.facts
+        set_results(ctx, tables, workflow, node, (command.result,))
     why = (int(Why.OPERATOR), command.reason)
     end_early(ctx, tables, workflow, place, goal, why, By(user_of(ctx)))
     follow(ctx, tables)

@@ -7,7 +7,7 @@ source."""
 from __future__ import annotations
 
 from collections.abc import Container
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Thing, Verb
@@ -15,6 +15,7 @@ from coord.core.base.bounds import check_bytes, validate_name
 from coord.core.base.context import Caller, Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.values import Ref, same_content, size_of
 from coord.core.blobs.attaching import pass_on
 from coord.core.domain import CommandSpec, always
 from coord.core.scheduling.versions import AppVersion, check_app_version
@@ -23,7 +24,6 @@ from coord.core.tasks.spec import PayloadForm, TaskSpec
 from coord.core.workflows.data.results import (
     has_list,
     maps_returned_lists,
-    put_lists,
     result_count,
     results_of,
     source_of,
@@ -49,6 +49,7 @@ from coord.core.workflows.lifecycle.instances import (
 from coord.core.workflows.lifecycle.keys import (
     begin_turn,
     blocks_key,
+    has_computed_keys,
     is_queued,
     keys_for,
     line_name,
@@ -65,7 +66,15 @@ from coord.core.workflows.operations.common import (
 )
 from coord.core.workflows.operations.redrive import declared_name, whole_graph_cost
 from coord.core.workflows.operations.start import WorkflowStarted, check_tasks
+from coord.core.workflows.operations.supply import check_supplied, put_at_hand
 from coord.core.workflows.state.history import note, user_of
+from coord.core.workflows.state.holding import (
+    add_signal,
+    set_items,
+    set_lists,
+    set_results,
+    values_in,
+)
 from coord.core.workflows.state.records import (
     GOES_ON,
     NOT_ENDED,
@@ -78,6 +87,7 @@ from coord.core.workflows.state.records import (
     JobKind,
     Lists,
     NodeState,
+    Results,
     Stored,
     Undo,
     Why,
@@ -90,13 +100,13 @@ from coord.core.workflows.state.tables import (
     Rows,
     find_definition,
     find_workflow,
+    flow_tables,
     graph_of,
     items_size,
     lists_size,
     node_within,
     results_size,
     rows_of,
-    signal_size,
     version_of,
 )
 
@@ -116,6 +126,19 @@ class ForkWorkflow:
     input: bytes | None = None
     definition: str = ""
     version: AppVersion | None = None  # that has written the definition
+    values: tuple[bytes, ...] = field(default=(), hash=False)  # see `read_by_fork`
+
+
+def read_by_fork(state: State, namespace: str, command: ForkWorkflow) -> list[Ref]:
+    """Return the values that the leader adds to a fork: the input of its source, if the fork takes
+    its keys from that."""
+    tables = flow_tables(state)
+    source = find_workflow(tables, namespace, command.id)
+    if source is None:
+        return []
+    stored = find_definition(tables, namespace, command.definition) or tables.stored(source)
+    values = values_in(source.parts or source.input) if has_computed_keys(stored) else []
+    return list({one: None for one in values if isinstance(one, Ref)})
 
 
 def _check_gates(
@@ -151,6 +174,7 @@ def _validate(command: ForkWorkflow, level: int) -> Rejected | None:
         or validate_name("definition", command.definition, empty_allowed=True)
         or check_app_version(command.version)
         or check_bytes("input", command.input or b"", LIMITS.max_payload_bytes)
+        or check_supplied(command.values)
     )
 
 
@@ -178,6 +202,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     inherited = _inherit(tables, source, graph, later)
     if isinstance(inherited, Rejected):
         return inherited
+    put_at_hand(ctx, command.values)
     keys = keys_for(ctx, tables, wanted, source.parts or source.input, 0)
     if isinstance(keys, Rejected):
         return keys
@@ -196,7 +221,7 @@ def _fork(ctx: Context, tables: FlowTables, command: ForkWorkflow) -> Rejected |
     for name, one in inherited.items():
         _put_node(ctx, tables, fork, graph.places[name], one)
     pass_on(tables.tasks.blobs, source.serial, fork.serial, (fork.input, fork.parts, inherited))
-    _copy_signals(tables, source, fork, inherited)
+    _copy_signals(ctx, tables, source, fork, inherited)
     promise_tasks(tables, fork, tasks)
     _take_over_key(ctx, tables, source, fork)
     ctx.steps_left -= len(inherited)
@@ -226,7 +251,7 @@ class _Inherited(NamedTuple):
     """The outcome of a node of the source, with its results."""
 
     node: FlowNode
-    results: tuple[bytes | None, ...]
+    results: Results
     is_list: bool
     items: Items | None
     lists: dict[int, Lists]  # the items that each task of a map has committed
@@ -235,7 +260,8 @@ class _Inherited(NamedTuple):
 def _known(known: Workflow, command: ForkWorkflow) -> Rejected | WorkflowStarted:
     if (known.forked_from, known.forked_at) != (command.id, command.node):
         return workflow_conflict(known, "fork point")
-    if command.input is not None and dict(known.inputs).get(command.node) != command.input:
+    given = dict(known.inputs).get(command.node)
+    if command.input is not None and (given is None or not same_content(given, command.input)):
         return workflow_conflict(known, "input")
     return WorkflowStarted(known.name[1], True, known.serial)
 
@@ -414,8 +440,10 @@ def _note_source(
     if command.input is not None:
         inputs[command.node] = command.input
     fork.forked_from, fork.forked_at = command.id, command.node
-    fork.inputs = tuple(sorted(inputs.items()))
-    tables.size += sum([len(one) for one in inputs.values()])
+    fork.inputs = tuple(
+        [(one, ctx.refs.hold(ctx.namespace, inputs[one])) for one in sorted(inputs)]
+    )
+    tables.size += sum([size_of(one) for one in inputs.values()])
     place = graph.places[command.node]
     note(ctx, tables, fork, EventKind.FORKED, place, fork.started_by, detail=command.id)
 
@@ -430,14 +458,12 @@ def _put_node(
     if old.tasks is not None:
         node.tasks = [0] * len(old.tasks)
     if one.results or one.is_list or old.state is NodeState.DONE:
-        node.results = one.results if one.results or one.is_list else (None,)
+        results = one.results if one.results or one.is_list else (None,)
+        set_results(ctx, tables, fork, node, results)
         node.is_list = one.is_list
-        tables.size += results_size(node.results)
-    if one.items is not None:
-        tables.items.insert((fork.serial, place), one.items)
-        tables.size += items_size(one.items)
+    set_items(ctx, tables, fork, place, one.items)
     for unit, lists in one.lists.items():
-        put_lists(tables, (fork.serial, place, unit), lists)
+        set_lists(ctx, tables, fork, place, unit, lists)
     fork.ended += 1
     note(ctx, tables, fork, EventKind.INHERITED, place, detail=node.state.name)
     node.mod_revision, node.since_ms = ctx.revision, ctx.now_ms
@@ -446,7 +472,7 @@ def _put_node(
 
 
 def _copy_signals(
-    tables: FlowTables, source: Workflow, fork: Workflow, inherited: Container[str]
+    ctx: Context, tables: FlowTables, source: Workflow, fork: Workflow, inherited: Container[str]
 ) -> None:
     """Give a fork the signals that no node of its source has taken, and the ids of those that the
     inherited waits have taken, so that a signal which is delivered again does not count twice."""
@@ -456,9 +482,7 @@ def _copy_signals(
         if old.taken and number not in known:
             continue
         signal = replace(old)
-        fork.signals += 1
-        tables.signals.insert((fork.serial, fork.signals), signal)
-        tables.size += signal_size(signal)
+        add_signal(ctx, tables, fork, signal)
         index_signal(mailbox_of(fork), fork.signals, signal)
 
 

@@ -18,6 +18,7 @@ from coord.core.base.bounds import (
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import same_content
 from coord.core.blobs.attaching import INPUT, check_upload, take_upload, use_up
 from coord.core.domain import CommandSpec, always
 from coord.core.scheduling.admission import unknown_limit
@@ -179,7 +180,7 @@ def _known(
         same = stored.definition.name == name
     if not same:
         return workflow_conflict(known, "definition")
-    if known.input != command.input:
+    if not same_content(known.input, command.input):
         return workflow_conflict(known, "input")
     if known.attributes != command.attributes:
         return workflow_conflict(known, "attributes")

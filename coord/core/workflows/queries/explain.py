@@ -22,6 +22,7 @@ from coord.core.tasks.records import Task, task_id_of
 from coord.core.tasks.spec import TaskSpec
 from coord.core.tasks.states import READY, TaskState
 from coord.core.workflows.data.conditions import doubts_about
+from coord.core.workflows.data.reading import waits_for_values
 from coord.core.workflows.definitions.graph import GONE, Graph, needed_of
 from coord.core.workflows.definitions.model import Approval, Child, Wait
 from coord.core.workflows.errors import command, not_resumable_text, workflow_not_found
@@ -131,6 +132,8 @@ def _summary(state: State, workflow: Workflow, in_all: int, waiting: int) -> str
         text += f"; {turn}"
     if state.ctx.on_hold and workflow.state not in TERMINAL:
         text += f"; {ON_HOLD[1]}"
+    if workflow.state not in TERMINAL and waits_for_values(flow_tables(state), workflow):
+        text += "; it is waiting for the leader to read values on disk"
     if waiting > _MAX_EXPLAINED:
         text += f"; showing {_MAX_EXPLAINED} of the {waiting} unfinished nodes"
     advice = _advice(state, workflow)

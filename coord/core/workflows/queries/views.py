@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import Value, size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import TaskSpec
@@ -73,7 +74,7 @@ class WorkflowInfo(NamedTuple):
     name: str
     digest: str
     state: WorkflowState
-    result: bytes
+    result: Value
     error: str
     started_unix_ms: int
     ended_unix_ms: int
@@ -348,7 +349,7 @@ def node_results(
     left = state.limits.max_answer_bytes
     found: list[Result] = []
     for result in results_of(tables, workflow, place, first, page_limit(state.limits, limit)):
-        left -= len(result[1] or b"")
+        left -= size_of(result[1] or b"")
         if left < 0 and found:
             break
         found.append(result)

@@ -20,6 +20,7 @@ from enum import Enum, IntEnum
 from typing import Any, Final, NamedTuple
 
 from coord.core.base.names import Name
+from coord.core.base.values import Value
 from coord.core.tasks.flows import CommittedItem
 from coord.core.tasks.records import Task
 from coord.core.workflows.definitions.graph import Graph
@@ -98,7 +99,11 @@ NodeKey = tuple[int, int]
 UnitKey = tuple[int, int, int]
 """A workflow, a node of it, and the number of a workflow in its map."""
 
+WaitKey = tuple[int, int, int, int]
+"""The workflow, the kind, the node and the cursor of a `Job` that waits for values."""
+
 Items = tuple[CommittedItem, ...]
+Results = tuple[Value | None, ...]
 
 
 class Why(IntEnum):
@@ -168,7 +173,7 @@ class Part(NamedTuple):
     the input of the workflow around this one."""
 
     name: str
-    value: bytes | tuple[Any, ...]
+    value: Value | tuple[Any, ...]
     field: str = ""
     in_list: bool = False
 
@@ -214,7 +219,7 @@ class Workflow:
     name: Name
     digest: str
     state: WorkflowState
-    input: bytes
+    input: Value
     attributes: Facts
     started_by: str
     retention_ms: int  # 0: it is over
@@ -249,7 +254,7 @@ class Workflow:
     resumes: int = 0  # how often it was resumed after its end
     forked_from: str = ""  # the id of its source
     forked_at: str = ""  # the name of the node
-    inputs: tuple[tuple[str, bytes], ...] = ()  # that forks have given to nodes, by their names
+    inputs: tuple[tuple[str, Value], ...] = ()  # that forks have given to nodes, by their names
     requesters: tuple[str, ...] = ()  # of a fork: who counts as its starter in approvals
     # ---- derived
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
@@ -292,7 +297,7 @@ class FlowNode:
     task: int = 0  # the serial of the latest one; of a map: of the latest one that failed
     facts: Facts = ()
     why: Reason = NO_REASON
-    results: tuple[bytes | None, ...] | None = None  # None: that of its task, or of its items
+    results: Results | None = None  # None: that of its task, or of its items
     committed: int = 0  # the revision at which it was done; 0: it was not
     due_ms: int = 0  # when it has waited too long; 0: never
     iteration: int = 0  # how often a loop has begun
@@ -346,7 +351,7 @@ class Signal:
 
     name: str
     id: str
-    value: bytes
+    value: Value
     wall_ms: int
     taken: bool = False
 

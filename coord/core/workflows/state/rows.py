@@ -10,6 +10,7 @@ from typing import Any, Final
 from coord.core.base.names import name_in_row, name_row
 from coord.core.base.request import labels_in_row, labels_of
 from coord.core.base.table import GivenRow, Row
+from coord.core.base.values import Ref, Value
 from coord.core.scheduling.needs import decode_needs, encode_needs
 from coord.core.tasks.flows import CommittedItem
 from coord.core.tasks.spec import TaskSpec
@@ -47,6 +48,7 @@ from coord.core.workflows.state.records import (
     Stored,
     Turn,
     UnitKey,
+    WaitKey,
     Workflow,
     WorkflowState,
 )
@@ -284,7 +286,7 @@ def _handlers_in(rows: GivenRow) -> tuple[HandlerRun, ...]:
 def _parts_in(rows: GivenRow) -> Parts:
     return tuple(
         [
-            Part(name, value if isinstance(value, bytes) else _parts_in(value), *others)
+            Part(name, value if isinstance(value, bytes | Ref) else _parts_in(value), *others)
             for name, value, *others in rows
         ]
     )
@@ -428,10 +430,18 @@ def decode_added(row: GivenRow) -> tuple[NodeKey, Added]:
     return (row[0], row[1]), Added(row[2], _node_in_row(row[3]), row[4])
 
 
-def encode_outcome(at: UnitKey, result: bytes | None) -> Row:
+def encode_outcome(at: UnitKey, result: Value | None) -> Row:
     """What came of one workflow of a map: None if it did not complete."""
     return (*at, result)
 
 
-def decode_outcome(row: GivenRow) -> tuple[UnitKey, bytes | None]:
+def decode_outcome(row: GivenRow) -> tuple[UnitKey, Value | None]:
     return (row[0], row[1], row[2]), row[3]
+
+
+def encode_waiting(key: WaitKey, refs: tuple[Ref, ...]) -> Row:
+    return (*key, refs)
+
+
+def decode_waiting(row: GivenRow) -> tuple[WaitKey, tuple[Ref, ...]]:
+    return (row[0], row[1], row[2], row[3]), tuple(row[4])

@@ -1,6 +1,7 @@
 """The tables of workflows, lookups in them, and the sizes of their rows.
 
-Sizes are bytes in memory (`coord.core.base.sizes`). Tasks count towards their queues instead."""
+Sizes are bytes (`coord.core.base.sizes`), in which a value counts in full, also if it is on disk.
+Tasks count towards their queues instead."""
 
 from __future__ import annotations
 
@@ -14,11 +15,13 @@ from coord.core.base.names import Name
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import Table
+from coord.core.base.values import Ref, Value, size_of
 from coord.core.journal.state import JournalTables
 from coord.core.locks.state import LockTables
 from coord.core.state import State
 from coord.core.tasks.tables import TaskTables
 from coord.core.workflows.definitions.graph import NO_NODE, Graph, compiled
+from coord.core.workflows.definitions.model import values_in_node
 from coord.core.workflows.state.records import (
     TERMINAL,
     Added,
@@ -29,9 +32,11 @@ from coord.core.workflows.state.records import (
     Lists,
     NodeKey,
     Parts,
+    Results,
     Signal,
     Stored,
     UnitKey,
+    WaitKey,
     Workflow,
     WorkflowState,
     has_ended,
@@ -46,6 +51,7 @@ from coord.core.workflows.state.rows import (
     decode_outcome,
     decode_signal,
     decode_stored,
+    decode_waiting,
     decode_workflow,
     encode_added,
     encode_event,
@@ -56,6 +62,7 @@ from coord.core.workflows.state.rows import (
     encode_outcome,
     encode_signal,
     encode_stored,
+    encode_waiting,
     encode_workflow,
 )
 from coord.core.workflows.state.search_index import AttributeIndex
@@ -91,6 +98,7 @@ class FlowTables:
         "size",
         "tasks",
         "versions",
+        "waiting",
         "workflows",
     )
 
@@ -131,8 +139,12 @@ class FlowTables:
             "workflow_jobs", encode_jobs, decode_jobs, place=570
         )
         # Of the workflows of maps that have ended.
-        self.outcomes: Table[UnitKey, bytes | None] = Table(
+        self.outcomes: Table[UnitKey, Value | None] = Table(
             "workflow_outcomes", encode_outcome, decode_outcome, place=580
+        )
+        # Jobs that wait for the bytes of references: see `coord.core.workflows.data.reading`.
+        self.waiting: Table[WaitKey, tuple[Ref, ...]] = Table(
+            "workflow_waiting", encode_waiting, decode_waiting, place=590
         )
         # ---- derived
         self.by_name: ShardedDict[Name, int] = ShardedDict()  # the serials of workflows
@@ -157,11 +169,14 @@ class FlowTables:
             self.events,
             self.left,
             self.outcomes,
+            self.waiting,
         ]
 
     def left_jobs(self) -> Iterator[Job]:
         """Yield everything that earlier entries have left to do."""
-        return chain.from_iterable(self.left.values())
+        return chain(
+            chain.from_iterable(self.left.values()), map(_job_of, self.waiting.keys_between())
+        )
 
     def stored(self, workflow: Workflow) -> Stored:
         """Return the definition of a workflow, for reading only."""
@@ -196,6 +211,10 @@ class FlowTables:
         """Remove the row of a node that has never opened."""
         self.nodes.remove(key)
         self.size -= NODE_BYTES
+
+
+def _job_of(key: WaitKey) -> Job:
+    return Job(key[1], key[0], key[2], key[3])
 
 
 def graph_of(stored: Stored, order: tuple[int, ...] = ()) -> Graph:
@@ -318,10 +337,10 @@ _DEFINITION_PARTS: Final = 8  # of its source, as objects
 
 def workflow_size(one: Workflow) -> int:
     """Return the size of a workflow without its nodes."""
-    size = _WORKFLOW_BYTES + len(one.input) + len(one.name[1]) + parts_size(one.parts)
+    size = _WORKFLOW_BYTES + size_of(one.input) + len(one.name[1]) + parts_size(one.parts)
     size += len(one.fairness_key) + (0 if one.turn is None else _TURN_BYTES + len(one.turn.key))
     for _, given in one.inputs:
-        size += len(given)
+        size += size_of(given)
     for user in one.requesters:
         size += len(user)
     for name, value in one.attributes:
@@ -332,26 +351,27 @@ def workflow_size(one: Workflow) -> int:
 def parts_size(parts: Parts) -> int:
     """Return the bytes in the parts of an input."""
     sizes = [
-        len(one.value) if isinstance(one.value, bytes) else parts_size(one.value) for one in parts
+        parts_size(one.value) if isinstance(one.value, tuple) else size_of(one.value)
+        for one in parts
     ]
     return ITEM_BYTES * len(sizes) + sum(sizes)
 
 
-def outcome_size(result: bytes | None) -> int:
+def outcome_size(result: Value | None) -> int:
     """Return the size of what came of one workflow of a map."""
-    return ITEM_BYTES + len(result or b"")
+    return ITEM_BYTES + size_of(result or b"")
 
 
-def results_size(results: tuple[bytes | None, ...] | None) -> int:
+def results_size(results: Results | None) -> int:
     """Return the size of the results that a node holds itself."""
-    return 0 if results is None else sum([ITEM_BYTES + len(one or b"") for one in results])
+    return 0 if results is None else sum([ITEM_BYTES + size_of(one or b"") for one in results])
 
 
 def items_size(items: Items) -> int:
     """Return the size of what a node has committed for maps."""
     size = len(items) * ITEM_BYTES
     for payload, key, _ in items:
-        size += len(payload)
+        size += size_of(payload)
         if key:
             size += len(key)
     return size
@@ -364,7 +384,17 @@ def lists_size(lists: Lists) -> int:
 
 def signal_size(one: Signal) -> int:
     """Return the size of a signal."""
-    return _SIGNAL_BYTES + len(one.value) + len(one.id)
+    return _SIGNAL_BYTES + size_of(one.value) + len(one.id)
+
+
+def added_size(one: Added) -> int:
+    """Return the size of a node that a task has added."""
+    return NODE_BYTES + sum([size_of(value) for value in values_in_node(one.node)])
+
+
+def waiting_size(refs: tuple[Ref, ...]) -> int:
+    """Return the size of a job that waits for these values."""
+    return ITEM_BYTES + sum([ref.size for ref in refs])
 
 
 def event_size(one: Event) -> int:
@@ -387,4 +417,5 @@ def counted_size(tables: FlowTables) -> int:
     size += sum([outcome_size(one) for one in tables.outcomes.values()])
     size += sum([signal_size(one) for one in tables.signals.values()])
     size += sum([event_size(one) for one in tables.events.values()])
-    return size + len(tables.added) * NODE_BYTES
+    size += sum([waiting_size(one) for one in tables.waiting.values()])
+    return size + sum([added_size(one) for one in tables.added.values()])

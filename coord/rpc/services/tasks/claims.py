@@ -36,6 +36,7 @@ KIND = TaskKind.CLAIM_TASKS
 MAX_RESPONSE_BYTES = 3 * 1024 * 1024
 MAX_READ_A_TURN = 2_000  # results that tasks of workflows work on, some 4 ms
 UNREADABLE_DELAY_MS = 5_000
+_FULL_DISK_S = 1.0  # between two looks at the free space
 
 _Unreadable = dict[HandedOut, UnreadableValueError]
 
@@ -63,6 +64,10 @@ class Claiming:
         backend, loop = self._backend, asyncio.get_running_loop()
         asked = call.parse(pb.ClaimRequest)
         until = backend.wait_until(call, asked.wait_ms)
+        while backend.quota.holds_claims(backend.state) and not backend.is_repeat(request_id):
+            if loop.time() >= until or not backend.leadership.is_leader:
+                return backend.respond(call, KIND, command, Claimed(()))
+            await asyncio.sleep(min(_FULL_DISK_S, until - loop.time()))
         namespace = call.namespace
         queues = tuple(dict.fromkeys([(namespace, name) for name in command.queues]))
         request = ClaimRequest(request_id, command, call.raw, call.principal)

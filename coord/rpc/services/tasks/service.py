@@ -121,7 +121,7 @@ class TaskService:
             info = checked(queries.get_task(state, request.task_id, now_ms, call.namespace))
             shown = task_info(info, reader, omit_payload=request.omit_payload)
             if info.place is not None and not request.omit_payload:
-                shown.input = input_shown(state, state.tasks[info.create_revision])
+                shown.input = input_shown(state, state.tasks[info.create_revision], reader.read)
             show_relatives(
                 relatives_of(state, info.create_revision, backend.rules.caller(call)), shown
             )

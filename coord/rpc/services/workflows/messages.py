@@ -8,8 +8,9 @@ from typing import Any, Final, TypeVar
 from google.protobuf.message import Message
 
 from coord.codec.workflows.definitions import put_facts
-from coord.codec.workflows.inputs import bounded, composed
+from coord.codec.workflows.inputs import bounded, input_of_workflow
 from coord.core.base.limits import LIMITS
+from coord.core.base.values import Read
 from coord.core.state import State
 from coord.core.workflows.data.results import Result
 from coord.core.workflows.queries.explain import NodeReason, stuck_reason
@@ -49,10 +50,10 @@ def fitting(messages: Iterable[M], more: bool) -> tuple[list[M], bool]:
 
 
 def workflow_response(
-    state: State, request: pb.GetWorkflowRequest, namespace: str
+    state: State, request: pb.GetWorkflowRequest, namespace: str, read: Read
 ) -> pb.GetWorkflowResponse:
     """Return a workflow with a page of its nodes. Raises CallError if it is not known."""
-    workflow = workflow_message(checked(get_workflow(state, request.id, namespace)))
+    workflow = workflow_message(checked(get_workflow(state, request.id, namespace)), read)
     if request.without_nodes:
         return pb.GetWorkflowResponse(workflow=workflow)
     limit = min(request.limit or _MAX_NODES, _MAX_NODES)
@@ -63,19 +64,20 @@ def workflow_response(
     return pb.GetWorkflowResponse(workflow=workflow, more_nodes=more)
 
 
-def workflow_message(info: WorkflowInfo) -> pb.WorkflowInfo:
+def workflow_message(info: WorkflowInfo, read: Read) -> pb.WorkflowInfo:
     """Return a workflow as a message, without its nodes."""
-    message = pb.WorkflowInfo(**_plain(info._asdict(), "attributes", "handlers"))
+    message = pb.WorkflowInfo(**_plain(info._asdict(), "attributes", "handlers", "result"))
+    message.result = read(info.result)
     for one in info.handlers:
         message.handlers.add(**_plain(one._asdict(), "facts"), kind="handler")
     put_facts(info.attributes, message.attributes)
     return message
 
 
-def show_input(state: State, message: pb.WorkflowInfo) -> None:
+def show_input(state: State, message: pb.WorkflowInfo, read: Read) -> None:
     """Add to a message what its workflow was started with."""
     workflow = flow_tables(state).workflows[message.create_revision]
-    message.input = bounded(composed(workflow.parts) if workflow.parts else workflow.input)
+    message.input = bounded(input_of_workflow(workflow, read))
 
 
 def show_stuck(state: State, message: pb.WorkflowInfo) -> None:
@@ -114,9 +116,10 @@ def event_message(info: EventInfo) -> pb.WorkflowEvent:
     return pb.WorkflowEvent(**info._asdict())
 
 
-def result_message(result: Result) -> pb.NodeResult:
+def result_message(result: Result, read: Read) -> pb.NodeResult:
     """Return one result of a node as a message."""
-    return pb.NodeResult(index=result[0], result=result[1])
+    index, value = result
+    return pb.NodeResult(index=index, result=None if value is None else read(value))
 
 
 def reason_message(reason: NodeReason) -> pb.NodeReason:

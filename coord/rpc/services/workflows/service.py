@@ -14,12 +14,15 @@ from coord.core.auth.authorize import valid_grants
 from coord.core.base.access import Need, Needs, Span, Spans, Thing, Verb
 from coord.core.base.limits import LIMITS
 from coord.core.base.paging import page_limit
+from coord.core.base.values import Read, inline_only
 from coord.core.state import State
 from coord.core.tasks.commands.shared import span_of_task
 from coord.core.tasks.queries import check_held
 from coord.core.workflows.data.inputs import works_on
+from coord.core.workflows.data.reading import MAX_READ_BYTES, too_much_to_read
 from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.operations.common import span_of_definition, span_of_workflow
+from coord.core.workflows.operations.fork import ForkWorkflow, read_by_fork
 from coord.core.workflows.queries import views
 from coord.core.workflows.queries.explain import Cursor, Pending, explain_workflow, pending_step
 from coord.core.workflows.state.records import Facts, WorkflowState
@@ -42,6 +45,7 @@ from coord.rpc.services.workflows.messages import (
 )
 from coord.rpc.services.workflows.schemas import WorkflowSchemas
 from coord.rpc.services.workflows.waits import WorkflowWaits
+from coord.rpc.status import refusal
 from coord.runtime import errors
 
 _PATH: Final = "/coord.v1.Workflows/"
@@ -107,6 +111,7 @@ class WorkflowService:
         """Yield the methods of this service."""
         for name, kind in _CHECKED.items():
             yield Method(f"{_PATH}{name}", self._checked(kind), needs=None, writes=True)
+        yield Method(f"{_PATH}Fork", self.fork, needs=None, writes=True)
         yield self._read("GetDefinition", self.get_definition, _reads(_definition_of))
         yield self._read("ListDefinitions", self.list_definitions, _reads())
         yield self._read("Get", self.get, _reads(_workflow_in(pb.GetWorkflowRequest)))
@@ -139,6 +144,27 @@ class WorkflowService:
 
         return handle
 
+    async def fork(self, call: Call) -> bytes:
+        """Start a fork, with the values that the state machine has to look inside for that."""
+        backend, kind = self._backend, WorkflowKind.FORK_WORKFLOW
+        command, request_id = backend.decode(kind, call)
+        assert isinstance(command, ForkWorkflow)
+        logged = call
+        if not backend.is_repeat(request_id):
+            backend.authorize(call, command)
+            refs = read_by_fork(await backend.newest(), call.namespace, command)
+            if sum(ref.size for ref in refs) > MAX_READ_BYTES:
+                raise refusal(too_much_to_read())
+            if refs:
+                command.values = await backend.with_values(
+                    call, lambda read: tuple(map(read, refs))
+                )
+                request = pb.ForkWorkflowRequest.FromString(call.raw)
+                request.values[:] = command.values
+                logged = call.with_request(request.SerializeToString())
+        reply = accepted(await backend.submit(kind, logged, command, request_id))
+        return backend.respond(call, kind, command, reply)
+
     async def get_definition(self, call: Call) -> bytes:
         """Return a definition by its digest, or the newest one of a name."""
         request = call.parse(pb.GetDefinitionRequest)
@@ -161,12 +187,17 @@ class WorkflowService:
     async def get(self, call: Call) -> bytes:
         """Return a workflow with a page of its nodes."""
         request = call.parse(pb.GetWorkflowRequest)
-        state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
-        response = workflow_response(state, request, call.namespace)
-        if not request.after_node:
-            show_input(state, response.workflow)
-            show_stuck(state, response.workflow)
-        return self._backend.show(response)
+        backend = self._backend
+        await backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
+
+        def show(read: Read) -> bytes:
+            response = workflow_response(backend.state, request, call.namespace, read)
+            if not request.after_node:
+                show_input(backend.state, response.workflow, read)
+                show_stuck(backend.state, response.workflow)
+            return backend.show(response)
+
+        return await backend.with_values(call, show)
 
     async def list_workflows(self, call: Call) -> bytes:
         """Return workflows, newest first, a page at a time."""
@@ -191,7 +222,7 @@ class WorkflowService:
             if not before or len(found) == limit:
                 break
             await asyncio.sleep(0)  # a step looks at a bounded number of workflows
-        page, more = fitting(map(workflow_message, found), before > 0)
+        page, more = fitting((workflow_message(one, inline_only) for one in found), before > 0)
         for count, message in enumerate(page, 1):
             show_stuck(backend.state, message)
             if count % _EXAMINED_AT_ONCE == 0:
@@ -219,15 +250,19 @@ class WorkflowService:
     async def results(self, call: Call) -> bytes:
         """Return a page of the results of a node."""
         request = call.parse(pb.NodeResultsRequest)
-        state = await self._backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
-        limit = _page(state, request.limit)
-        found, more = checked(
-            views.node_results(
-                state, request.id, request.node, request.first, limit, call.namespace
+        backend = self._backend
+        limit = _page(await backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES), request.limit)
+
+        def show(read: Read) -> bytes:
+            found, more = checked(
+                views.node_results(
+                    backend.state, request.id, request.node, request.first, limit, call.namespace
+                )
             )
-        )
-        page, more = fitting(map(result_message, found), more)
-        return self._backend.show(pb.NodeResultsResponse(results=page, more=more))
+            page, more = fitting((result_message(one, read) for one in found), more)
+            return backend.show(pb.NodeResultsResponse(results=page, more=more))
+
+        return await backend.with_values(call, show)
 
     async def history(self, call: Call) -> bytes:
         """Return a page of the history of a workflow."""

@@ -6,8 +6,9 @@ has happened. So a wait of an hour keeps no room for its answer."""
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
-from coord.core.state import State
+from coord.core.base.values import Read
 from coord.core.workflows.queries.views import WorkflowInfo, get_workflow
 from coord.core.workflows.state.records import NOT_ENDED, TERMINAL, WorkflowEvent
 from coord.pb import workflow_pb2 as pb
@@ -35,17 +36,16 @@ class WorkflowWaits:
                 if not await watch.wait(until - loop.time()):
                     break
             await call.room(MAX_WORKFLOW_BYTES)
-            return backend.show(self._response(call, request, backend.state))
+            return await backend.with_values(call, partial(self._response, call, request))
 
     def _find(self, call: Call, request: pb.WaitWorkflowRequest) -> WorkflowInfo:
         state = self._backend.state
         return checked(get_workflow(state, request.id, call.namespace, bare=True))
 
-    def _response(
-        self, call: Call, request: pb.WaitWorkflowRequest, state: State
-    ) -> pb.GetWorkflowResponse:
+    def _response(self, call: Call, request: pb.WaitWorkflowRequest, read: Read) -> bytes:
         question = pb.GetWorkflowRequest(id=request.id, without_nodes=request.without_nodes)
-        return workflow_response(state, question, call.namespace)
+        backend = self._backend
+        return backend.show(workflow_response(backend.state, question, call.namespace, read))
 
     async def relay(self, call: Call, forward: Handler) -> bytes:
         """Do the same as `wait` on a follower, which asks the leader with `forward`."""

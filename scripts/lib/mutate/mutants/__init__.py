@@ -8,6 +8,7 @@ from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
     blobs,
     calls,
+    capacity,
     charges,
     core,
     identity,
@@ -37,6 +38,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *replication.MUTANTS,
     *blobs.MUTANTS,
     *calls.MUTANTS,
+    *capacity.MUTANTS,
     *output.MUTANTS,
     *sdk.MUTANTS,
     *replay.MUTANTS,

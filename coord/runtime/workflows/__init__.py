@@ -1,0 +1,1 @@
+"""What a leader does for workflows outside the state machine."""
