@@ -22,7 +22,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.batch import Batch, Request
 
 VERSION: Final = 1
-_CACHE_BYTES: Final = 64 * 1024 * 1024  # the decoded requests take about the same again
+_CACHE_BYTES: Final = 16 * 1024 * 1024  # the decoded requests take about the same again
 _KEY_BYTES: Final = 1_024
 _MAX_UINT64: Final = (1 << 64) - 1
 

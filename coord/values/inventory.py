@@ -14,6 +14,7 @@ from collections.abc import Container, Iterable, Iterator
 from typing import Final
 
 _SWEEP_SLICE: Final = 10_000
+_GARBAGE: Final = -1  # below every census
 
 
 class Pin:
@@ -46,6 +47,7 @@ class Inventory:
     def __init__(self) -> None:
         self._marks: dict[bytes, int] = {}
         self.missing: dict[bytes, None] = {}  # a set with a defined order
+        self._imported: set[bytes] = set()  # known only from snapshots that are not installed
         self._current = 0
         self._of_state = 0
         self._of_snapshots: dict[int, int] = {}  # by log index
@@ -68,6 +70,7 @@ class Inventory:
     def add(self, key: bytes) -> bool:
         """Record a put. Return whether the value has to be written."""
         is_new = key not in self._marks
+        self._imported.discard(key)
         self._marks[key] = self._current
         return self.supplied(key) or is_new
 
@@ -87,15 +90,9 @@ class Inventory:
         """Record that the store lacks these keys. Unknown ones are ignored."""
         self.missing.update((key, None) for key in keys if key in self._marks)
 
-    def forget(self, keys: Iterable[bytes]) -> None:
-        """Forget those of the keys that are missing: nothing needs them."""
-        for key in keys:
-            if self.supplied(key):
-                del self._marks[key]
-
     def is_in_use(self, key: bytes) -> bool:
         """Return whether the state may refer to a key."""
-        return self._marks.get(key, -1) >= self._of_state
+        return self._marks.get(key, _GARBAGE) >= self._of_state
 
     # Censuses
 
@@ -109,6 +106,28 @@ class Inventory:
         if key not in self._marks:
             self.missing[key] = None
         self._marks[key] = self._current
+
+    def mark_imported(self, key: bytes) -> None:
+        """Record that a received snapshot refers to a key."""
+        if self._marks.get(key, _GARBAGE) == _GARBAGE:
+            self._imported.add(key)
+        self.mark(key)
+
+    def drop_earlier_imports(self) -> None:
+        """Make garbage of what abandoned transfers have fetched and the present one does not need.
+        A node that cannot catch up takes no snapshot, so nothing else would collect it."""
+        for key in [key for key in self._imported if self._marks[key] < self._current]:
+            self._imported.remove(key)
+            self._marks[key] = _GARBAGE
+            self.sweep_again()
+
+    def end_import(self, *, published: bool) -> None:
+        """Record the end of a transfer. If it was abandoned, the fetched values stay for the next
+        one, and the others are no longer missing."""
+        if published:
+            self._imported.clear()
+        for key in self._imported.intersection(self.missing):
+            self._forget(key)
 
     def state_counted(self, census: int) -> None:
         """Record that a census of the applied state is complete."""
@@ -154,8 +173,7 @@ class Inventory:
             if sparing := [pin for pin, keys in listing if key in keys]:
                 self._spared_by.update(sparing)
             elif key not in busy:
-                del self._marks[key]
-                self.missing.pop(key, None)
+                self._forget(key)
                 garbage.append(key)
                 if len(garbage) == most:
                     break
@@ -163,7 +181,12 @@ class Inventory:
 
     def sweep_again(self) -> None:
         """Start another sweep after the present one: it has left garbage behind."""
-        self._swept_below = 0
+        self._swept_below = _GARBAGE
+
+    def _forget(self, key: bytes) -> None:
+        del self._marks[key]
+        self.missing.pop(key, None)
+        self._imported.discard(key)
 
     def _floor(self) -> int:
         pinned = [pin.census for pin in self._pins if pin.keys is None]

@@ -78,13 +78,16 @@ class Repair:
 
     def _look_here(self, keys: list[bytes]) -> None:
         """Look in the remains of a replaced store first."""
+        values = self._values
 
         def looked(copies: dict[bytes, bytes | None]) -> None:
             self._queue += keys[len(copies) :]
             lacking = [key for key in copies if key in self._missing]
-            self._values.search(Search(lacking, self._values.supply, self._ended))
+            values.search(
+                Search(lacking, values.supply, self._ended, lambda: values.writer.has_room)
+            )
 
-        self._values.read_here(keys, self._values.limits.batch_bytes, looked)
+        values.read_here(keys, values.limits.batch_bytes, looked)
 
     def _ended(self, search: Search) -> None:
         self._running -= 1

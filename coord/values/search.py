@@ -29,11 +29,12 @@ class Peers(Protocol):
 class Search:
     """A search for up to MAX_KEYS keys. When it ends, `keys` has those that were not found,
     `denied_by` the peers that answered that they have none of them, and `everywhere` tells whether
-    those are all peers."""
+    those are all peers. It waits while `has_room()` is false."""
 
     keys: list[bytes]
     on_found: Callable[[bytes, bytes], None]
     on_end: Callable[[Search], None]
+    has_room: Callable[[], bool] = lambda: True
     denied_by: list[str] = field(default_factory=list)
     everywhere: bool = True
     peers: list[str] = field(default_factory=list)  # the first one is being asked
@@ -48,6 +49,7 @@ class Searches:
         self._peers = peers
         self._answer_s = answer_s
         self._running: dict[int, Search] = {}
+        self._waiting: list[Search] = []
         self._requests = 0
 
     def begin(self, search: Search) -> None:
@@ -75,7 +77,10 @@ class Searches:
         self._ask(search)
 
     def tick(self) -> None:
-        """Pass over the peers that have not answered in time."""
+        """Pass over the peers that have not answered in time, and continue waiting searches."""
+        waiting, self._waiting = self._waiting, []
+        for search in waiting:
+            self._ask(search)
         now = self._peers.now()
         for request, search in list(self._running.items()):
             if now >= search.deadline:
@@ -86,6 +91,9 @@ class Searches:
 
     def _ask(self, search: Search) -> None:
         while search.keys and search.peers:
+            if not search.has_room():
+                self._waiting.append(search)
+                return
             self._requests += 1
             if self._peers.ask(search.peers[0], self._requests, search.unanswered):
                 search.deadline = self._peers.now() + self._answer_s

@@ -4,7 +4,7 @@ snapshots. It does no I/O itself, so the simulator runs it too."""
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Final
 
 from coord.values.front import Values
@@ -35,7 +35,6 @@ class _Import:
     unmarked: list[bytes]
     source: str
     done: Synced
-    new: list[bytes] = field(default_factory=list)  # keys that this node did not know
     fetching: bool = False
     syncing: bool = False
 
@@ -112,19 +111,18 @@ class Upkeep:
         self._mark_some(self._import)
 
     def end_import(self, *, published: bool) -> None:
-        """End the import, if there is one. Fetched values stay for the next attempt."""
+        """End the import, if there is one."""
         ended, self._import = self._import, None
-        if ended is not None and not published:
-            self._inventory.forget(ended.new)
+        if ended is not None:
+            self._inventory.end_import(published=published)
 
     def _mark_some(self, running: _Import) -> None:
         for key in running.unmarked[-_MARK_AT_ONCE:]:
-            if key not in self._inventory:
-                running.new.append(key)
-            self._inventory.mark(key)
+            self._inventory.mark_imported(key)
         del running.unmarked[-_MARK_AT_ONCE:]
         if not running.unmarked:
             running.fetching = True
+            self._inventory.drop_earlier_imports()
             self._repair.restart()
 
     def _round_ended(self) -> None:

@@ -80,6 +80,23 @@ def test_a_write_to_a_full_disk_keeps_nothing_and_can_be_repeated(store: SqliteS
     assert store.read(list(more)) == list(more.values())
 
 
+@pytest.mark.parametrize("read_only", [False, True])
+def test_a_write_that_a_crash_interrupted_is_rolled_back(
+    directory: Path, store: SqliteStore, tmp_path: Path, read_only: bool
+) -> None:
+    assert store._db is not None
+    crashed = tmp_path / "crashed"
+    store._db.execute("PRAGMA cache_size = 1")  # so that the file changes before the commit
+    store._db.set_trace_callback(
+        lambda sql: shutil.copytree(directory, crashed) if sql == "COMMIT" else None
+    )
+    before = (directory / FILE_NAME).read_bytes()
+    store.write(dict.fromkeys(KEYS, b"other"))
+    assert (crashed / FILE_NAME).read_bytes() != before
+    with closing(SqliteStore(str(crashed), read_only=read_only)) as restarted:
+        assert restarted.read(KEYS) == list(VALUES.values())
+
+
 def test_a_changed_byte_costs_one_value(directory: Path) -> None:
     path = directory / FILE_NAME
     path.write_bytes(path.read_bytes().replace(b"value 7;", b"value 8;"))

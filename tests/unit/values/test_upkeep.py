@@ -153,6 +153,31 @@ def test_an_import_waits_for_its_source_but_not_for_what_the_source_lacks(node: 
     assert node.store.read([b"c", b"d"]) == [b"three", None]
 
 
+def test_abandoned_imports_leave_only_what_the_next_one_or_the_state_needs(node: Node) -> None:
+    node.upkeep.begin_import([b"a", b"c", b"d", b"e", b"f"], "leader", pytest.fail)  # type: ignore[arg-type]
+    node.work()
+    node.answer({b"c": b"three", b"d": b"four", b"e": b"five"})
+    node.upkeep.end_import(published=False)
+    assert not node.upkeep.alarms
+    node.values.put(b"e", b"five")
+    node.work()
+    node.upkeep.begin_census()
+    node.upkeep.begin_import([b"c"], "leader", lambda _: None)
+    node.work()
+    assert set(node.store.rows) == {b"a", b"b", b"c", b"e"}
+
+
+def test_fetching_waits_for_a_store_that_is_behind(node: Node) -> None:
+    node.upkeep.begin_import([b"c", b"d"], "leader", lambda _: None)
+    node.work()
+    peer_id, request, keys = node.asked.popleft()
+    node.searches.answered(peer_id, request, keys[:1], [bytes(LIMITS.max_pending_bytes)])
+    assert not node.asked
+    node.work()
+    node.work()
+    assert [keys for _, _, keys in node.asked] == [[b"d"]]
+
+
 def test_a_value_is_lost_only_if_every_peer_says_so(node: Node) -> None:
     outcomes: list[Any] = []
     node.values.request([b"unknown"], outcomes.append)

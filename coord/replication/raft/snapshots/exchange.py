@@ -229,7 +229,9 @@ class SnapshotExchange:
                 progress.snapshots.setdefault(peer_id, self._new_sender(peer_id, self.latest))
         progress.wants_snapshot.clear()
         for peer_id, sender in sorted(progress.snapshots.items()):
-            if sender.gone:
+            # Once the log has moved past a snapshot, a newer one is needed anyway. A transfer that
+            # is stuck must not pin values for good.
+            if sender.gone or sender.meta.index < self._log.first_index:
                 del progress.snapshots[peer_id]
             else:
                 sender.tick(now)
