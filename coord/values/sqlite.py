@@ -95,6 +95,11 @@ class SqliteStore:
                 marks = ",".join(["(?,?,?)"] * len(group))
                 fields = [field for row in group for field in row]
                 db.execute(f"INSERT OR REPLACE INTO stored VALUES {marks}", fields)
+            # SQLite accepts rows into a tree with a damaged key, and then cannot find them.
+            if not all(_finds(db, group) for group in _groups(rows)):
+                db.rollback()
+                self._set_aside()
+                raise StoreReplacedError(f"{self._path} was damaged (it lost new rows)")
             db.execute("COMMIT")
 
     def read(self, keys: Sequence[bytes], max_bytes: int | None = None) -> list[bytes | None]:
@@ -318,6 +323,13 @@ def _select(db: sqlite3.Connection, column: str, keys: Sequence[bytes]) -> list[
         except _ERRORS:
             found += [_select(db, column, [key])[0] for key in group] if group[1:] else [None]
     return found
+
+
+def _finds(db: sqlite3.Connection, rows: Sequence[tuple[bytes, int, bytes]]) -> bool:
+    """Return whether the keys of rows that were just inserted lead to them."""
+    query = f"SELECT sum(crc) FROM stored WHERE key IN ({','.join('?' * len(rows))})"
+    (total,) = db.execute(query, [key for key, _, _ in rows]).fetchone()
+    return bool(total == sum(crc for _, crc, _ in rows))
 
 
 def _groups(items: Sequence[T]) -> list[Sequence[T]]:

@@ -1,7 +1,7 @@
 """The value store on disk: what it keeps, and what it does with damage and a full disk."""
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 from random import Random
@@ -118,9 +118,14 @@ def test_a_store_that_is_deleted_in_use_stays_readable(directory: Path, store: S
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(4), pytest.param(range(4, 200), marks=pytest.mark.long)], ids=["few", "many"]
+    "seeds",
+    [(0, 1, 2, 111), pytest.param(range(100, 500), marks=pytest.mark.long)],
+    ids=["few", "many"],
 )
-def test_no_damage_gives_a_wrong_value_or_prevents_repair(directory: Path, seeds: range) -> None:
+def test_no_damage_gives_a_wrong_value_or_prevents_repair(
+    directory: Path, seeds: Iterable[int]
+) -> None:
+    """Seed 111 changes a key inside the tree, which SQLite does not notice."""
     intact = (directory / FILE_NAME).read_bytes()
     for seed in seeds:
         shutil.rmtree(directory)
