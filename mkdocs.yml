@@ -74,6 +74,7 @@ nav:
       - operations/certificates.md
       - operations/access-control.md
       - operations/quotas.md
+      - operations/backup.md
       - operations/performance.md
       - operations/slow-networks.md
       - operations/upgrading.md

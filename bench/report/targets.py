@@ -32,6 +32,7 @@ from bench.report.results import Row
 from bench.report.text import number
 from bench.scenarios import (
     agent_storage,
+    backup,
     blobs,
     fairness,
     floor,
@@ -63,6 +64,7 @@ CHAIN = ("workflows", workflows.CHAIN, "of_plain")
 MAP = ("workflows", workflows.MAP, "of_plain")
 APPROVALS = ("approvals", workflows.approvals_row(100_000), "bytes_each")
 BLOCKED = ("limits", limits.BLOCKED_ROW, "times_slower")
+BACKUP_IDLE, BACKUP_BUSY, RESTORE = [(backup.NAME, row) for row in backup.rows(1_000_000)]
 
 Measured = Callable[[Figures], float | None]
 
@@ -281,6 +283,18 @@ CLAIMS: tuple[Claim, ...] = (
         0, "Idle CPU with 100 agents", ("agents", "100 agents", "busiest_node_percent"), 1.5, "%"
     ),
     Claim(0, "Longest pause with 1,000,000 tasks", 50, "ms", _longest_pause, at_most=True),
+    _value(0, "Backup of 1,000,000 tasks: longest pause", (*BACKUP_BUSY, "pause_ms"), 50, "ms"),
+    _value(
+        0,
+        "Backup of 1,000,000 tasks: throughput",
+        (*BACKUP_BUSY, "of_throughput"),
+        0.8,
+        "x",
+        at_most=False,
+    ),
+    _value(0, "Backup of 1,000,000 tasks: node growth", (*BACKUP_IDLE, "node_growth_mb"), 32, "MB"),
+    _value(0, "Backup of 1,000,000 tasks: command", (*BACKUP_IDLE, "command_mb"), 100, "MB"),
+    _value(0, "Restore of 1,000,000 tasks", (*RESTORE, "seconds"), 30, "s"),
     _failover("median", "gap_p50_ms", 150),
     _failover("worst", "gap_worst_ms", 500),
     _value(0, "Elections in 5 minutes of saturation", SATURATED, 0, ""),

@@ -4,18 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import io
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
+from coord.backup.directory import Directory
 from coord.backup.encryption import BackupKey
 from coord.backup.format import BackupReader, BackupWriter
 from coord.backup.locations import open_backup
-from coord.backup.manifest import QUORUM, Manifest, Summary
+from coord.backup.manifest import QUORUM, BackupInfo, Manifest, Summary
+from coord.backup.saving import save
 from coord.backup.verify import verify
+from coord.codec.commands import decode
+from coord.codec.kinds import CommandKind
+from coord.core.base.limits import LIMITS
+from coord.core.batch import Batch, Request
 from coord.node.config import ServerConfig
 from coord.node.node import Hardware, Node
+from coord.pb import backup_pb2, etcd_rpc_pb2, task_pb2
+from coord.runtime.state_copy import StateCopy
+from tests.support.core_machine import new_machine
 from tests.support.ports import free_ports
 from tests.support.waiting import eventually
 
@@ -94,3 +104,29 @@ async def real_nodes(
         yield nodes
     finally:
         await nodes.stop()
+
+
+async def backup_of_tasks(
+    directory: Path, payloads: Iterable[bytes], level: int = 8, key: BackupKey | None = None
+) -> BackupInfo:
+    """Back up a state with these tasks in queue "q", and the key "k"."""
+    machine = new_machine(replace(LIMITS, min_referenced_bytes=1_024), level)
+    submit = task_pb2.SubmitRequest(tasks=[{"queue": "q", "payload": one} for one in payloads])
+    put = etcd_rpc_pb2.PutRequest(key=b"k", value=b"v")
+    requests = [
+        Request(decode(kind, message.SerializeToString()))
+        for kind, message in ((CommandKind.SUBMIT_TASKS, submit), (CommandKind.KV_PUT, put))
+    ]
+    applied = machine.apply(Batch(1_000, MANIFEST.state_unix_ms, requests))
+    values = {ref.key: stored for ref, stored in applied.values}
+
+    async def read(keys: Sequence[bytes]) -> list[bytes]:
+        return [values[key] for key in keys]
+
+    async def parts() -> AsyncIterator[backup_pb2.BackupPart]:
+        manifest = replace(MANIFEST, revision=machine.revision, level=level)
+        yield backup_pb2.BackupPart(manifest=asdict(manifest))
+        async for part in StateCopy(machine.state).parts(read):
+            yield part
+
+    return await save(parts(), Directory(directory), key)

@@ -12,8 +12,6 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 import pytest
 
-BUCKET = "bucket"
-
 
 def use_s3_at(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
     """Point boto3 at loopback, and at none of the user's settings."""
@@ -39,6 +37,7 @@ class FakeS3(ThreadingHTTPServer):
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
+        self.bucket = "bucket"
         self.objects: dict[str, bytes] = {}
         self.uploads: dict[str, list[bytes]] = {}
         self.failing_part = 0
@@ -56,7 +55,7 @@ class _Handler(BaseHTTPRequestHandler):
         bucket, _, key = unquote(url.path)[1:].partition("/")
         query = {name: one[0] for name, one in parse_qs(url.query, keep_blank_values=True).items()}
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        if bucket != BUCKET:
+        if bucket != self.server.bucket:
             self._error(404, "NoSuchBucket")
         elif not key:
             self._list(query)

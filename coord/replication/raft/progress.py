@@ -1,9 +1,11 @@
 """The leader's knowledge about its followers, for one term."""
 
 from __future__ import annotations
+
 from collections import defaultdict
-from collections.abc import Callable
-from collections.abc import Collection
+from collections.abc import Callable, Collection
+from dataclasses import dataclass, field
+
 from coord.replication.engine.pysyncobj import HardenedEngine
 from coord.replication.membership import Electorate
 from coord.replication.port import Role
@@ -13,9 +15,6 @@ from coord.replication.raft.reads.staleness import StalenessRounds
 from coord.replication.raft.snapshots.transfer import SnapshotSender
 from coord.replication.raft.thrifty import ThriftyReplication
 from coord.replication.settings import ReplicaSettings
-from dataclasses import dataclass
-from dataclasses import field
-
 
 _CATCHING_UP_S = 2.0
 

@@ -23,6 +23,9 @@ from tests.support.virtual_time import MemoryPort, virtual_clock
 
 # They run nodes or write files, ask no cluster, and have tests of their own.
 ALONE = {"coord serve", "coord dev", "coord init", "coord certificate create", "coord login"} | {
+    "coord backup keygen",
+    "coord backup list",
+    "coord backup verify",
     "coord user recover",
     "coord workflow validate",
 }

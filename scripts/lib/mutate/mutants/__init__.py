@@ -6,6 +6,7 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
+    backups,
     blobs,
     calls,
     capacity,
@@ -33,6 +34,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *keys.MUTANTS,
     *wal.MUTANTS,
     *value_store.MUTANTS,
+    *backups.MUTANTS,
     *waits.MUTANTS,
     *identity.MUTANTS,
     *replication.MUTANTS,

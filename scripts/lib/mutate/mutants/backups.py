@@ -1,0 +1,68 @@
+"""Bugs in backups: files that look good but are not, and files that are lost."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from scripts.lib.mutate.mutant import Mutant, mutant
+
+_TESTS: Final = "tests/unit/backup/test_{}.py"
+
+MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "encrypted-backup-may-end-at-any-block",
+        "coord/backup/encryption.py",
+        "bytes([last])",
+        "bytes([0])",
+        _TESTS.format("format"),
+    ),
+    mutant(
+        "backup-replaces-a-file",
+        "coord/backup/directory.py",
+        "os.link(self._partial, self._path)",
+        "os.replace(self._partial, self._path)",
+        _TESTS.format("directory"),
+    ),
+    mutant(
+        "retention-prunes-other-clusters",
+        "coord/backup/series.py",
+        "for file in files if self._names.fullmatch(file.name))",
+        "for file in files)",
+        _TESTS.format("directory"),
+    ),
+    mutant(
+        "scheduled-backup-is-not-read-back",
+        "coord/backup/series.py",
+        "reader.finish()",
+        "pass",
+        _TESTS.format("schedule"),
+    ),
+    mutant(
+        "new-leader-repeats-a-scheduled-backup",
+        "coord/node/backup_schedule.py",
+        "slot if slot > done or",
+        "slot if slot >= done or",
+        _TESTS.format("schedule"),
+    ),
+    mutant(
+        "deposed-leader-publishes-a-backup",
+        "coord/node/backup_schedule.py",
+        "before_commit=barrier",
+        "before_commit=None",
+        _TESTS.format("schedule"),
+    ),
+    mutant(
+        "backup-verifies-without-its-values",
+        "coord/backup/verify.py",
+        "if wanted:",
+        "if False:",
+        _TESTS.format("verify"),
+    ),
+    mutant(
+        "readers-may-take-backups",
+        "coord/core/auth/grants.py",
+        "not in (Thing.SECURITY, Thing.BACKUP)",
+        "not in (Thing.SECURITY,)",
+        _TESTS.format("create"),
+    ),
+)

@@ -1,0 +1,45 @@
+"""The commands of operations/backup.md."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from coord.backup.listing import list_backups
+from coord.client import Client
+from coord.node.config import load_config
+from tests.support.backups import real_nodes, verified
+from tests.support.fake_s3 import fake_s3
+from tests.support.pages import Page, Shell
+
+PAGE = Page("operations/backup.md")
+
+
+@pytest.mark.slow
+async def test_the_commands_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    async with real_nodes(tmp_path, 1) as nodes, Client(nodes.endpoints) as client:
+        await client.tasks.submit("q", bytes(5_000))
+        shell = Shell(nodes.endpoints)
+        assert "quorum" in await shell.run(PAGE.block("list backups"))
+        assert "last backup: " in await shell.run("coord status")
+        shell.variables["FILE"] = await PAGE.module().back_up(client)
+        assert (await shell.run(PAGE.block("backup verify"))).startswith("ok: ")
+        await shell.run(PAGE.block("keygen"))
+        assert list_backups("encrypted").backups[0].key_id
+        with fake_s3(monkeypatch) as s3:
+            s3.bucket = "my-bucket"
+            assert "quorum" in await shell.run(PAGE.block("create s3://"))
+        await shell.run(PAGE.block("read backup"))
+    shell.variables["DATA_DIR"] = str(nodes.configs[0].data_dir)
+    await shell.run(PAGE.block("--data-dir"))
+    stopped = list_backups("backups").backups[-1]
+    assert (stopped.manifest.source, stopped.manifest.max_age_ms) == ("directory", 0)
+    verified(stopped.path)
+
+
+def test_the_settings_are_valid(tmp_path: Path) -> None:
+    (tmp_path / "node.toml").write_text(PAGE.block("backup_keep"))
+    config = load_config({}, tmp_path / "node.toml")
+    assert config.backup_key_file == tmp_path / "backup.key"
