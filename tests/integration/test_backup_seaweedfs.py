@@ -23,7 +23,7 @@ from coord.backup.encryption import create_key
 from coord.backup.errors import BackupError, BackupExistsError
 from coord.backup.listing import list_backups
 from coord.backup.locations import open_destination
-from coord.client import BackupFailedError, Client
+from coord.client import Client
 from tests.support.backups import real_nodes, verified
 from tests.support.fake_s3 import use_s3_at
 from tests.support.ports import free_port
@@ -91,8 +91,8 @@ async def test_backups_in_seaweedfs(
         for _ in range(40):
             await client.tasks.submit("q", os.urandom(500_000))
         manual = await client.backups.create(url, key_file=tmp_path / "key")
-        with pytest.raises(BackupFailedError, match="create the bucket"):
-            await client.backups.create("s3://missing")
+    with pytest.raises(BackupError, match="create the bucket"):
+        list_backups("s3://missing")
     assert manual.bytes > 2 * s3_module.PART_BYTES
     assert list_backups(url).backups == [manual]
     verified(manual.path, key)

@@ -105,7 +105,7 @@ async def test_from_a_healthy_cluster_down_to_a_stopped_node(tmp_path: Path) -> 
     stopped = await back_up_directory(data_dir, place, None)
     assert (stopped.manifest.source, stopped.manifest.max_age_ms) == ("directory", None)
     assert stopped.manifest.revision == revision
-    assert verified(stopped.path).values == verified(stale.path).values
+    assert verified(stopped.path).values == verified(stale.path).values == 1
 
 
 async def test_one_node_takes_each_slot_across_a_failover_and_a_restart(tmp_path: Path) -> None:

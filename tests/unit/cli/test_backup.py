@@ -15,6 +15,11 @@ from tests.support.backups import MANIFEST, backup_bytes, backup_of_tasks
 from tests.support.cli import Cli
 
 
+@pytest.fixture
+def cli(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Cli:
+    return Cli(monkeypatch, capsys)
+
+
 @pytest.mark.parametrize(
     ("source", "age_ms", "warning"),
     [
