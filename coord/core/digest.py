@@ -102,7 +102,7 @@ class Digester:
 class RowDigest:
     """The same digest, for a caller that reads a view itself and passes on all its rows."""
 
-    def __init__(self, slice_chars: int = 4 * _SLICE_CHARS) -> None:
+    def __init__(self, slice_chars: int = 2 * _SLICE_CHARS) -> None:
         self._slice_chars = slice_chars
         self._rows: deque[tuple[NamedRow, bool]] = deque()  # and whether each is large
         self._parts: Iterator[str] = iter(())  # of a large row

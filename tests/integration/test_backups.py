@@ -56,6 +56,7 @@ async def test_from_a_healthy_cluster_down_to_a_stopped_node(tmp_path: Path) -> 
         await stream.write(pb.CreateBackupRequest().SerializeToString())
         assert pb.BackupPart.FromString(await stream.read()).manifest.revision == revision
         stream.cancel()
+        await eventually(lambda: not follower.server.backend.backups.running)
 
         # A change of leader does not disturb a running backup.
         gate = Gate()
