@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -12,11 +13,13 @@ import pytest
 
 from coord.backup.errors import BackupError
 from coord.backup.listing import list_backups
+from coord.backup.restore import restore_file
 from coord.backup.stopped import back_up_directory
 from coord.client import BackupFailedError, Client, DeadlineError, NoLeaderError, TooStaleError
 from coord.core.backups.state import backups_of
 from coord.node.node import Hardware
 from coord.pb import backup_pb2 as pb
+from coord.recovery.seed import Target
 from coord.rpc.streams.backup import PATH
 from coord.runtime.state_copy import Pace
 from tests.support.backups import real_nodes, verified
@@ -136,3 +139,30 @@ async def test_one_node_takes_each_slot_across_a_failover_and_a_restart(tmp_path
         shift_ms[0] += day_ms
         await take_the_file()
     assert not os.listdir(place)
+
+
+async def test_a_restored_cluster_leaves_the_backups_of_its_original_alone(tmp_path: Path) -> None:
+    place = tmp_path / "backups"
+    settings = {"backup_destination": str(place), "backup_interval_ms": 1_000, "backup_keep": 1}
+    async with real_nodes(tmp_path, 1, **settings) as nodes:
+        backend = nodes.running[0].server.backend
+        await eventually(lambda: backups_of(backend.state).slot_unix_ms)
+    original = list_backups(place).backups
+    config = nodes.configs[0]
+    shutil.rmtree(config.data_dir)
+    restore_file(original[-1].path, None, Target(config.data_dir, "coord", "n1", False))
+    try:
+        await nodes.start()
+        async with Client(nodes.endpoints) as client:
+            await client.kv.get("k")
+            assert not (await client.cluster.status()).backup.last_unix_ms
+            await client.cluster.resume()
+        backend = nodes.running[0].server.backend
+        await eventually(lambda: backups_of(backend.state).slot_unix_ms)
+        first = backups_of(backend.state).slot_unix_ms
+        await eventually(lambda: backups_of(backend.state).slot_unix_ms > first)
+    finally:
+        await nodes.stop()
+    found = list_backups(place).backups
+    assert found[: len(original)] == original
+    assert found[-1].manifest.revision > original[-1].manifest.revision

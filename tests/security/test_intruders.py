@@ -48,6 +48,7 @@ NO_METHOD: Final = {
     "Bootstrap",
     "RecordAudit",
     "SupplyValues",
+    "AdvanceBackupSchedule",
 }
 """Commands that nodes make themselves, from calls that have cases or from their settings."""
 STREAMS: Final = {

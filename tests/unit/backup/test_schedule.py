@@ -143,6 +143,13 @@ async def test_clusters_with_one_name_share_a_destination(node: Scheduled) -> No
     assert await node.step(3) == [1, 2, 3, 3]
 
 
+async def test_a_cluster_on_hold_takes_none(node: Scheduled) -> None:
+    node.backend.state.ctx.on_hold = True
+    assert await node.step(1) == []
+    node.backend.state.ctx.on_hold = False
+    assert await node.step(1) == [1]
+
+
 async def test_the_schedule_waits_for_the_upgrade_and_says_so(tmp_path: Path) -> None:
     async with local_node(level=7) as local:
         node = Scheduled(local, tmp_path)

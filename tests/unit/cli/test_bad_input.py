@@ -25,6 +25,7 @@ from tests.support.virtual_time import MemoryPort, virtual_clock
 ALONE = {"coord serve", "coord dev", "coord init", "coord certificate create", "coord login"} | {
     "coord backup keygen",
     "coord backup list",
+    "coord backup restore",
     "coord backup verify",
     "coord user recover",
     "coord workflow validate",
