@@ -29,36 +29,43 @@ _VALUE_BYTES_PER_PART: Final = 512 * 1024
 BUSY_REST: Final = 9.0
 HURRIED_REST: Final = 1.0
 IDLE_REST: Final = 0.25
-_BUSY_SHARE: Final = 0.15  # of the pauses, in which the node does other work
-_MEMORY: Final = 0.95  # the weight of earlier pauses in that share
 _MAX_REST_S: Final = 0.5
+_BUSY_REQUESTS_PER_S: Final = 20
+_WINDOW_S: Final = 0.25
 
 
 class Pace:
-    """Limits all backups of a node to a tenth of its event loop while it has other work."""
+    """Limits all backups of a node to a tenth of its event loop while it is busy. `requests` counts
+    the node's other work. CPU time would not do: a node that is starved of CPU would look idle."""
 
     def __init__(
         self,
+        requests: Callable[[], int] = lambda: 0,
         clock: Callable[[], float] = time.perf_counter,
-        cpu_clock: Callable[[], float] = time.thread_time,
     ) -> None:
+        self._requests = requests
         self._clock = clock
-        self._cpu_clock = cpu_clock
         self._turn = asyncio.Lock()
-        self._rested_s = self._others_s = 0.0
+        self._window = (clock(), 0)  # its start, and the requests before it
+        self._is_busy = True
 
     async def run(self, work: Callable[[], bool], *, hurry: bool = False) -> bool:
         """Do a slice of work, pause, and return the result of `work`."""
         async with self._turn:
-            began = self._cpu_clock()
+            began = self._clock()
             result = work()
-            ended, paused_at = self._cpu_clock(), self._clock()
-            is_idle = self._others_s < _BUSY_SHARE * self._rested_s
-            rest = IDLE_REST if is_idle else HURRIED_REST if hurry else BUSY_REST
-            await asyncio.sleep(min(rest * (ended - began), _MAX_REST_S))
-            self._others_s = _MEMORY * self._others_s + self._cpu_clock() - ended
-            self._rested_s = _MEMORY * self._rested_s + self._clock() - paused_at
+            took_s = self._clock() - began
+            self._measure(began)
+            rest = IDLE_REST if not self._is_busy else HURRIED_REST if hurry else BUSY_REST
+            await asyncio.sleep(min(rest * took_s, _MAX_REST_S))
         return result
+
+    def _measure(self, now: float) -> None:
+        since, before = self._window
+        if now - since >= _WINDOW_S:
+            requests = self._requests()
+            self._is_busy = requests - before > _BUSY_REQUESTS_PER_S * (now - since)
+            self._window = (now, requests)
 
 
 class StateCopy:

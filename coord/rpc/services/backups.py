@@ -16,7 +16,7 @@ from coord.pb import cluster_pb2
 from coord.rpc.call import Call, Method
 from coord.rpc.services.context import Backend
 from coord.runtime import errors
-from coord.runtime.state_copy import StateCopy
+from coord.runtime.state_copy import Pace, StateCopy
 from coord.values.errors import ValueUnavailableError
 
 BARRIER: Final = "/coord.v1.Backups/Barrier"
@@ -30,6 +30,7 @@ class BackupService:
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
+        backend.backups.pace = Pace(lambda: backend.state.revision + backend.reads)
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""

@@ -101,6 +101,7 @@ class Backend:
     hold_back_ms: int = 250
     election_timeout_ms: int = 600
     inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
+    reads: int = 0  # since the start; backups slow down while it grows
     backups: BackupActivity = field(default_factory=BackupActivity)
     logins: Logins = field(default_factory=Logins)
     _parked: Shares = field(default_factory=lambda: Shares(MAX_PARKED))
@@ -260,6 +261,7 @@ class Backend:
         new as at the time of this call. If the call accepts a stale read, return the applied state
         of this node. `answer_bytes` is the maximum size of a large response; room for it is
         reserved before this returns."""
+        self.reads += 1
         if call.asks_stale:
             await call.room(answer_bytes)
             return self.read_stale(call)

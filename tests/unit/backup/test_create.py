@@ -24,7 +24,7 @@ from coord.pb import backup_pb2 as pb
 from coord.rpc.services.backups import MAX_RUNNING, backup_parts
 from coord.rpc.streams.backup import PATH
 from coord.runtime.errors import CallError
-from coord.runtime.state_copy import BUSY_REST, IDLE_REST, Pace
+from coord.runtime.state_copy import BUSY_REST, HURRIED_REST, IDLE_REST, Pace
 from tests.support.backups import verified
 from tests.support.rpc import LocalNode, local_node, refused
 from tests.support.secured import Person, secured_node
@@ -171,24 +171,31 @@ async def test_backups_need_their_own_right_and_are_audited() -> None:
         assert outcomes()["cron"] != outcomes()["operator"] == "PERMISSION_DENIED"
 
 
-@pytest.mark.parametrize(("others", "rest"), [(0.0, IDLE_REST), (0.5, BUSY_REST)])
-async def test_a_backup_yields_to_other_work(
-    monkeypatch: pytest.MonkeyPatch, others: float, rest: float
-) -> None:
-    clocks, pauses = {"wall": 0.0, "cpu": 0.0}, []
+async def test_a_backup_yields_while_there_are_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    counts, pauses = {"seconds": 0.0, "requests": 0}, []
 
-    def spend(wall_s: float, cpu_s: float) -> bool:
-        clocks["wall"] += wall_s
-        clocks["cpu"] += cpu_s
+    def work() -> bool:
+        counts["seconds"] += 0.004
         return True
 
     async def sleep(seconds: float) -> None:
-        pauses.append(seconds)
-        spend(seconds, others * seconds)
+        pauses.append(seconds / 0.004)
 
-    pace = Pace(lambda: clocks["wall"], lambda: clocks["cpu"])
+    pace = Pace(lambda: counts["requests"], lambda: counts["seconds"])
     with monkeypatch.context() as patch:
         patch.setattr(asyncio, "sleep", sleep)
-        for _ in range(3):
-            await pace.run(lambda: spend(0.004, 0.004))
-    assert pauses == pytest.approx([BUSY_REST * 0.004, rest * 0.004, rest * 0.004])
+        for requests, hurry in ((1_000, False), (1_000, True), (2, False), (100, False)):
+            counts["seconds"] += 1
+            counts["requests"] += requests
+            await pace.run(work, hurry=hurry)
+    assert pauses == pytest.approx([BUSY_REST, HURRIED_REST, IDLE_REST, BUSY_REST])
+
+
+async def test_reads_and_writes_count_as_requests(node: LocalNode) -> None:
+    requests = node.server.backend.backups.pace._requests
+    async with client_of(node) as client:
+        before = requests()
+        await client.kv.put("k", "v")
+        await client.kv.get("k")
+        await client.queues.list()
+    assert requests() == before + 3
