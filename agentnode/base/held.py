@@ -59,6 +59,9 @@ class Report:
 class HeldTask:
     """One attempt at one task. `cancel` and `on_cancel` belong to the event loop."""
 
+    # Learns of renewals that the event loop was too busy to read. Any thread may call it.
+    catch_up: Callable[[], None] | None = None
+
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim
         self.key = claim.task_id, claim.fencing_token
@@ -110,6 +113,12 @@ class HeldTask:
     @property
     def is_cancelled(self) -> bool:
         """True once the attempt was given up, or its lease has expired unnoticed."""
+        if self.cancelled.is_set():
+            return True
+        if clock.now_s() < self.lease_expires:
+            return False
+        if self.catch_up is not None:
+            self.catch_up()
         return self.cancelled.is_set() or clock.now_s() >= self.lease_expires
 
     def cancellation(self) -> TaskCancelledError:

@@ -14,6 +14,7 @@ from asyncio.subprocess import Process
 from typing import Any, Final
 
 from agentnode.base import identity, logs
+from agentnode.runners.lease_feed import LeaseFeed
 
 MAX_LINE_BYTES: Final = 2**31  # a claim can carry several large values, in base64
 
@@ -22,8 +23,13 @@ class HandlerProcess:
     """One such process. Each message to and from it is a line of JSON."""
 
     def __init__(
-        self, process: Process, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self,
+        process: Process,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        leases: LeaseFeed,
     ) -> None:
+        self.leases = leases
         self.busy = False  # with a task whose outcome is not known yet
         self._process = process
         self._reader = reader
@@ -33,7 +39,8 @@ class HandlerProcess:
     async def start(cls, reference: str, folder: str) -> HandlerProcess:
         """Start a process that loads the handlers from `reference`, in this working directory."""
         ours, theirs = socket.socketpair()
-        with theirs:
+        our_feed, their_feed = socket.socketpair(type=socket.SOCK_DGRAM)
+        with theirs, their_feed:
             process = await asyncio.create_subprocess_exec(
                 *(
                     sys.executable,
@@ -43,15 +50,15 @@ class HandlerProcess:
                     "-m",
                     "agentnode.runners.process_main",
                 ),
-                *(str(theirs.fileno()), reference, *logs.settings()),
+                *(str(theirs.fileno()), str(their_feed.fileno()), reference, *logs.settings()),
                 stdin=asyncio.subprocess.PIPE,
-                pass_fds=(theirs.fileno(),),
+                pass_fds=(theirs.fileno(), their_feed.fileno()),
                 start_new_session=True,
                 cwd=folder,
             )
         identity.hand_over(process)
         reader, writer = await asyncio.open_connection(sock=ours, limit=MAX_LINE_BYTES)
-        return cls(process, reader, writer)
+        return cls(process, reader, writer, LeaseFeed(our_feed))
 
     @property
     def has_ended(self) -> bool:
@@ -80,5 +87,6 @@ class HandlerProcess:
     async def end(self) -> int:
         """Kill the process, and return its exit code once it is gone."""
         self._writer.close()
+        self.leases.end.close()
         self.kill()
         return await self._process.wait()

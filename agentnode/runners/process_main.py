@@ -1,11 +1,11 @@
 """The entry point of a handler process (see `agentnode.runners.process_pool`). It loads the
 handlers, and runs one task at a time.
 
-    python -m agentnode.runners.process_main FD MODULE[:NAME] LOG_FORMAT LOG_LEVEL
+    python -m agentnode.runners.process_main FD LEASE_FD MODULE[:NAME] LOG_FORMAT LOG_LEVEL
 
 The context of the handler works as in a worker. For what needs the cluster, it asks the worker over
-the socket FD. Standard input brings the credentials of the worker. The process ends when the worker
-ends.
+the socket FD. LEASE_FD is its `LeaseFeed`. Standard input brings the credentials of the worker. The
+process ends when the worker ends.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from agentnode.handler.registry import Registry
 from agentnode.handler.workflow_input import Page
 from agentnode.runners import process_protocol as wire
 from agentnode.runners.in_process import RegistryRunner, in_task
+from agentnode.runners.lease_feed import LeaseFeed
 from agentnode.runners.loading import load_registry
 from agentnode.runners.loop import guarded, new_loop
 from agentnode.runners.process_client import MAX_LINE_BYTES
@@ -229,16 +230,19 @@ async def _attempt(held: HeldTask, worker: _Worker, registry: Registry | LoadErr
     return await in_task(RegistryRunner(registry).run(held, services))
 
 
-async def serve(fd: int, registry: Registry | LoadError) -> None:
+async def serve(fd: int, lease_fd: int, registry: Registry | LoadError) -> None:
     """Run one attempt after the other, each from the claim to the outcome."""
     link = socket.socket(fileno=fd)
     link.set_inheritable(False)
     reader, writer = await asyncio.open_connection(sock=link, limit=MAX_LINE_BYTES)
+    leases = LeaseFeed(socket.socket(fileno=lease_fd))
+    asyncio.get_running_loop().add_reader(leases.end, leases.drain)
     message = json.loads(await reader.readline())
     while True:
         claim = wire.claim_from_json(message["claim"])
         held = HeldTask(claim, lease_start=asyncio.get_running_loop().time())
         held.arrived_s = message["arrived_s"]
+        held.catch_up = functools.partial(leases.update, held)
         worker = _Worker(writer, held)
         listening = asyncio.ensure_future(_listen(reader, worker, held))
         with guarded():
@@ -251,7 +255,7 @@ async def serve(fd: int, registry: Registry | LoadError) -> None:
 
 
 def main() -> None:
-    fd, reference, log_format, log_level = sys.argv[1:]
+    fd, lease_fd, reference, log_format, log_level = sys.argv[1:]
     logs.configure(log_format, log_level)
     identity.receive()  # before the handlers are loaded, which may make clients
     registry: Registry | LoadError
@@ -260,7 +264,7 @@ def main() -> None:
     except LoadError as error:
         registry = error
     with asyncio.Runner(loop_factory=new_loop) as runner:
-        runner.run(serve(int(fd), registry))
+        runner.run(serve(int(fd), int(lease_fd), registry))
 
 
 if __name__ == "__main__":

@@ -67,6 +67,7 @@ class IsolatingRunner(RegistryRunner):
             process = self._idle.pop()
             if not process.has_ended:
                 return process
+            process.leases.end.close()
         return None
 
 
@@ -230,6 +231,7 @@ class _Apart:
             if news != told:
                 told = news
                 self._process.say(news)
+                self._process.leases.send(self._held)
             await asyncio.sleep(period_s)
 
     def _tell_end(self) -> None:

@@ -65,6 +65,7 @@ class Heartbeats:
         self._held[held.key] = held
         if self._keeper is not None:
             self._keeper.hold(held)
+            held.catch_up = self._keeper.catch_up
         self._schedule(held, held.lease_start)
         self._wake.set()
 

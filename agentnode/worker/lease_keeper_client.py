@@ -1,6 +1,6 @@
 """The worker's side of its keeper (`agentnode.worker.lease_keeper`). It starts the keeper, tells it
-which tasks are held, reads its messages, and starts it again when it ends. All methods must be
-called on the event loop, and none waits.
+which tasks are held, reads its messages, and starts it again when it ends. All methods except
+`catch_up` must be called on the event loop, and none of them waits.
 
 Without a keeper, or while it is starting, the worker's own heartbeats do the same work.
 """
@@ -14,6 +14,7 @@ import os
 import signal
 import socket
 import sys
+import threading
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
@@ -24,6 +25,7 @@ from agentnode.base.held import HeldTask
 
 _ALIVE_PERIOD_S: Final = 1.0
 _RESTART_S: Final = 1.0
+_CATCH_UP_S: Final = 1.0
 _MAX_READ: Final = 256 * 1024
 
 
@@ -50,6 +52,7 @@ class KeeperProcess:
         self._session = session
         self._command = tuple(command)
         self._listener: Listener | None = None
+        self._loop: tuple[asyncio.AbstractEventLoop, int] | None = None  # and its thread
         self._held: dict[tuple[str, int], HeldTask] = {}
         self._link: socket.socket | None = None
         self._rest = b""
@@ -62,6 +65,7 @@ class KeeperProcess:
     async def run(self, listener: Listener) -> None:
         """Keep a keeper running, until cancelled."""
         self._listener = listener
+        self._loop = asyncio.get_running_loop(), threading.get_ident()
         while True:
             with contextlib.suppress(OSError):
                 await self._run_once()
@@ -97,6 +101,20 @@ class KeeperProcess:
             *lines, self._rest = (self._rest + data).split(b"\n")
             for line in lines:
                 self._take(json.loads(line))
+
+    def catch_up(self) -> None:
+        """Do the same as `hear` from any thread. Other threads wait briefly for the event loop."""
+        if self._loop is None:
+            return
+        loop, thread = self._loop
+        if thread == threading.get_ident():
+            self.hear()
+            return
+        heard = threading.Event()
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            loop.call_soon_threadsafe(self.hear)
+            loop.call_soon_threadsafe(heard.set)
+            heard.wait(_CATCH_UP_S)
 
     async def _run_once(self) -> None:
         loop = asyncio.get_running_loop()

@@ -40,16 +40,18 @@ def compute(seconds: float) -> int:
 
 
 @registry.task()
-def grab(seconds: int) -> str:
+def grab(seconds: int, ctx) -> str:
     """Keeps the interpreter lock all the time, as a bad C extension does."""
     ctypes.PyDLL(None).sleep(seconds)
+    ctx.check_cancelled()
     return "let go"
 
 
 @registry.task()
-async def block(seconds: float) -> str:
+async def block(seconds: float, ctx) -> str:
     """Blocks the event loop, as a handler must not."""
     time.sleep(seconds)
+    ctx.check_cancelled()  # before the loop has read any renewal
     return "let go"
 
 
