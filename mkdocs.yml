@@ -77,6 +77,7 @@ nav:
       - operations/backup.md
       - operations/performance.md
       - operations/slow-networks.md
+      - operations/recovery.md
       - operations/upgrading.md
       - operations/doctor.md
       - operations/troubleshooting.md
@@ -122,6 +123,7 @@ nav:
       - internals/membership.md
       - internals/storage.md
       - internals/values.md
+      - internals/restore.md
       - internals/streams.md
       - internals/authentication.md
       - internals/simulator.md

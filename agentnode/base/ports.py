@@ -188,6 +188,7 @@ class TasksApi(Protocol):
         on_ending: Callable[[EndingTask], object],
         on_trouble: Callable[[CoordError], object],
         on_connected: Callable[[], object],
+        on_hold: Callable[[bool], object],
     ) -> WorkApi: ...
 
 

@@ -102,6 +102,7 @@ class Worker:
             on_ending=self._ending,
             on_trouble=self._in_trouble,
             on_connected=self._connected,
+            on_hold=self._hold_changed,
         )
         self._heartbeats = Heartbeats(
             self._work, checkpoint_delay_ms=config.checkpoint_delay_ms, keeper=keeper
@@ -244,6 +245,13 @@ class Worker:
     def _connected(self) -> None:
         self._trouble = None
         self._outage.worked()
+
+    def _hold_changed(self, is_on_hold: bool) -> None:
+        if is_on_hold:
+            why = "it was restored, and assigns no tasks until `coord cluster resume`"
+            self._log.warning("cluster is on hold", why=why)
+        else:
+            self._log.info("cluster was resumed")
 
     async def _take(self, held: HeldTask, services: ContextServices) -> None:
         if self._stop.is_set():

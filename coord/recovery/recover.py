@@ -112,7 +112,7 @@ def finish_interrupted(path: Path, fs: FileSystem | None = None) -> Recovered | 
         if not marker.exists():
             return None
         with locked(fs, path):
-            kept = path / Path(marker.read_text(encoding="utf-8")).name
+            kept = path / Path(fs.read_all(str(marker)).decode()).name
             _swap(fs, path, kept)
     return Recovered(kept, None)
 

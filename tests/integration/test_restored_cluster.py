@@ -128,8 +128,9 @@ async def test_clients_and_workers_of_the_old_cluster_continue(tmp_path: Path) -
         task = await client.tasks.submit("q", b"in the backup", max_attempts=1)
         grant = await client.locks.acquire("l")
         ended: list[int] = []
+        holds: list[bool] = []
         client.on_session_lost(ended.append)
-        async with worker.tasks.work(["q"], slots=2) as work:
+        async with worker.tasks.work(["q"], slots=2, on_hold=holds.append) as work:
             first = await anext(aiter(work))
             machine = nodes.nodes["n1"].server.state_machine.machine
             file = write_backup(tmp_path / "backup", machine)
@@ -141,7 +142,7 @@ async def test_clients_and_workers_of_the_old_cluster_continue(tmp_path: Path) -
             claiming = asyncio.ensure_future(anext(aiter(work)))
             state = nodes.nodes["n1"].server.state_machine.state
             await eventually(lambda: state.session_tables.workers_by_queue)
-            await eventually(lambda: ended)
+            await eventually(lambda: ended and holds)
             assert (await client.locks.acquire("l")).fencing_token > grant.fencing_token
             assert (await client.tasks.explain(task.task_id)).reasons[0] == "CLUSTER_ON_HOLD"
             with pytest.raises(NotFoundError):
@@ -152,6 +153,7 @@ async def test_clients_and_workers_of_the_old_cluster_continue(tmp_path: Path) -
             second = await claiming
             assert (second.task_id, second.attempt) == (task.task_id, 1)
             assert second.fencing_token > 1 << 50
+            assert holds == [True, False]
             with pytest.raises(CoordError) as stale:
                 await client.tasks.complete(first, b"late")
             assert stale.value.reason == "STALE_FENCING_TOKEN"

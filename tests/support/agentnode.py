@@ -260,6 +260,7 @@ class FakeWork:
         on_ending: Callable[[EndingTask], object],
         on_trouble: Callable[[CoordError], object],
         on_connected: Callable[[], object],
+        on_hold: Callable[[bool], object],
         worker: str = "",
     ) -> None:
         self.on_lost = on_lost
@@ -271,6 +272,7 @@ class FakeWork:
         self.stopped = asyncio.Event()
         self.on_trouble = on_trouble
         self.on_connected = on_connected
+        self.on_hold = on_hold
 
     async def __aenter__(self) -> FakeWork:
         return self

@@ -15,6 +15,7 @@ from coord.cli.output import Output, note, utc_time
 from coord.cli.remote import OutputOption, output_of
 from coord.terminal.help import PlainCommand
 from coord.terminal.interrupts import take_interrupts
+from coord.textfiles import read_lines, standard_input
 
 if TYPE_CHECKING:
     from coord.node.config import ServerConfig
@@ -125,8 +126,8 @@ def _confirm(out: Output, node_id: str) -> None:
     out.flush()
     sys.stderr.write(f"Make {node_id} the only member of the cluster? [y/N] ")
     sys.stderr.flush()
-    answer = sys.stdin.readline() if sys.stdin else ""
-    if not answer:
+    _, answer = next(read_lines(standard_input()), (0, None))
+    if answer is None:
         note("")
         raise CommandError("no answer, so nothing was changed; pass --yes to confirm", USAGE)
     if answer.strip().lower() not in {"y", "yes"}:

@@ -209,6 +209,7 @@ class Tasks(HeldTasks):
         on_ending: Callable[[EndingTask], object] | None = None,
         on_trouble: Callable[[CoordError], object] | None = None,
         on_connected: Callable[[], object] | None = None,
+        on_hold: Callable[[bool], object] | None = None,
     ) -> Work:
         """Return a stream that delivers up to `slots` tasks at a time:
 
@@ -226,7 +227,7 @@ class Tasks(HeldTasks):
         if not 1 <= slots <= MAX_SLOTS:
             raise ValueError(f"slots must be 1 to {MAX_SLOTS}, not {slots}")
         terms = WorkTerms(tuple(queues), slots, lease_ttl_ms, worker)
-        work = Work(self._core, terms, on_lost, on_ending, on_trouble, on_connected)
+        work = Work(self._core, terms, on_lost, on_ending, on_trouble, on_connected, on_hold)
         self._works.add(work)
         return work
 

@@ -42,7 +42,8 @@ class Work(HeldTasks):
     `on_lost` is called for each received task whose lease is lost. `on_ending` is called for each
     task that will be revoked after a grace period because its workflow is stopping. `on_trouble` is
     called with the reason when the connection drops; the stream reconnects automatically.
-    `on_connected` is called when a node accepts the worker.
+    `on_connected` is called when a node accepts the worker. `on_hold` is called with True when the
+    cluster is on hold after a restore, and with False when it is resumed.
     """
 
     def __init__(
@@ -53,12 +54,15 @@ class Work(HeldTasks):
         on_ending: Callable[[EndingTask], object] | None = None,
         on_trouble: Callable[[CoordError], object] | None = None,
         on_connected: Callable[[], object] | None = None,
+        on_hold: Callable[[bool], object] | None = None,
     ) -> None:
         super().__init__(core, self._ask)
         self._on_lost = on_lost
         self._on_ending = on_ending
         self._on_trouble = on_trouble
         self._on_connected = on_connected
+        self._on_hold = on_hold
+        self._is_on_hold = False
         self._slots = Slots(terms.slots)
         told = Listener(
             lambda: self._leases,
@@ -69,6 +73,7 @@ class Work(HeldTasks):
             self._in_contact,
             self._know_leader,
             self._changed,
+            self._know_hold,
         )
         self._link = WorkLink(core, terms, self._slots, told)
         self._leases: dict[Key, int] = {}  # the session under which each task is held
@@ -360,6 +365,11 @@ class Work(HeldTasks):
     def _in_contact(self) -> None:
         if self._on_connected is not None:
             self._on_connected()
+
+    def _know_hold(self, is_on_hold: bool) -> None:
+        was_on_hold, self._is_on_hold = self._is_on_hold, is_on_hold
+        if is_on_hold != was_on_hold and self._on_hold is not None:
+            self._on_hold(is_on_hold)
 
     def _know_leader(self, term: int) -> None:
         self._emitter.leader(term)

@@ -74,6 +74,7 @@ class Listener:
     connected: Callable[[], None]  # a node has accepted this worker
     leader: Callable[[int], None]  # a leader is known; with its term
     changed: Callable[[], None]  # `WorkLink.quiet` may have become true
+    hold: Callable[[bool], None]  # whether the cluster is on hold
 
 
 @dataclass(frozen=True, slots=True)
@@ -271,6 +272,8 @@ class WorkLink:
             self._listener.connected()
         if message.term:
             self._listener.leader(message.term)
+        if message.welcome or message.term:
+            self._listener.hold(message.on_hold)
         for assignment in message.assignments:
             self._settle(assignment.sequence)
             for task in assignment.claimed.tasks:

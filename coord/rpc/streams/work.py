@@ -26,6 +26,7 @@ from coord.codec import wire
 from coord.core.base.access import Need, Thing, Verb
 from coord.core.base.refusal import Reason, session_not_found
 from coord.core.base.request import Event, EventKind
+from coord.core.cluster.hold import HoldEvent
 from coord.core.domains import validate
 from coord.core.tasks.commands.claim import ClaimTasks
 from coord.pb import session_pb2
@@ -82,6 +83,7 @@ class WorkStreams(StreamService["_WorkerStream"]):
         self.leases = LeaseWatch(lambda: backend.state)
         self.max_message_bytes = dispatcher.max_message_bytes
         self._leadership = backend.leadership
+        self._backend = backend
         self._node_id = backend.node_id
         self._by_session: dict[int, set[_WorkerStream]] = {}
 
@@ -98,6 +100,8 @@ class WorkStreams(StreamService["_WorkerStream"]):
             if event.kind is EventKind.SESSION_ENDED:
                 for stream in tuple(self._by_session.get(event.token, ())):
                     stream.session_ended(event.token)
+            elif event.kind is HoldEvent.LIFTED:
+                self.on_leader_change(self._leadership)
 
     def on_restored(self) -> None:
         """Notify the workers whose leases are over."""
@@ -132,6 +136,7 @@ class WorkStreams(StreamService["_WorkerStream"]):
             welcome=welcome,
             leader_address="" if here else leadership.leader_address(),
             term=0 if leadership.leader_id is None else leadership.term,
+            on_hold=self._backend.state.ctx.on_hold,
         )
 
 

@@ -52,7 +52,9 @@ async def test_a_worker_tells_of_the_loss_and_of_the_return() -> None:
             for _ in range(62):
                 work.on_trouble(unavailable())
             work.on_connected()
+            work.on_hold(True)
     events = [line["event"] for line in logs]
     assert events.count("connection lost") == 1
     assert events.count("connected again") == 1
+    assert events.count("cluster is on hold") == 1
     assert "still no connection" not in events

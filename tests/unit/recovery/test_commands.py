@@ -244,13 +244,13 @@ def test_recover_says_what_may_be_lost_and_asks(
     assert "no longer be members: n2, n3" in shown
     assert "still running: n2." in shown
     for answer, code, words in (("", 2, "pass --yes"), ("n\n", 1, "nothing was changed")):
-        monkeypatch.setattr("sys.stdin", io.StringIO(answer))
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(answer.encode())))
         done = world.coord("recover")
         assert (done.returncode, words in done.stderr) == (code, True)
         assert "will be lost" in done.stdout
     assert files_in(world.data) == before
 
-    monkeypatch.setattr("sys.stdin", io.StringIO("y\n"))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"y\n")))
     shown = said(world.coord("recover"))
     assert "on hold" in shown
     assert "are valid again" in shown

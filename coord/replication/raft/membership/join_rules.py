@@ -127,7 +127,7 @@ def decide(
         return Wait(
             f"only {voters} other nodes are voting, and {quorum} are required: either the rest are "
             "also being admitted, or a majority of the nodes have lost their data; in that case, "
-            "restore a data directory that was moved away"
+            "restore a data directory that was moved away, or see 'coord recover'"
         )
     return Follow(max(answers[peer].term for peer in peers))
 

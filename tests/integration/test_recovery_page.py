@@ -1,0 +1,131 @@
+"""The commands of docs/operations/recovery.md, on three nodes in this process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import io
+import re
+import textwrap
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+
+from coord.client import Client
+from coord.localcluster import LocalCluster
+from coord.localcluster.ports import free_base_port
+from coord.node.backup_schedule import BackupSchedule
+from tests.support.disk_nodes import DiskNodes, files_in
+from tests.support.pages import Page, Shell
+from tests.support.waiting import eventually
+
+BLOCKS = [
+    textwrap.dedent(block)
+    for block in re.findall(r"```bash\n(.*?) *```", Page("operations/recovery.md").text, re.DOTALL)
+]
+VERIFY, MOVE, RESTORE, REHEARSE, DRY_RUN, RECOVER, ADD, RESUME = BLOCKS
+PAYLOAD = b"kept on disk " * 200
+
+pytestmark = pytest.mark.slow
+
+
+class Operator(Shell):
+    """Runs blocks in the directory of a node."""
+
+    def __init__(self, nodes: DiskNodes) -> None:
+        super().__init__(nodes.endpoints(), mv=self._move)
+        self.nodes = nodes
+
+    async def on(self, node_id: str, block: str) -> str:
+        peer, client = self.nodes.addresses[node_id]
+        block = block.replace("10.0.0.2:7400", client).replace("10.0.0.2:7500", peer)
+        with contextlib.chdir(self.nodes.folder / node_id):
+            return " ".join((await self.run(block.replace(" n2", f" {node_id}"))).split())
+
+    async def coord(self, *arguments: str) -> None:
+        if arguments[0] == "serve":
+            await self.nodes.start(Path.cwd().name)
+        else:
+            await super().coord(*arguments)
+
+    async def _move(self, source: str, target: str) -> None:
+        await asyncio.to_thread(Path(source).rename, target)
+
+    async def resume(self) -> None:
+        """Run the last step, and check that the task from before the disaster runs."""
+        printed = await self.on("n1", RESUME)
+        assert "ON HOLD: restored from revision" in printed
+        assert "resumed the cluster" in printed
+        async with self.nodes.client() as client:
+            status = await client.cluster.status()
+            assert not status.on_hold
+            assert sorted(one.role for one in status.members) == ["follower", "follower", "leader"]
+            (task,) = await client.tasks.claim(["q"])
+            assert (task.payload, task.attempt) == (PAYLOAD, 1)
+
+
+@pytest.fixture
+async def operator(tmp_path: Path) -> AsyncIterator[Operator]:
+    """A cluster that was backed up and then stopped, while a worker held its task."""
+    async with DiskNodes(tmp_path, 3) as nodes:
+        await nodes.serving()
+        made = Operator(nodes)
+        async with nodes.client(end_session=False) as client:
+            await client.tasks.submit("q", PAYLOAD)
+            (task,) = await client.tasks.claim(["q"], lease_ttl_ms=600_000)
+            made.variables["FILE"] = (await client.backups.create(tmp_path / "backups")).path
+        first = nodes.nodes["n1"].server.state_machine
+        await eventually(lambda: first.state.revision >= task.fencing_token)
+        await nodes.stop()
+        yield made
+
+
+async def test_restore_a_backup(operator: Operator, tmp_path: Path) -> None:
+    nodes = operator.nodes
+    assert "ok:" in await operator.on("n1", VERIFY)
+    for node_id in nodes.ids:
+        await operator.on(node_id, MOVE)
+        assert "starts on hold" in await operator.on(node_id, RESTORE)
+    servers = [node.server for node in nodes.nodes.values()]
+    await eventually(lambda: not any(one.state_machine.state.ctx.restoring for one in servers))
+
+    async def scheduled_backups() -> int:
+        config = nodes.config().model_copy(update={"backup_destination": str(tmp_path / "due")})
+        for server in servers:
+            await BackupSchedule(config, server.backend, lambda: 10**18).step()
+        return len(files_in(tmp_path / "due"))
+
+    assert await scheduled_backups() == 0
+    await operator.resume()
+    assert await scheduled_backups() == 1
+
+
+async def test_recover_from_a_surviving_node(
+    operator: Operator, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "will be lost" in await operator.on("n1", DRY_RUN)
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"yes\n")))
+    assert "data/before-recovery-1" in await operator.on("n1", RECOVER)
+    for node_id in ("n2", "n3"):
+        await operator.on(node_id, ADD)
+    added = [node.server.replicator for node in operator.nodes.nodes.values()]
+    await eventually(lambda: all(one.status().role != "learner" for one in added))
+    await operator.resume()
+
+
+async def test_rehearse_with_a_local_cluster(operator: Operator, tmp_path: Path) -> None:
+    cluster = LocalCluster(tmp_path / "n1" / "rehearsal")
+    command = f"{REHEARSE.strip()} --nodes 1 --base-port {free_base_port(1)}"
+    try:
+        assert "starts on hold" in await operator.on("n1", command)
+        async with Client(cluster.endpoints) as client:
+            status = await client.cluster.status()
+            assert (status.cluster_id, status.on_hold) == ("coord", True)
+            (task,) = await client.tasks.list("q")
+            assert (await client.tasks.get(task.task_id)).payload == PAYLOAD
+        with pytest.raises(AssertionError, match="exited with 1"):
+            await operator.on("n1", command)
+        assert cluster.pids
+    finally:
+        cluster.down(grace_ms=0)
