@@ -64,11 +64,7 @@ class Origin(NamedTuple):
     branch: str
     scope: Scope | None
     cleanup: bool
-
-    @property
-    def inside(self) -> str:
-        """The part of the call's identity that names the enclosing step."""
-        return "" if self.scope is None else self.scope.slot.scope
+    inside: str  # the part of the call's identity that names the enclosing step
 
 
 class Branches:
@@ -130,12 +126,13 @@ class Branches:
         """Return where the current task or thread makes a call."""
         site, callers = call_site()
         cleanup = sys.exception() is not None
+        inside = "" if scope is None else scope.slot.scope
         if self._thread:
             hint = "" if threading.get_ident() == self._thread else _THREAD
-            return Origin(site, callers, hint, scope, cleanup)
+            return Origin(site, callers, hint, scope, cleanup, inside)
         branch = self._running() if self._others else self.root
         self._note(branch.hint, outermost_code(site))
-        return Origin(site, callers, branch.hint, scope, cleanup or branch.cleanup)
+        return Origin(site, callers, branch.hint, scope, cleanup or branch.cleanup, inside)
 
     def _running(self) -> Branch:
         try:

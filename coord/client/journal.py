@@ -4,7 +4,6 @@ batched."""
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import cast
 
 from coord.client.blobs.large_values import upload_value, whole_entry
 from coord.client.blobs.transfer import Owner
@@ -25,6 +24,7 @@ _SERVICE = "/coord.v1.Journal/"
 WRITE = ClientMethod(_SERVICE + "Write", pb.WriteJournalRequest, pb.WriteJournalResponse)
 READ = ClientMethod(_SERVICE + "Read", pb.ReadJournalRequest, pb.ReadJournalResponse, alone=True)
 PAGE_ENTRIES = 1_000
+_WRITTEN = JournalResult(None, None)
 
 
 class Journal:
@@ -138,19 +138,21 @@ class Journal:
     ) -> list[JournalResult]:
         """Write several entries in order, in one request. Returns one result per entry, and raises
         only if the whole request fails."""
-        messages = [
-            pb.JournalItem(
+        messages, size = [], 0
+        for item in items:
+            message = pb.JournalItem(
                 task_id=task.task_id,
                 fencing_token=task.fencing_token,
-                state=cast("pb.JournalState", item.state),
+                state=item.state,  # type: ignore[arg-type]
                 key=item.key,
-                outcome=item.outcome,
                 repeatable=item.repeatable,
                 charges=None if item.charges is None else charges_message(item.charges),
             )
-            for item in items
-        ]
-        size = sum(map(size_of, messages))
+            size += size_of(message)  # before the outcome is set, because measuring copies it
+            if item.outcome:
+                message.outcome = item.outcome
+                size += len(item.outcome)
+            messages.append(message)
         if size > MAX_INLINE_BYTES:
             size = await self._upload_outcomes(messages, timeout_ms)
         deadline = self._core.deadline(timeout_ms)
@@ -186,13 +188,14 @@ class Journal:
             return pb.WriteJournalRequest(header=header, items=items)
 
         reply = await self._core.writer.write(WRITE, build, deadline)
-        return [
-            JournalResult(
-                journal_entry(result.known) if result.HasField("known") else None,
-                item_error(result.error) if result.HasField("error") else None,
-            )
-            for result in reply.results
-        ]
+        return [_result(one) if one.ListFields() else _WRITTEN for one in reply.results]
 
     async def _close(self) -> None:
         await self._writes.close()
+
+
+def _result(result: pb.JournalResult) -> JournalResult:
+    return JournalResult(
+        journal_entry(result.known) if result.HasField("known") else None,
+        item_error(result.error) if result.HasField("error") else None,
+    )

@@ -179,14 +179,15 @@ class WriteAheadLog:
         if not entries:
             return
         self._check_contiguous(entries, self._next_index)
-        size = sum(len(command) for command, _, _ in entries) + RECORD_HEADER_BYTES * len(entries)
+        size = 0
+        for command, _, _ in entries:
+            size += RECORD_HEADER_BYTES + len(command)
         self._roll_over_before(size)
         active = self._segments[-1]
-        data = self._encode_entries(active.header, self._sequence, entries)
-        self._write(data)
+        self._write(self._encode_entries(active.header, self._sequence, entries))
         start = active.size
-        self._positions.add(entries[0][1], active.path, active.header.crc, start, start + len(data))
-        self._wrote(len(data), len(entries), entries[-1][1])
+        self._positions.add(entries[0][1], active.path, active.header.crc, start, start + size)
+        self._wrote(size, len(entries), entries[-1][1])
         self._next_index = entries[-1][1] + 1
 
     def read(self, index: int, max_bytes: int) -> list[Entry]:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from hashlib import blake2b
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, final
 from zlib import crc32
 
 from coord.core.base.invariants import InvariantViolation, invariant
@@ -31,6 +31,7 @@ PLAIN: Final = b"\x00"
 """The first byte of a stored form is its encoding. After this one come the plain bytes."""
 
 
+@final
 class Ref:
     """A reference to a value in the store of each node. It is immutable. `key` is the BLAKE2b-256
     hash of the plain bytes, `size` their length and `crc` their CRC-32."""
@@ -78,7 +79,7 @@ def ref_of(data: bytes) -> Ref:
 
 def size_of(value: Value) -> int:
     """Return the length of the plain bytes."""
-    return value.size if isinstance(value, Ref) else len(value)
+    return value.size if type(value) is Ref else len(value)
 
 
 def crc_of(value: Value, crc: int = 0) -> int:
@@ -132,7 +133,7 @@ class References:
     def hold(self, namespace: str, value: Value) -> Value:
         """Return the form in which a record holds a value, and count it. A `Ref` must come from
         another record. Whoever removes or replaces the result must `drop` it."""
-        if not isinstance(value, Ref):
+        if type(value) is not Ref:
             if len(value) < self.min_bytes:
                 return value
             plain, value = value, ref_of(value)

@@ -199,7 +199,7 @@ def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, n
 
 
 def _count(task: Task, outcome: Value, times: int) -> None:
-    if isinstance(outcome, Ref):
+    if type(outcome) is Ref:
         count, size = task.journal_refs
         task.journal_refs = (count + times, size + times * outcome.size)
 

@@ -163,8 +163,8 @@ class Backend:
             )
             if refused is not None:
                 raise etcd_refusal(refused) if is_etcd else refusal(refused)
-        raw, namespace = call.raw, call.namespace
-        opened = opened_by(self.state, namespace, command)
+        state, raw, namespace = self.state, call.raw, call.namespace
+        opened = opened_by(state, namespace, command)
         expected = [self.claim_queue.expect(*key, count) for key, count in opened.items()]
         reply = self.proposer.submit(
             kind,
@@ -176,7 +176,7 @@ class Backend:
             owner=call.owner,
             expires_at=call.expires_at,
             hold_ms=hold_ms,
-            cost_us=cost_us(self.state, command, len(raw), namespace=namespace),
+            cost_us=cost_us(state, command, len(raw), namespace=namespace),
         )
         for one in expected:
             reply.add_done_callback(partial(_forget, self.claim_queue, one))
