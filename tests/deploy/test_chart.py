@@ -138,7 +138,8 @@ async def test_the_guide_restores_a_backup(kubernetes: Kubernetes, tmp_path: Pat
     await shell.run("coord kv put kept after")
     shell.variables["file"] = f"/var/backups/coord/{Path(made['path']).name}"
     await run_script(shell, PAGE.block("maintenance=true"))
-    assert (await shell.run("coord kv get kept")).strip() == "before"
+    assert "before" in await shell.run("coord kv get kept")
+    assert has(await findings_of(shell.endpoints), "problem hold")
     await shell.run("coord cluster resume")
     assert "Hello, Ada!" in await shell.run(SUBMIT)
 

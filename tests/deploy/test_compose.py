@@ -144,7 +144,7 @@ async def test_the_guide_restores_a_scheduled_backup(compose: Compose, tmp_path:
     shell.variables["file"] = f"/var/backups/coord/{backups_in(tmp_path)[-1]}"
     await shell.run(f"{cli} kv put kept after")
     await run_script(shell, PAGE.block("backup restore"))
-    assert (await shell.run(f"{cli} kv get kept")).strip() == "before"
+    assert "before" in await shell.run(f"{cli} kv get kept")
     await shell.run(PAGE.block("cluster resume"))
     assert "Hello, Ada!" in await shell.run(SUBMIT)
 

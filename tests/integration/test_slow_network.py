@@ -118,14 +118,16 @@ async def test_the_leader_stays_under_load(tmp_path: Path, rounds: int) -> None:
 
 @pytest.mark.long
 async def test_leadership_moves_on_request_and_after_a_failure(tmp_path: Path) -> None:
-    async with distant_cluster(tmp_path) as cluster:
-        async with Client(cluster.endpoints, credentials=cluster.credentials) as client:
-            target = cluster.follower()
-            assert (await client.cluster.transfer_leader(target)).leader == target
-            await cluster.nodes[target].server.replicator.stop()  # without a handover
-            failed = cluster.nodes.pop(target)
-            try:
-                await eventually(lambda: cluster.leader() not in ("", target), what="a new leader")
-                await cycles(client, "after", 100, 1)
-            finally:
-                await failed.stop()
+    async with (
+        distant_cluster(tmp_path) as cluster,
+        Client(cluster.endpoints, credentials=cluster.credentials) as client,
+    ):
+        target = cluster.follower()
+        assert (await client.cluster.transfer_leader(target)).leader == target
+        await cluster.nodes[target].server.replicator.stop()  # without a handover
+        failed = cluster.nodes.pop(target)
+        try:
+            await eventually(lambda: cluster.leader() not in ("", target), what="a new leader")
+            await cycles(client, "after", 100, 1)
+        finally:
+            await failed.stop()

@@ -211,6 +211,8 @@ def _disk_sync(evidence: Evidence) -> Iterator[Result]:
 def _disk_space(evidence: Evidence) -> Iterator[Result]:
     disks = [one for one in evidence.measured if one.disk_total_bytes]
     needed = MIN_FREE_BYTES + evidence.status.state_bytes
+    usage = [one for one in evidence.status.usage if one.resource == "disk"]
+    allowed = max((one.limit_bytes - one.bytes for one in usage), default=0)
     for one in disks:
         free, total = one.disk_free_bytes, one.disk_total_bytes
         if free < max(2 * needed, total // 10):
@@ -219,6 +221,13 @@ def _disk_space(evidence: Evidence) -> Iterator[Result]:
                 f"{byte_count(free)} of {byte_count(total)} free",
                 f"Free space or enlarge the volume. The log and the next snapshot need about "
                 f"{byte_count(needed)}.",
+                one.id,
+            )
+        elif free < allowed:
+            yield Result(
+                Status.WARNING,
+                f"{byte_count(free)} free, but the disk quota allows {byte_count(allowed)} more",
+                "Enlarge the volume, or lower the limit with `coord quota set --disk`.",
                 one.id,
             )
     if disks:
@@ -440,8 +449,19 @@ def _backups(evidence: Evidence) -> Iterator[Result]:
     yield Result(Status.OK, message)
 
 
+def _hold(evidence: Evidence) -> Iterator[Result]:
+    if evidence.status.on_hold:
+        yield Result(
+            Status.PROBLEM,
+            "the cluster is on hold after a restore, and assigns no tasks",
+            "Check which tasks may already have run, then run `coord cluster resume`.",
+        )
+    yield Result(Status.OK, "not on hold")
+
+
 CHECKS: Final[dict[str, Callable[[Evidence], Iterator[Result]]]] = {
     "quorum": _quorum,
+    "hold": _hold,
     "alarms": _alarms,
     "disk-sync": _disk_sync,
     "disk-space": _disk_space,

@@ -84,6 +84,7 @@ FAULTS = [
     ("quorum", PROBLEM, "n3: no response at h:3", evidence({"reachable": False})),
     ("quorum", WARNING, "n3: is a learner", evidence({"role": "learner"})),
     ("quorum", WARNING, "n3: is 19,000 log entries behind", evidence({"applied_index": 1_000})),
+    ("hold", PROBLEM, "on hold after a restore", evidence(status={"on_hold": True})),
     ("alarms", PROBLEM, "n3: DISK_FULL", evidence({"alarms": ("DISK_FULL",)})),
     ("alarms", PROBLEM, "n3: OF_A_LATER_RELEASE", evidence({"alarms": ("OF_A_LATER_RELEASE",)})),
     ("disk-sync", WARNING, "n3: a sync takes 30 ms", evidence(node={"sync_median_us": 30_000})),
@@ -92,6 +93,15 @@ FAULTS = [
     ("disk-sync", WARNING, "nothing on disk", evidence(node={"disk_total_bytes": 0})),
     ("disk-space", WARNING, "n3: 9 GiB of 100 GiB", evidence(node={"disk_free_bytes": 9 * GIB})),
     ("disk-space", PROBLEM, "n3: 1 GiB of", evidence(node={"disk_free_bytes": GIB})),
+    (
+        "disk-space",
+        WARNING,
+        "n3: 20 GiB free, but the disk quota allows 39 GiB more",
+        evidence(
+            node={"disk_free_bytes": 20 * GIB},
+            status={"usage": (ResourceUsage("disk", GIB, 40 * GIB, True, False),)},
+        ),
+    ),
     ("clocks", WARNING, "n3: its clock is 5.0 s ahead", evidence(node={"clock_offset_ms": 5_000})),
     ("clocks", PROBLEM, "2 min 0 s behind", evidence(node={"clock_offset_ms": -120_000})),
     ("network", WARNING, "n3: a round trip from n1", evidence(node={"round_trip_us": 100_000})),

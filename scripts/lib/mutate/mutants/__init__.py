@@ -14,6 +14,7 @@ from scripts.lib.mutate.mutants import (
     core,
     identity,
     keys,
+    operations,
     ordering,
     output,
     replay,
@@ -30,6 +31,7 @@ from scripts.lib.mutate.mutants import (
 MUTANTS: Final[tuple[Mutant, ...]] = (
     *core.MUTANTS,
     *scheduling.MUTANTS,
+    *operations.MUTANTS,
     *charges.MUTANTS,
     *ordering.MUTANTS,
     *keys.MUTANTS,
