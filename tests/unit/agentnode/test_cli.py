@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import structlog
 from typer.testing import CliRunner, Result
 
 from agentnode import cli, command
+from agentnode.cli import _collect_less_often
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.runners.command import ExecRunner
@@ -228,3 +230,14 @@ def test_module_runs_as_a_program_and_reports_an_unreachable_cluster() -> None:
     assert done.returncode == 3, done.stderr
     assert "agentnode: no node answers at 127.0.0.1:1: " in done.stderr
     assert "Traceback" not in done.stderr
+
+
+@pytest.mark.parametrize(("before", "after"), [(700, 10_000), (50, 50), (0, 0)])
+def test_only_the_default_threshold_of_the_collector_is_raised(before: int, after: int) -> None:
+    original = gc.get_threshold()
+    gc.set_threshold(before)
+    try:
+        _collect_less_often()
+        assert gc.get_threshold() == (after, *original[1:])
+    finally:
+        gc.set_threshold(*original)
