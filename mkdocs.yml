@@ -122,6 +122,7 @@ nav:
       - internals/replication.md
       - internals/membership.md
       - internals/storage.md
+      - internals/references.md
       - internals/values.md
       - internals/restore.md
       - internals/streams.md

@@ -57,6 +57,9 @@ class Client:
     `namespace` scopes the queues, locks and other names that the client uses. It defaults to
     COORD_NAMESPACE, then to the namespace in the credentials.
 
+    The client compresses large payloads, results, checkpoints, outcomes, signal values and blobs
+    when that pays. Readers always get plain bytes. `compress=False` turns this off.
+
     Workers set `kind`, `labels`, `queues` and `slots` to describe their session in listings.
 
     A client is bound to the event loop on which it is first used. Clients are not fork-safe: calls
@@ -80,6 +83,7 @@ class Client:
         slots: int = 0,
         use_session: bool = True,
         end_session: bool = True,
+        compress: bool = True,
     ) -> None:
         check_new()
         parts, access = reach(endpoints, credentials, token=token, namespace=namespace)
@@ -90,6 +94,7 @@ class Client:
             labels=dict(labels or {}),
             queues=tuple(queues),
             slots=slots,
+            compress=compress,
         )
         self._end_session = end_session
         self._discovery = Discovery(parts, access)

@@ -21,7 +21,12 @@ from coord.pb import journal_pb2 as pb
 from coord.pointers import MAX_INLINE_BYTES, is_pointer
 
 _SERVICE = "/coord.v1.Journal/"
-WRITE = ClientMethod(_SERVICE + "Write", pb.WriteJournalRequest, pb.WriteJournalResponse)
+WRITE = ClientMethod(
+    _SERVICE + "Write",
+    pb.WriteJournalRequest,
+    pb.WriteJournalResponse,
+    compressible=("items", "outcome"),
+)
 READ = ClientMethod(_SERVICE + "Read", pb.ReadJournalRequest, pb.ReadJournalResponse, alone=True)
 PAGE_ENTRIES = 1_000
 _WRITTEN = JournalResult(None, None)

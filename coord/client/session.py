@@ -22,6 +22,7 @@ from coord.client.lost import LostEvent
 from coord.client.offers import SET_WORKER, WorkerOffer
 from coord.client.shielding import shielded
 from coord.client.transport.channel import ClientMethod, Metadata, Rep, Req
+from coord.client.transport.compression import Compressor
 from coord.client.transport.errors import (
     BusyError,
     ClientClosedError,
@@ -57,6 +58,7 @@ class SessionOptions:
     labels: Mapping[str, str] = field(default_factory=dict)
     queues: tuple[str, ...] = ()
     slots: int = 0
+    compress: bool = True
 
 
 class Session:
@@ -67,6 +69,7 @@ class Session:
     def __init__(self, session_id: int, ttl_ms: int, alive_at_s: float) -> None:
         self.session_id = session_id
         self.ttl_ms = ttl_ms
+        self.compressor: Compressor | None = None  # if the cluster accepts compressed values
         self.lost = asyncio.Event()
         self.alive_until_s = alive_at_s + ttl_ms / 1_000
         self.renewed_at_s = alive_at_s
@@ -172,6 +175,15 @@ class Ticket:
             sequence=self.sequence,
             acked_below=self._acked_below(),
         )
+
+    def request(
+        self, method: ClientMethod[Req, Rep], build: Callable[[common_pb2.RequestHeader], Req]
+    ) -> Req:
+        """Return a new request under this sequence, with its large values compressed."""
+        request, compressor = build(self.header()), self.session.compressor
+        if method.compressible is not None and compressor is not None:
+            compressor.compress(request, *method.compressible)
+        return request
 
     def metadata(self) -> Metadata:
         """The sequence as call metadata, for services whose messages have no header of this
@@ -320,6 +332,8 @@ class SessionKeeper:
         )
         self._nonce = os.urandom(16)
         session = Session(reply.session_id, reply.ttl_ms or options.ttl_ms, sent_at_s)
+        if reply.accepts_compression and options.compress:
+            session.compressor = Compressor()
         if self.offer is not None:
             await self._declare(session, self.offer)
         self._session = session
@@ -432,7 +446,7 @@ class Writer:
         over."""
         try:
             with await session.begin(deadline, patient=wait_ms > 0) as ticket:
-                request = build(ticket.header())
+                request = ticket.request(method, build)
                 return await self._caller.call(method, request, deadline, wait_ms=wait_ms)
         except SessionExpiredError:
             self._keeper.lost(session)

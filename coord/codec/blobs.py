@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from coord.codec.compressed import Compressible
 from coord.codec.row import Kind, row_of
 from coord.core.blobs.commands import BlobDeleted, BlobWritten, DeleteBlob, WriteBlob
 from coord.core.blobs.store import BLOBS_LEVEL
@@ -19,6 +20,12 @@ class BlobKind(Kind):
 K = BlobKind
 
 ROWS: Final = (
-    row_of(K.WRITE_BLOB, WriteBlob, reply=BlobWritten, level=BLOBS_LEVEL),
+    row_of(
+        K.WRITE_BLOB,
+        WriteBlob,
+        reply=BlobWritten,
+        level=BLOBS_LEVEL,
+        compressible=Compressible("", "data"),
+    ),
     row_of(K.DELETE_BLOB, DeleteBlob, reply=BlobDeleted, level=BLOBS_LEVEL),
 )

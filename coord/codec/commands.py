@@ -80,6 +80,11 @@ def request_in(kind: int, message: Any) -> tuple[Command, RequestId | None]:
     return command, None
 
 
+def has_compressed(kind: int, message: Any) -> bool:
+    """Return whether the header of a request lists compressed values."""
+    return kind in _WITH_HEADER and bool(message.header.compressed)
+
+
 def request_id(session_id: int, sequence: int, acked_below: int) -> RequestId | None:
     """Return the request id, or None if all three numbers are 0, which means a call without a
     session."""

@@ -18,6 +18,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from coord import pb
+from coord.codec.compressed import Compressible, with_compressed
 from coord.codec.lookup import ReplyBuilder, header_only
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import Done
@@ -74,6 +75,7 @@ class KindRow(NamedTuple):
     counted: tuple[Counted, ...] = ()
     max_parts: int = MAX_PARTS
     path: str = ""
+    compressible: Compressible | None = None
 
 
 def _methods() -> Iterator[tuple[str, MethodDescriptor]]:
@@ -100,6 +102,7 @@ def row_of(
     level: int = 0,
     counted: tuple[Counted, ...] = (),
     max_parts: int = MAX_PARTS,
+    compressible: Compressible | None = None,
 ) -> KindRow:
     """Return the row of a command. Its `Access.action` names the gRPC method, which determines the
     request and the response. A command that only nodes create passes `request` and `encode`.
@@ -120,7 +123,11 @@ def row_of(
     elif encode is None:
         raise KindError(f"{command.__name__} has no gRPC method, so its row needs `encode`")
     decode = decode or _decoder(request, command)
-    return KindRow(kind, request, command, decode, encode, level, counted, max_parts, path)
+    if compressible is not None:
+        decode = with_compressed(decode, compressible)
+    return KindRow(
+        kind, request, command, decode, encode, level, counted, max_parts, path, compressible
+    )
 
 
 def is_repeated(field: Any) -> bool:

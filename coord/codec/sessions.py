@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from google.protobuf.message import Message
+
+from coord.codec.lookup import Lookup
 from coord.codec.row import Counted, Kind, row_of
 from coord.core.base.limits import LIMITS
+from coord.core.base.values import VALUES_LEVEL
 from coord.core.sessions.commands import (
     CloseSession,
     KeepAlive,
@@ -33,6 +37,14 @@ def _open_session(m: session_pb2.OpenSessionRequest) -> OpenSession:
     )
 
 
+def _opened(command: OpenSession, reply: SessionOpened, lookup: Lookup) -> Message:
+    return session_pb2.OpenSessionResponse(
+        session_id=reply.session_id,
+        ttl_ms=reply.ttl_ms,
+        accepts_compression=lookup.state.level >= VALUES_LEVEL,
+    )
+
+
 def _keep_alive(m: session_pb2.KeepAliveRequest) -> KeepAlive:
     if not m.HasField("report"):
         return KeepAlive(m.session_id)
@@ -44,7 +56,7 @@ ROWS: Final = (
         K.OPEN_SESSION,
         OpenSession,
         _open_session,
-        reply=SessionOpened,
+        _opened,
         counted=(
             Counted("queues", LIMITS.max_queues_per_call),
             Counted("labels", LIMITS.max_labels),

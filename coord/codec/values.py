@@ -8,9 +8,10 @@ from typing import Any, Final
 from zlib import crc32
 
 import msgpack
+import zstandard
 
 from coord.codec.errors import ValueDamagedError
-from coord.core.base.values import KEY_BYTES, PLAIN, Ref
+from coord.core.base.values import KEY_BYTES, PLAIN, ZSTD, Ref
 
 _REF_TYPE: Final = 1  # of the msgpack extension
 _REF: Final = struct.Struct(f">{KEY_BYTES}sII")
@@ -49,9 +50,30 @@ def ref_unpacker(on_ref: OnRef | None = None) -> Callable[[int, bytes], Ref]:
 def plain_of(ref: Ref, stored: bytes) -> bytes:
     """Return the plain bytes in the stored form of a value, after checking their size and CRC.
     Raises ValueDamagedError."""
-    if stored[:1] != PLAIN:
-        raise ValueDamagedError(f"value {ref.key.hex()} has an unknown encoding")
-    plain = stored[1:]
-    if len(plain) != ref.size or crc32(plain) != ref.crc:
-        raise ValueDamagedError(f"value {ref.key.hex()} does not match its checksum")
+    try:
+        return checked_plain(stored, ref.size, ref.crc)
+    except ValueDamagedError as error:
+        raise ValueDamagedError(f"value {ref.key[:8].hex()} is damaged: {error}") from None
+
+
+def checked_plain(stored: bytes, size: int, crc: int) -> bytes:
+    """Return the plain bytes in a stored form if they have this size and CRC. No more than `size`
+    bytes are decompressed. Raises ValueDamagedError."""
+    encoding, plain = stored[:1], stored[1:]
+    if encoding == ZSTD:
+        plain = _decompressed(plain, size)
+    elif encoding != PLAIN:
+        raise ValueDamagedError("its encoding is unknown")
+    if len(plain) != size or crc32(plain) != crc:
+        raise ValueDamagedError("its bytes do not match its size and CRC-32")
     return plain
+
+
+def _decompressed(frame: bytes, size: int) -> bytes:
+    try:
+        # The library allocates what the frame states, whatever maximum it is given.
+        if zstandard.frame_content_size(frame) != size:
+            raise ValueDamagedError(f"its zstd frame does not state a content size of {size}")
+        return zstandard.ZstdDecompressor().decompress(frame, allow_extra_data=False)
+    except zstandard.ZstdError as error:
+        raise ValueDamagedError(f"it is not one valid zstd frame ({error})") from None

@@ -19,6 +19,7 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.sentences import Case, Earlier, Sentence
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
+from coord.core.base.values import VALUES_LEVEL, Compressed
 from coord.core.batch import Reply
 from coord.core.sessions.state import LetGo
 from coord.core.state import State
@@ -67,6 +68,19 @@ class Trim(NamedTuple):
     level: int
     take_out: Callable[[Any], None]
     optional: bool = False
+
+
+def compression_trim(items: str, field: str) -> Trim:
+    """Return the trim for a field that may be compressed, in each item of the list `items` or in
+    the command itself. A build without compression takes the frame for the value."""
+
+    def take_out(command: Any) -> None:
+        for holder in getattr(command, items) if items else (command,):
+            value = getattr(holder, field)
+            if isinstance(value, Compressed):
+                setattr(holder, field, value.stored[1:])
+
+    return Trim(VALUES_LEVEL, take_out, optional=True)  # the leader refuses it by the header
 
 
 class Holding(NamedTuple):

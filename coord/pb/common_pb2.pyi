@@ -1,19 +1,33 @@
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Mapping as _Mapping, Optional as _Optional
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class RequestHeader(_message.Message):
-    __slots__ = ("session_id", "sequence", "acked_below")
+    __slots__ = ("session_id", "sequence", "acked_below", "compressed")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     ACKED_BELOW_FIELD_NUMBER: _ClassVar[int]
+    COMPRESSED_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     sequence: int
     acked_below: int
-    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ...) -> None: ...
+    compressed: _containers.RepeatedCompositeFieldContainer[CompressedValue]
+    def __init__(self, session_id: _Optional[int] = ..., sequence: _Optional[int] = ..., acked_below: _Optional[int] = ..., compressed: _Optional[_Iterable[_Union[CompressedValue, _Mapping]]] = ...) -> None: ...
+
+class CompressedValue(_message.Message):
+    __slots__ = ("index", "size", "crc32", "key")
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    SIZE_FIELD_NUMBER: _ClassVar[int]
+    CRC32_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    size: int
+    crc32: int
+    key: bytes
+    def __init__(self, index: _Optional[int] = ..., size: _Optional[int] = ..., crc32: _Optional[int] = ..., key: _Optional[bytes] = ...) -> None: ...
 
 class ResponseHeader(_message.Message):
     __slots__ = ("cluster_id", "node_id", "term", "revision")

@@ -32,14 +32,16 @@ class OpenSessionRequest(_message.Message):
     def __init__(self, ttl_ms: _Optional[int] = ..., nonce: _Optional[bytes] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., queues: _Optional[_Iterable[str]] = ..., slots: _Optional[int] = ...) -> None: ...
 
 class OpenSessionResponse(_message.Message):
-    __slots__ = ("header", "session_id", "ttl_ms")
+    __slots__ = ("header", "session_id", "ttl_ms", "accepts_compression")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTS_COMPRESSION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     session_id: int
     ttl_ms: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., session_id: _Optional[int] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+    accepts_compression: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., session_id: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., accepts_compression: bool = ...) -> None: ...
 
 class KeepAliveRequest(_message.Message):
     __slots__ = ("session_id", "report")

@@ -116,7 +116,7 @@ class Call:
     infinity. `caller` is set when the call is authenticated; with `on_stream`, it is that of the
     stream. `path` is the method, once the call is served. `metadata` came with the request.
 
-    `message` is the request as a message, if one is available; it must not be changed. `response`
+    `message` is the request as a message, if one is available; a change needs `rewrite`. `response`
     is the message from which the response bytes were made, if this node answered a request that was
     a message. It does not contain the header of coord.v1.
 
@@ -175,6 +175,10 @@ class Call:
             assert self.message is not None
             self._raw = self.message.SerializeToString()
         return self._raw
+
+    def rewrite(self, message: Message) -> None:
+        """Make the request bytes again, after the leader has added something to the message."""
+        self._raw = message.SerializeToString()
 
     @property
     def principal(self) -> Principal:

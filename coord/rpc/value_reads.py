@@ -21,7 +21,7 @@ from coord.values.front import Values
 
 T = TypeVar("T")
 
-LOAD_TIMEOUT_S: Final = 10.0
+LOAD_TIMEOUT_S: Final = 3.0  # less than a client waits for one attempt
 _MAX_LOADS: Final = 8  # for one result; more than one only if the state changes meanwhile
 _RETRIED_AT_ONCE: Final = 32
 
@@ -87,11 +87,13 @@ class ValueReader:
         with self._values.pin([ref.key for ref in missing]):
             size = sum([ref.size for ref in (*self._plain, *missing)])
             await self._call.room(size, applied=self._applied)
+            # Give up before the caller does, so that it gets an outcome.
+            remaining_s = self._call.remaining_s(asyncio.get_running_loop().time())
             try:
-                async with asyncio.timeout(LOAD_TIMEOUT_S):
+                async with asyncio.timeout(min(LOAD_TIMEOUT_S, 0.8 * remaining_s)):
                     await self._load(missing)
             except TimeoutError:
-                slow = f"a value was not read within {LOAD_TIMEOUT_S:.0f} s"
+                slow = "neither the disk nor another node supplied a value in time"
                 for ref in missing:
                     if ref not in self._plain:
                         self._failed.setdefault(ref, UnreadableValueError(slow, lost=False))

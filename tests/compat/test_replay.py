@@ -7,13 +7,25 @@ diverge; the digests here would tell."""
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
 
 from coord.codec.kinds import KIND_LEVEL, CommandKind
+from coord.codec.principal import principal_in
+from coord.codec.values import plain_of
 from coord.core.base.build import COMPILED
+from coord.core.base.limits import LIMITS
+from coord.core.base.values import VALUES_LEVEL, Ref, Value
+from coord.core.batch import Batch, Request
+from coord.core.cluster.commands import RaiseLevel
+from coord.core.invariants import check_state
+from coord.core.journal.queries import journal_of
+from coord.core.machine import Machine
+from tests.compat import log_tool
+from tests.support.core_rows import read_rows
 from tests.support.old_build import NEW, Build
 
 TOOL = str(Path(__file__).with_name("log_tool.py"))
@@ -93,6 +105,45 @@ def test_this_build_replays_a_log_of_the_old_one(recording: Recording) -> None:
     found = replayed(NEW, *(recording.folder / str(at) for at in starts))
     for at, results in zip(starts, found, strict=True):
         same_from(at, results, recording.found)
+
+
+def test_a_snapshot_of_the_old_build_is_converted_whole(recording: Recording) -> None:
+    """The values of the load are small, so the threshold is lowered."""
+    storage = log_tool.open_data(str(recording.folder / str(recording.snapshots[0])))
+    try:
+        rows = read_rows(log_tool.restored(storage)[0])
+    finally:
+        storage.close()
+    converted, inline = (
+        Machine.from_rows(rows, replace(LIMITS, min_referenced_bytes=size)) for size in (1, 1 << 62)
+    )
+    stored: dict[Value, bytes] = {}
+    for machine in (converted, inline):
+        now_ms, wall_ms = machine.now_ms, machine.state.wall_ms
+        machine.apply(
+            Batch(
+                now_ms,
+                wall_ms,
+                [Request(RaiseLevel(VALUES_LEVEL), None, principal_in("user:admin"))],
+            )
+        )
+        while machine.has_chores:
+            stored.update(machine.apply(Batch(now_ms, wall_ms, [])).values)
+        check_state(machine.state)
+
+    def plain(value: Value) -> bytes:
+        return plain_of(value, stored[value]) if isinstance(value, Ref) else value
+
+    pairs = list(zip(values_in(converted), values_in(inline), strict=True))
+    assert sum(isinstance(now, Ref) for now, _ in pairs) > 5
+    assert all(plain(now) == was and (isinstance(now, Ref) or not now) for now, was in pairs)
+    assert Machine.from_rows(read_rows(converted)).digest() == converted.digest()
+
+
+def values_in(machine: Machine) -> Iterator[Value]:
+    for task in machine.state.tasks.values():
+        yield from (task.payload, task.checkpoint, task.result)
+    yield from (entry.outcome for entry in journal_of(machine.state).entries.values())
 
 
 @pytest.mark.long

@@ -137,6 +137,24 @@ async def tasks_in_flight(client: Client) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
+async def large_values_in_flight(client: Client) -> AsyncIterator[None]:
+    """Values that the release kept in memory move to disk, and their keys still match."""
+    payloads = {f"k{number}": f"{number} ".encode() * 150_000 for number in range(6)}
+    ids = [
+        (await client.tasks.submit("large", payload, idempotency_key=key)).task_id
+        for key, payload in payloads.items()
+    ]
+    yield
+    async with Client(client.endpoints) as compressing:
+        for task_id, (key, payload) in zip(ids, payloads.items(), strict=True):
+            again = await compressing.tasks.submit("large", payload, idempotency_key=key)
+            assert again.task_id == task_id
+            assert (await client.tasks.get(task_id)).spec.payload == payload
+    (disk,) = [one for one in (await client.cluster.quota()).usage if one.resource == "disk"]
+    assert disk.bytes >= sum(map(len, payloads.values()))
+
+
+@asynccontextmanager
 async def handler_in_flight(client: Client, old: Build, file: Path) -> AsyncIterator[None]:
     """An agent of the release runs a handler halfway, and today's agent finishes it. Release 0.1.0
     had neither steps nor waits, so the handler fails there after its effect."""
@@ -250,6 +268,7 @@ async def test_an_upgrade_loses_nothing(
         enter = stack.enter_async_context
         client = await enter(Client(endpoints(cluster), session_ttl_ms=300_000, timeout_ms=60_000))
         await enter(tasks_in_flight(client))
+        await enter(large_values_in_flight(client))
         await enter(handler_in_flight(client, old, tmp_path / "order"))
         if old.level:
             await enter(workflow_in_flight(client))

@@ -11,6 +11,7 @@ import pytest
 
 from coord.pb import cluster_pb2, common_pb2, lock_pb2, session_pb2, task_pb2
 from coord.pb import etcd_rpc_pb2 as etcd
+from coord.pb.etcd_rpc_pb2 import PutRequest
 from coord.replication.background import AWAITED
 from coord.rpc.services import cluster as cluster_service
 from tests.support.rpc import LocalNode, local_node, refused, without_times
@@ -314,7 +315,7 @@ async def test_a_digest_of_much_rests_between_its_slices(
     node: LocalNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for number in range(8):
-        await submit(node, bytes([number]) * 100_000)
+        await node.stubs.kv.Put(PutRequest(key=b"%d" % number, value=bytes([number]) * 100_000))
     slices: list[float] = []  # when each began, and when it ended
 
     def rest_s(began: float, times: float) -> float:

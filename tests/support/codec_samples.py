@@ -5,6 +5,8 @@ are set in samples of their own, in `LATER_FIELDS`."""
 
 from __future__ import annotations
 
+from typing import Any
+
 from google.protobuf.message import Message
 
 from coord.codec.kinds import CommandKind as K
@@ -15,6 +17,7 @@ from coord.core.auth.users import Bootstrap, DeleteRole, DeleteUser, PutRole, Pu
 from coord.core.backups.commands import AdvanceBackupSchedule, RecordBackup
 from coord.core.base.access import Principal, Span
 from coord.core.base.request import RequestId
+from coord.core.base.values import ZSTD, Compressed
 from coord.core.batch import Command
 from coord.core.blobs.commands import DeleteBlob, WriteBlob
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
@@ -724,7 +727,25 @@ LATER_FIELDS_5: list[tuple[K, Message, Command]] = [
 """Those that came with feature level 5."""
 
 
+def _with_compressed(**fields: Any) -> common_pb2.RequestHeader:
+    """The usual header, with the first value compressed and a second one that does not exist."""
+    header = common_pb2.RequestHeader(compressed=[fields, {"index": 1}])
+    header.MergeFrom(HEADER)
+    return header
+
+
 LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
+    (
+        K.SIGNAL_TASK,
+        wait_pb2.SignalRequest(
+            header=_with_compressed(size=2_000, crc32=7, key=bytes(32)),
+            task_id="t1",
+            name="go",
+            value=b"frame",
+            signal_id="one",
+        ),
+        SignalTask("t1", "go", Compressed(bytes(32), 2_000, 7, ZSTD + b"frame"), "one"),
+    ),
     (
         K.CLAIM_TASKS,  # only the leader reads the format, so the command does not have it
         task_pb2.ClaimRequest(

@@ -25,7 +25,13 @@ from coord.pb import common_pb2
 from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
 
 _SERVICE: Final = "/coord.v1.Blobs/"
-WRITE_BLOB = ClientMethod(_SERVICE + "Write", pb.WriteBlobRequest, pb.WriteBlobResponse, alone=True)
+WRITE_BLOB = ClientMethod(
+    _SERVICE + "Write",
+    pb.WriteBlobRequest,
+    pb.WriteBlobResponse,
+    alone=True,
+    compressible=("", "data"),
+)
 READ_BLOB = ClientMethod(_SERVICE + "Read", pb.ReadBlobRequest, pb.ReadBlobResponse, alone=True)
 LIST_BLOBS = ClientMethod(_SERVICE + "List", pb.ListBlobsRequest, pb.ListBlobsResponse, alone=True)
 DELETE_BLOB = ClientMethod(_SERVICE + "Delete", pb.DeleteBlobRequest, pb.DeleteBlobResponse)

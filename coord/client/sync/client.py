@@ -50,6 +50,9 @@ class Client(BlockingClient):
     `namespace` scopes the queues, locks and other names that the client uses. It defaults to
     COORD_NAMESPACE, then to the namespace in the credentials.
 
+    The client compresses large payloads, results, checkpoints, outcomes, signal values and blobs
+    when that pays. Readers always get plain bytes. `compress=False` turns this off.
+
     Workers set `kind`, `labels`, `queues` and `slots` to describe their session in listings.
 
     Clients are not fork-safe: calls in a forked child raise ClientClosedError, even on a new client
@@ -71,6 +74,7 @@ class Client(BlockingClient):
         slots: int = 0,
         use_session: bool = True,
         end_session: bool = True,
+        compress: bool = True,
     ) -> None:
         super().__init__(
             _async.Client(
@@ -87,6 +91,7 @@ class Client(BlockingClient):
                 slots=slots,
                 use_session=use_session,
                 end_session=end_session,
+                compress=compress,
             )
         )
 

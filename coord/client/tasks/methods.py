@@ -8,8 +8,15 @@ from coord.pb import task_pb2 as pb
 
 _SERVICE = "/coord.v1.Tasks/"
 CLAIM = ClientMethod(_SERVICE + "Claim", pb.ClaimRequest, pb.ClaimResponse)
-HEARTBEAT = ClientMethod(_SERVICE + "Heartbeat", pb.HeartbeatRequest, pb.HeartbeatResponse)
-COMPLETE = ClientMethod(_SERVICE + "Complete", pb.CompleteRequest, pb.CompleteResponse)
+HEARTBEAT = ClientMethod(
+    _SERVICE + "Heartbeat",
+    pb.HeartbeatRequest,
+    pb.HeartbeatResponse,
+    compressible=("items", "checkpoint"),
+)
+COMPLETE = ClientMethod(
+    _SERVICE + "Complete", pb.CompleteRequest, pb.CompleteResponse, compressible=("items", "result")
+)
 FAIL = ClientMethod(_SERVICE + "Fail", pb.FailRequest, pb.FailResponse)
 RELEASE = ClientMethod(_SERVICE + "Release", pb.ReleaseRequest, pb.ReleaseResponse)
 EMIT = ClientMethod("/coord.v1.Output/Emit", output_pb2.EmitRequest, output_pb2.EmitResponse)

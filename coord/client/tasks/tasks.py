@@ -54,13 +54,20 @@ from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
 
 _SERVICE = "/coord.v1.Tasks/"
-SUBMIT = ClientMethod(_SERVICE + "Submit", pb.SubmitRequest, pb.SubmitResponse)
+SUBMIT = ClientMethod(
+    _SERVICE + "Submit", pb.SubmitRequest, pb.SubmitResponse, compressible=("tasks", "payload")
+)
 LIST_TASKS = ClientMethod(_SERVICE + "List", pb.ListTasksRequest, pb.ListTasksResponse, alone=True)
 CANCEL_TASK = ClientMethod(_SERVICE + "Cancel", pb.CancelTaskRequest, pb.CancelTaskResponse)
 RETRY_TASK = ClientMethod(_SERVICE + "Retry", pb.RetryTaskRequest, pb.RetryTaskResponse)
 REDRIVE = ClientMethod(_SERVICE + "Redrive", pb.RedriveRequest, pb.RedriveResponse)
 EXPLAIN = ClientMethod(_SERVICE + "Explain", pb.ExplainTaskRequest, pb.ExplainTaskResponse)
-SIGNAL = ClientMethod("/coord.v1.Waits/Signal", wait_pb2.SignalRequest, wait_pb2.SignalResponse)
+SIGNAL = ClientMethod(
+    "/coord.v1.Waits/Signal",
+    wait_pb2.SignalRequest,
+    wait_pb2.SignalResponse,
+    compressible=("", "value"),
+)
 FORK_TASK = ClientMethod(
     "/coord.v1.Journal/Fork", journal_pb2.ForkTaskRequest, journal_pb2.ForkTaskResponse
 )

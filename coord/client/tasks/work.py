@@ -280,7 +280,7 @@ class Work(HeldTasks):
         deadline: Deadline,
     ) -> Rep:
         with await session.begin(deadline) as ticket:
-            request: Any = build(ticket.header())
+            request: Any = ticket.request(method, build)
             if method.path == HEARTBEAT.path:
                 keys: set[Key] = set()
             else:

@@ -57,12 +57,14 @@ OPTIONS: tuple[tuple[str, int], ...] = (
 @dataclass(frozen=True, slots=True)
 class ClientMethod(Generic[Req, Rep]):
     """A unary call: `path` is /package.Service/Method. A method that is `alone` does not share a
-    stream, because its answers can be large, or it is about the connection itself."""
+    stream, because its answers can be large, or it is about the connection itself. `compressible`
+    names the list (or "") and the field of the request that may be compressed."""
 
     path: str
     request: type[Req]
     response: type[Rep]
     alone: bool = False
+    compressible: tuple[str, str] | None = None
 
 
 class Connection:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError as ProtobufDecodeError
 from google.protobuf.message import Message
 
+from coord.codec.compressed import Compressible
 from coord.codec.errors import DecodeError
 from coord.codec.lookup import Lookup, ReplyBuilder, header_only
 from coord.codec.principal import principal_in, principal_text
@@ -377,7 +378,14 @@ _QUEUES: Final = (Counted("queues", LIMITS.max_queues_per_call),)
 _ITEMS: Final = (Counted("items", LIMITS.max_batch_items),)
 
 ROWS: Final = (
-    row_of(K.SUBMIT_TASKS, SubmitTasks, _submit, _submitted, counted=_TASKS),
+    row_of(
+        K.SUBMIT_TASKS,
+        SubmitTasks,
+        _submit,
+        _submitted,
+        counted=_TASKS,
+        compressible=Compressible("tasks", "payload"),
+    ),
     row_of(K.CLAIM_TASKS, ClaimTasks, _claim, _claimed, counted=_QUEUES),
     # The leader answers the claims themselves.
     row_of(
@@ -389,7 +397,14 @@ ROWS: Final = (
         level=PLACEMENT_LEVEL,
         counted=(Counted("claims", LIMITS.max_matched_claims),),
     ),
-    row_of(K.HEARTBEAT_TASKS, HeartbeatTasks, _heartbeat, _renewed, counted=_ITEMS),
+    row_of(
+        K.HEARTBEAT_TASKS,
+        HeartbeatTasks,
+        _heartbeat,
+        _renewed,
+        counted=_ITEMS,
+        compressible=Compressible("items", "checkpoint"),
+    ),
     row_of(
         K.COMPLETE_TASKS,
         CompleteTasks,
@@ -397,6 +412,7 @@ ROWS: Final = (
         _outcomes(task_pb2.CompleteResponse),
         counted=_ITEMS,
         max_parts=LIMITS.max_map_items + MAX_PARTS,
+        compressible=Compressible("items", "result"),
     ),
     row_of(K.FAIL_TASKS, FailTasks, _fail, _outcomes(task_pb2.FailResponse), counted=_ITEMS),
     row_of(

@@ -6,6 +6,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
+from coord.codec.compressed import Compressible
 from coord.codec.errors import UnreadableValueError
 from coord.codec.lookup import Lookup
 from coord.codec.row import Counted, Kind, row_of
@@ -87,5 +88,6 @@ ROWS: Final = (
         _written,
         level=4,
         counted=(Counted("items", LIMITS.max_batch_items),),
+        compressible=Compressible("items", "outcome"),
     ),
 )

@@ -6,6 +6,7 @@ from typing import Final
 
 from google.protobuf.message import Message
 
+from coord.codec.compressed import Compressible
 from coord.codec.lookup import Lookup
 from coord.codec.row import Counted, Kind, row_of
 from coord.codec.tasks.journal_entries import entry_message
@@ -48,5 +49,11 @@ ROWS: Final = (
         level=4,
         counted=(Counted("signals", LIMITS.max_waited_signals),),
     ),
-    row_of(WaitKind.SIGNAL_TASK, SignalTask, reply=Signalled, level=4),
+    row_of(
+        WaitKind.SIGNAL_TASK,
+        SignalTask,
+        reply=Signalled,
+        level=4,
+        compressible=Compressible("", "value"),
+    ),
 )

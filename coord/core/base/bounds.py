@@ -9,6 +9,7 @@ from typing import Any, Final
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
+from coord.core.base.values import Value
 
 _CONTROL: Final = frozenset(chr(code) for code in (*range(0x20), 0x7F))
 _UINT64_TOP: Final = 1 << 63
@@ -88,8 +89,9 @@ def _check_count(field: str, items: Sequence[Any], limit: int) -> Rejected | Non
     return too_large(field, len(items), limit, "items") if len(items) > limit else None
 
 
-def check_bytes(field: str, value: bytes, limit: int) -> Rejected | None:
-    return too_large(field, len(value), limit, "bytes") if len(value) > limit else None
+def check_bytes(field: str, value: Value, limit: int) -> Rejected | None:
+    size = len(value) if isinstance(value, bytes) else value.size
+    return too_large(field, size, limit, "bytes") if size > limit else None
 
 
 def check_range(field: str, value: int, low: int, high: int) -> Rejected | None:

@@ -21,7 +21,7 @@ from dataclasses import MISSING, fields
 from typing import Any, Final
 from zlib import crc32
 
-from coord.core.base.values import Ref, Value, crc_of, size_of
+from coord.core.base.values import Compressed, Ref, Value, crc_of, size_of
 
 DERIVED_LEVEL: Final = 8
 """The feature level from which digests follow from the fields."""
@@ -86,6 +86,7 @@ def _mix_mapping(crc: int, values: dict[Any, Any]) -> int:
 _MIXERS: Final[dict[type, Mix]] = {
     bytes: mix_bytes,
     Ref: mix_bytes,
+    Compressed: mix_bytes,
     str: _mix_text,
     int: _mix_integer,
     bool: mix_plain,

@@ -1,7 +1,7 @@
 """Values: the bytes that callers store, such as payloads, results and the outcomes of steps.
 
 A small value is part of the state. For a large one the state holds a `Ref`, and each node keeps the
-bytes in its own store. A command carries plain bytes. Its handler passes them to `References.hold`
+bytes in its own store. A command carries the bytes. Its handler passes them to `References.hold`
 when it puts them into a record, and the node takes the new values from the result of the batch. So
 a refused command stores nothing, and every node makes the same references.
 
@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from hashlib import blake2b
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias
 from zlib import crc32
 
 from coord.core.base.invariants import InvariantViolation, invariant
@@ -29,9 +29,10 @@ OWNERLESS: Final = "\0"
 
 PLAIN: Final = b"\x00"
 """The first byte of a stored form is its encoding. After this one come the plain bytes."""
+ZSTD: Final = b"\x01"
+"""After this encoding byte comes one zstd frame."""
 
 
-@final
 class Ref:
     """A reference to a value in the store of each node. It is immutable. `key` is the BLAKE2b-256
     hash of the plain bytes, `size` their length and `crc` their CRC-32."""
@@ -52,6 +53,17 @@ class Ref:
     def __repr__(self) -> str:
         # State digests cover this text, so it must never change.
         return f"Ref({self.key.hex()}, {self.size}, {self.crc})"
+
+
+class Compressed(Ref):
+    """A value that its client has compressed, with its stored form. Only commands contain these;
+    `References.hold` makes a plain `Ref` of one. The leader has checked that the two match."""
+
+    __slots__ = ("stored",)
+
+    def __init__(self, key: bytes, size: int, crc: int, stored: bytes) -> None:
+        super().__init__(key, size, crc)
+        self.stored: Final = stored
 
 
 Value: TypeAlias = bytes | Ref
@@ -79,7 +91,7 @@ def ref_of(data: bytes) -> Ref:
 
 def size_of(value: Value) -> int:
     """Return the length of the plain bytes."""
-    return value.size if type(value) is Ref else len(value)
+    return len(value) if isinstance(value, bytes) else value.size
 
 
 def crc_of(value: Value, crc: int = 0) -> int:
@@ -112,14 +124,15 @@ class References:
     domains count every value by `size_of`, so their sizes and limits do not depend on its form.
     `saved_bytes` is the part of those sizes that is not in memory."""
 
-    __slots__ = ("_by_namespace", "_new", "count", "min_bytes", "size")
+    __slots__ = ("_by_namespace", "_compressed", "_new", "count", "min_bytes", "size")
 
     def __init__(self) -> None:
         self.min_bytes = 1 << 62  # smaller values stay inline; set for each batch
         self.count = 0
         self.size = 0  # the sum of their sizes
         self._by_namespace: dict[str, tuple[int, int]] = {}
-        self._new: dict[Ref, bytes] = {}  # of the current batch
+        self._new: dict[Ref, bytes] = {}  # plain bytes of the current batch
+        self._compressed: dict[Ref, bytes] = {}  # stored forms of the current batch
 
     @property
     def saved_bytes(self) -> int:
@@ -131,13 +144,17 @@ class References:
         return self._by_namespace.get(namespace, (0, 0))
 
     def hold(self, namespace: str, value: Value) -> Value:
-        """Return the form in which a record holds a value, and count it. A `Ref` must come from
-        another record. Whoever removes or replaces the result must `drop` it."""
-        if type(value) is not Ref:
+        """Return the form in which a record holds a value, and count it. A `Ref` must be
+        `Compressed` or come from another record. Code that removes or replaces the result must
+        `drop` it."""
+        if isinstance(value, bytes):
             if len(value) < self.min_bytes:
                 return value
             plain, value = value, ref_of(value)
             self._new[value] = plain
+        elif isinstance(value, Compressed):
+            stored, value = value.stored, Ref(value.key, value.size, value.crc)
+            self._compressed[value] = stored
         self._add(namespace, 1, value.size)
         return value
 
@@ -176,10 +193,11 @@ class References:
 
     def take_new(self) -> list[NewValue]:
         """End a batch, and return the values that it has added."""
-        if not self._new:
+        if not self._new and not self._compressed:
             return []
-        new, self._new = self._new, {}
-        return [NewValue(ref, PLAIN + plain) for ref, plain in new.items()]
+        stored = {ref: PLAIN + plain for ref, plain in self._new.items()} | self._compressed
+        self._new, self._compressed = {}, {}
+        return [NewValue(ref, form) for ref, form in stored.items()]
 
     def _add(self, namespace: str, count: int, size: int) -> None:
         self.count += count

@@ -13,7 +13,7 @@ from coord.core.base.bounds import check_bytes, invalid, too_large, validate_nam
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
-from coord.core.base.values import Ref, key_of
+from coord.core.base.values import Ref, Value, key_of, size_of
 from coord.core.blobs.attaching import uploader
 from coord.core.blobs.errors import SENTENCES, upload_not_found, workflow_runs, wrong_offset
 from coord.core.blobs.state import BlobTables, check, make_tables, rebuild, tables_size
@@ -44,7 +44,7 @@ class WriteBlob:
 
     upload: int
     offset: int
-    data: bytes
+    data: Value
     last: bool
     name: str = ""
     queue: str = ""
@@ -70,11 +70,11 @@ def _validate_write(command: WriteBlob, level: int) -> Rejected | None:
     given = [target for target in targets if target[1]]
     if len(given) != 1:
         return invalid("name", "set exactly one of name, queue, definition and task_id")
-    size = command.offset + len(command.data)
+    size = command.offset + size_of(command.data)
     limit = MAX_BLOB_BYTES if command.name else MAX_VALUE_BYTES
     if size > limit:
         return too_large("the blob", size, limit, "bytes")
-    if len(command.data) < CHUNK_BYTES and not command.last:
+    if size_of(command.data) < CHUNK_BYTES and not command.last:
         return invalid("data", f"every chunk except the last must have {CHUNK_BYTES} bytes")
     return validate_name(*given[0]) or check_bytes("data", command.data, CHUNK_BYTES)
 
@@ -95,7 +95,7 @@ def _write(ctx: Context, tables: BlobTables, command: WriteBlob) -> Rejected | B
     if command.offset != size:
         return wrong_offset(command.offset, size)
     if not _is_running(tables.tasks, ctx.namespace, command.task_id):
-        refused = check_room(ctx, tables.tasks, 0, len(command.data))
+        refused = check_room(ctx, tables.tasks, 0, size_of(command.data))
         if refused is not None:
             return refused
     revision = ctx.next_revision()
@@ -121,12 +121,12 @@ def _write(ctx: Context, tables: BlobTables, command: WriteBlob) -> Rejected | B
     return BlobWritten(serial, b"", ctx.wall_ms)
 
 
-def _append(ctx: Context, store: BlobStore, serial: int, content: Content, data: bytes) -> None:
+def _append(ctx: Context, store: BlobStore, serial: int, content: Content, data: Value) -> None:
     chunk = ctx.refs.hold(ctx.namespace, data)
     store.chunks.insert((serial, content.size // CHUNK_BYTES), chunk)
     store.count_chunk(ctx.namespace, chunk, 1)
-    content.size += len(data)
-    chunk_key = chunk.key if isinstance(chunk, Ref) else key_of(data)
+    content.size += size_of(data)
+    chunk_key = chunk.key if isinstance(chunk, Ref) else key_of(chunk)
     content.hashed = key_of(content.hashed + chunk_key)
 
 
@@ -138,7 +138,7 @@ def _remove_named(ctx: Context, store: BlobStore, name: str) -> bool:
 
 
 def _write_cost(state: State, namespace: str, command: WriteBlob) -> int:
-    return len(command.data) // _HASHED_BYTES_A_US
+    return size_of(command.data) // _HASHED_BYTES_A_US
 
 
 def _is_running(tasks: TaskTables, namespace: str, task_id: str) -> bool:

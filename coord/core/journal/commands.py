@@ -25,8 +25,18 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
+from coord.core.base.values import Value, size_of
 from coord.core.blobs.attaching import OUTCOME, check_upload, take_upload, use_up
-from coord.core.domain import Chore, CommandSpec, Domain, Steps, Trim, ValueTable, under_way
+from coord.core.domain import (
+    Chore,
+    CommandSpec,
+    Domain,
+    Steps,
+    Trim,
+    ValueTable,
+    compression_trim,
+    under_way,
+)
 from coord.core.journal import legacy
 from coord.core.journal.forking import FORK, SENTENCES
 from coord.core.journal.invariants import check, check_step, mark
@@ -91,7 +101,7 @@ class JournalItem:
     fencing_token: int
     key: str
     state: int  # an `EntryState`
-    outcome: bytes = b""
+    outcome: Value = b""
     repeatable: bool = False
     report: Charges | None = None  # it counts whether or not the entry is written
 
@@ -160,7 +170,7 @@ def _settle_held(ctx: Context, tables: JournalTables, command: WriteJournal) -> 
 
 def _write_journal(ctx: Context, tables: JournalTables, command: WriteJournal) -> JournalWritten:
     written = [
-        (_write_pointer if len(item.outcome) == POINTER_BYTES else _write)(ctx, tables, item)
+        (_write_pointer if size_of(item.outcome) == POINTER_BYTES else _write)(ctx, tables, item)
         for item in command.items
     ]
     return JournalWritten(tuple(written))
@@ -241,7 +251,7 @@ def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Writt
     if entry.state != _BEGUN:
         return Written(number, True)
     limit = 2 * ctx.limits.max_journal_bytes
-    if task.journal_size + len(item.outcome) > limit:
+    if task.journal_size + size_of(item.outcome) > limit:
         return Written(0, False, limit_exceeded("bytes_of_one_journal", limit))
     entry = tables.entries.edit((serial, number))
     entry.state, entry.wall_ms = item.state, ctx.wall_ms
@@ -277,7 +287,7 @@ WRITE: Final = CommandSpec(
     grows=_adds,
     continues=under_way,
     legacy_digest=legacy.write_digest,
-    trims=(Trim(CHARGES_LEVEL, legacy.without_charges),),
+    trims=(Trim(CHARGES_LEVEL, legacy.without_charges), compression_trim("items", "outcome")),
 )
 
 JOURNAL: Final = Domain(

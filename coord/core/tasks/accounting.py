@@ -35,14 +35,15 @@ def tables_size(tables: TaskTables) -> int:
 
 def task_size(task: Task, *, compact: bool) -> int:
     """Return the bytes of a task. For `compact`, see `is_compact`."""
-    size = (
-        (_COMPLETED_TASK_BYTES if compact else TASK_BYTES)
-        + size_of(task.payload)
-        + size_of(task.result)
-        + size_of(task.checkpoint)
-        + len(task.last_error)
-        + task.journal_size
-    )
+    size = (_COMPLETED_TASK_BYTES if compact else TASK_BYTES) + task.journal_size
+    if task.payload:  # most fields are empty, and a call costs more than a test
+        size += size_of(task.payload)
+    if task.result:
+        size += size_of(task.result)
+    if task.checkpoint:
+        size += size_of(task.checkpoint)
+    if task.last_error:
+        size += len(task.last_error)
     if task.idempotency_key:
         size += _NAMED_BYTES + len(task.idempotency_key)
     if task.spending is not None:

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from coord.core.base.bounds import check_bytes, check_labels, invalid, out_of_range, validate_name
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
-from coord.core.base.values import Value
+from coord.core.base.values import Value, size_of
 from coord.core.scheduling.needs import Needs, check_needs
 
 
@@ -147,7 +147,7 @@ def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912
     """Return the refusal of the first invalid field, or None."""
     if refused := validate_name("queue", spec.queue):
         return refused
-    if isinstance(spec.payload, bytes) and len(spec.payload) > LIMITS.max_payload_bytes:
+    if size_of(spec.payload) > LIMITS.max_payload_bytes:
         return check_bytes("payload", spec.payload, LIMITS.max_payload_bytes)
     if spec.payload_form and not 0 <= spec.payload_form <= 3:
         return invalid("payload_form", "payload_form must be SINGLE, NAMED, NONE or unspecified")

@@ -33,7 +33,7 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.base.values import Value
-from coord.core.domain import CommandSpec, Domain, always, under_way
+from coord.core.domain import CommandSpec, Domain, always, compression_trim, under_way
 from coord.core.journal.state import (
     Entry,
     EntryState,
@@ -243,7 +243,7 @@ class SignalTask:
 
     task_id: str
     name: str
-    value: bytes
+    value: Value
     signal_id: str
 
 
@@ -328,6 +328,7 @@ SIGNAL: Final = CommandSpec(
     grows=always,
     continues=under_way,
     legacy_digest=legacy.signal_digest,
+    trims=(compression_trim("", "value"),),
 )
 
 WAITS: Final = Domain(

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 from google.protobuf.message import Message
 
 from coord.channels import INSECURE, PortCertificates
-from coord.codec.commands import message_in, request_in
+from coord.codec.commands import has_compressed, message_in, request_in
 from coord.codec.errors import CodecError, TooManyPartsError
 from coord.codec.kinds import ETCD_KINDS, KIND_LEVEL
 from coord.codec.lookup import StateLookup
@@ -35,6 +35,7 @@ from coord.pb.cluster_pb2 import NodeDiagnosis
 from coord.replication.port import Replicator
 from coord.rpc.access import Rules
 from coord.rpc.call import AGE_KEY, APPLIED_KEY, UNKNOWN_AGE, Call
+from coord.rpc.compressed import CompressionCheck
 from coord.rpc.forwarding import Forwarder
 from coord.rpc.services.logins import Logins
 from coord.rpc.status import etcd_refusal, refusal
@@ -104,6 +105,7 @@ class Backend:
     reads: int = 0  # since the start; backups slow down while it grows
     backups: BackupActivity = field(default_factory=BackupActivity)
     logins: Logins = field(default_factory=Logins)
+    _compression: CompressionCheck = field(default_factory=CompressionCheck)
     _parked: Shares = field(default_factory=lambda: Shares(MAX_PARKED))
 
     @property
@@ -134,6 +136,9 @@ class Backend:
                     call.message = message
             elif message.ByteSize() > SCANNED_BYTES:
                 check_bytes(kind, call.raw)
+            if has_compressed(kind, message):
+                self._compression.complete(kind, message, self.state.level)
+                call.rewrite(message)
             command, request_id = request_in(kind, message)
         except TooManyPartsError as error:
             raise refuse(error.refusal) from error

@@ -18,6 +18,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
+from coord.core.base.values import Ref
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
@@ -109,6 +110,8 @@ def other(value: Any) -> Any:
         return replace(value, queue="more")
     if isinstance(value, Commit):
         return replace(value, facts=(*value.facts, ("more", 1)))
+    if isinstance(value, Ref):
+        return Ref(value.key, value.size, value.crc + 1)
     raise AssertionError(value)
 
 

@@ -143,7 +143,9 @@ def end_overdue(ctx: Context, tables: TaskTables, task: Task) -> bool:
 
 def claim_size(level: int, tables: TaskTables, task: Task) -> int:
     """Return the approximate bytes that a task takes in the reply to a claim."""
-    size = size_of(task.payload) + size_of(task.checkpoint)
+    size = size_of(task.payload)
+    if task.checkpoint:
+        size += size_of(task.checkpoint)
     if task.flow is not None:
         size += tables.flows.input_size(level, task)
     return size

@@ -21,8 +21,9 @@ from coord.core.base.bounds import (
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
+from coord.core.base.values import Value, size_of
 from coord.core.blobs.attaching import RESULT, check_upload, take_upload
-from coord.core.domain import CommandSpec
+from coord.core.domain import CommandSpec, compression_trim
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
 from coord.core.state import State
@@ -70,7 +71,7 @@ def _done(task: Task) -> ItemOutcome:
 class HeartbeatItem:
     task_id: str
     fencing_token: int
-    checkpoint: bytes | None = None
+    checkpoint: Value | None = None
     progress_permille: int | None = None
 
 
@@ -89,7 +90,7 @@ def _validate_heartbeat_item(item: HeartbeatItem) -> Rejected | None:
     refused = validate_lease(item.task_id, item.fencing_token)
     if refused:
         return refused
-    if item.checkpoint is not None and len(item.checkpoint) > LIMITS.max_payload_bytes:
+    if item.checkpoint is not None and size_of(item.checkpoint) > LIMITS.max_payload_bytes:
         return check_bytes("checkpoint", item.checkpoint, LIMITS.max_payload_bytes)
     if item.progress_permille is not None:
         return check_range("progress_permille", item.progress_permille, 0, 1_000)
@@ -127,6 +128,7 @@ HEARTBEAT: Final = CommandSpec(
     settle=_settle_items,
     cost=_items_cost,
     legacy_digest=legacy.heartbeat_digest,
+    trims=(compression_trim("items", "checkpoint"),),
 )
 
 
@@ -134,7 +136,7 @@ HEARTBEAT: Final = CommandSpec(
 class CompleteItem:
     task_id: str
     fencing_token: int
-    result: bytes
+    result: Value
     charges: dict[str, int] | None = None
     commit: Commit | None = None  # from level 6 on
 
@@ -175,7 +177,7 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     if isinstance(held, ItemOutcome):
         return held
     task, lease = held
-    may_point = len(item.result) == POINTER_BYTES
+    may_point = isinstance(item.result, bytes) and len(item.result) == POINTER_BYTES
     if may_point and (missing := check_upload(ctx, tables.blobs, item.result)):
         return ItemOutcome(int(task.state), task.mod_revision, missing)
     if task.flow is not None:
@@ -202,7 +204,7 @@ COMPLETE: Final = CommandSpec(
     settle=_settle_items,
     cost=_complete_cost,
     legacy_digest=legacy.complete_digest,
-    trims=legacy.COMPLETE_TRIMS,
+    trims=(*legacy.COMPLETE_TRIMS, compression_trim("items", "result")),
 )
 
 

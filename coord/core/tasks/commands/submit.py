@@ -12,7 +12,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.attaching import NO_UPLOAD, PAYLOAD, attach, find_upload, use_up
-from coord.core.domain import CommandSpec, always
+from coord.core.domain import CommandSpec, always, compression_trim
 from coord.core.scheduling.gangs import in_gang
 from coord.core.scheduling.versions import AppVersion
 from coord.core.state import State
@@ -318,7 +318,7 @@ SUBMIT: Final = CommandSpec(
     grows=always,
     continues=_continues,
     legacy_digest=legacy.submit_digest,
-    trims=legacy.SUBMIT_TRIMS,
+    trims=(*legacy.SUBMIT_TRIMS, compression_trim("tasks", "payload")),
 )
 
 
