@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import signal
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated, Any
@@ -67,15 +71,16 @@ async def create(
 
     If the cluster has no quorum, this backs up the most current reachable node and warns how old
     its state may be."""
-    if data_dir is not None:
-        from coord.backup.stopped import back_up_directory
+    with _cleanup_on_sigterm():
+        if data_dir is not None:
+            from coord.backup.stopped import back_up_directory
 
-        info = await back_up_directory(data_dir, destination, key_in(key_file), max_stale_ms)
-    else:
-        async with cli.client() as client:
-            info = await client.backups.create(
-                destination, key_file=key_file, max_stale_ms=max_stale_ms
-            )
+            info = await back_up_directory(data_dir, destination, key_in(key_file), max_stale_ms)
+        else:
+            async with cli.client() as client:
+                info = await client.backups.create(
+                    destination, key_file=key_file, max_stale_ms=max_stale_ms
+                )
     if cli.out.is_json:
         cli.out.json(_as_json(info))
     else:
@@ -191,10 +196,24 @@ def keygen(
         out.line(f"wrote key {key.id} to {file}; keep a copy, because it cannot be recovered")
 
 
+@contextmanager
+def _cleanup_on_sigterm() -> Iterator[None]:
+    """Treat SIGTERM like Ctrl-C, so that a job that times out leaves no partial file."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, before)
+
+
 def warn_if_stale(manifest: Manifest) -> None:
     """Say what a backup may lack if no quorum confirmed its state."""
     if manifest.source == QUORUM:
         return
+    kind = "warning"
     last_write = f"its last log entry is from {utc_time(manifest.state_unix_ms)}"
     if manifest.source == DIRECTORY:
         origin = f"the data directory of node {manifest.node_id}"
@@ -206,8 +225,8 @@ def warn_if_stale(manifest: Manifest) -> None:
         age = duration(manifest.max_age_ms)
         risk = f"the state was up to {age} old, so writes from that period may be missing"
     else:
-        risk = "it was the only voter, so no acknowledged write is missing"
-    note(f"warning: this backup was taken from {origin}; {last_write}, and {risk}")
+        kind, risk = "note", "it was the only voter, so no acknowledged write is missing"
+    note(f"{kind}: this backup was taken from {origin}; {last_write}, and {risk}")
 
 
 def _as_json(info: BackupInfo) -> dict[str, Any]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import signal
 import stat
 from dataclasses import replace
 from pathlib import Path
@@ -39,6 +40,13 @@ def test_create_says_how_old_the_state_may_be(
     assert (result.code, shown) == (0, ["/b/x.backup", 7, 10, age_ms])
     assert warning in result.err
     assert bool(warning) == bool(result.err)
+
+
+def test_sigterm_interrupts_create(cli: Cli) -> None:
+    before = signal.getsignal(signal.SIGTERM)
+    cli.client.replies["backups.create"] = lambda *_, **__: signal.raise_signal(signal.SIGTERM)
+    assert cli("backup", "create", "/b").code == 130
+    assert signal.getsignal(signal.SIGTERM) is before
 
 
 def test_keys_are_private_never_replaced_and_checked(cli: Cli, tmp_path: Path) -> None:
