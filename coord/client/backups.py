@@ -30,10 +30,10 @@ from coord.pb import cluster_pb2
 
 _SERVICE: Final = "/coord.v1.Backups/"
 BACKUP_BARRIER = ClientMethod(
-    _SERVICE + "Barrier", pb.BackupBarrierRequest, pb.BackupBarrierResponse, alone=True
+    _SERVICE + "BackupBarrier", pb.BackupBarrierRequest, pb.BackupBarrierResponse, alone=True
 )
 RECORD_BACKUP = ClientMethod(
-    _SERVICE + "Record", pb.RecordBackupRequest, pb.RecordBackupResponse, alone=True
+    _SERVICE + "RecordBackup", pb.RecordBackupRequest, pb.RecordBackupResponse, alone=True
 )
 
 _SILENCE_S: Final = 60.0
@@ -156,7 +156,7 @@ async def _open(
     connection: Connection, request: pb.CreateBackupRequest
 ) -> tuple[Any, pb.BackupPart]:
     """Return a stream and its first part."""
-    stream = await connection.open_stream(_SERVICE + "Create", ATTEMPT_TIMEOUT_S)
+    stream = await connection.open_stream(_SERVICE + "CreateBackup", ATTEMPT_TIMEOUT_S)
     try:
         # If the stream has already ended, reading reports why.
         with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError):

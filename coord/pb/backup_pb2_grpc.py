@@ -34,18 +34,18 @@ class BackupsStub(object):
         Args:
             channel: A grpc.Channel.
         """
-        self.Create = channel.stream_stream(
-                '/coord.v1.Backups/Create',
+        self.CreateBackup = channel.stream_stream(
+                '/coord.v1.Backups/CreateBackup',
                 request_serializer=coord_dot_v1_dot_backup__pb2.CreateBackupRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_backup__pb2.BackupPart.FromString,
                 _registered_method=True)
-        self.Barrier = channel.unary_unary(
-                '/coord.v1.Backups/Barrier',
+        self.BackupBarrier = channel.unary_unary(
+                '/coord.v1.Backups/BackupBarrier',
                 request_serializer=coord_dot_v1_dot_backup__pb2.BackupBarrierRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_backup__pb2.BackupBarrierResponse.FromString,
                 _registered_method=True)
-        self.Record = channel.unary_unary(
-                '/coord.v1.Backups/Record',
+        self.RecordBackup = channel.unary_unary(
+                '/coord.v1.Backups/RecordBackup',
                 request_serializer=coord_dot_v1_dot_backup__pb2.RecordBackupRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_backup__pb2.RecordBackupResponse.FromString,
                 _registered_method=True)
@@ -54,7 +54,7 @@ class BackupsStub(object):
 class BackupsServicer(object):
     """Missing associated documentation comment in .proto file."""
 
-    def Create(self, request_iterator, context):
+    def CreateBackup(self, request_iterator, context):
         """Streams a copy of the state of the node that is called: a manifest, the chunks of a snapshot,
         the values that it refers to, and the digest. The client sends one request. A stream that ends
         without the digest is incomplete.
@@ -63,14 +63,14 @@ class BackupsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def Barrier(self, request, context):
-        """Returns a log index that covers every acknowledged write. Create calls it on the leader.
+    def BackupBarrier(self, request, context):
+        """Returns a log index that covers every acknowledged write. CreateBackup calls it on the leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def Record(self, request, context):
+    def RecordBackup(self, request, context):
         """Reports that a backup was stored, so that the cluster's status shows it. Idempotent.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -80,18 +80,18 @@ class BackupsServicer(object):
 
 def add_BackupsServicer_to_server(servicer, server):
     rpc_method_handlers = {
-            'Create': grpc.stream_stream_rpc_method_handler(
-                    servicer.Create,
+            'CreateBackup': grpc.stream_stream_rpc_method_handler(
+                    servicer.CreateBackup,
                     request_deserializer=coord_dot_v1_dot_backup__pb2.CreateBackupRequest.FromString,
                     response_serializer=coord_dot_v1_dot_backup__pb2.BackupPart.SerializeToString,
             ),
-            'Barrier': grpc.unary_unary_rpc_method_handler(
-                    servicer.Barrier,
+            'BackupBarrier': grpc.unary_unary_rpc_method_handler(
+                    servicer.BackupBarrier,
                     request_deserializer=coord_dot_v1_dot_backup__pb2.BackupBarrierRequest.FromString,
                     response_serializer=coord_dot_v1_dot_backup__pb2.BackupBarrierResponse.SerializeToString,
             ),
-            'Record': grpc.unary_unary_rpc_method_handler(
-                    servicer.Record,
+            'RecordBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.RecordBackup,
                     request_deserializer=coord_dot_v1_dot_backup__pb2.RecordBackupRequest.FromString,
                     response_serializer=coord_dot_v1_dot_backup__pb2.RecordBackupResponse.SerializeToString,
             ),
@@ -107,7 +107,7 @@ class Backups(object):
     """Missing associated documentation comment in .proto file."""
 
     @staticmethod
-    def Create(request_iterator,
+    def CreateBackup(request_iterator,
             target,
             options=(),
             channel_credentials=None,
@@ -120,7 +120,7 @@ class Backups(object):
         return grpc.experimental.stream_stream(
             request_iterator,
             target,
-            '/coord.v1.Backups/Create',
+            '/coord.v1.Backups/CreateBackup',
             coord_dot_v1_dot_backup__pb2.CreateBackupRequest.SerializeToString,
             coord_dot_v1_dot_backup__pb2.BackupPart.FromString,
             options,
@@ -134,7 +134,7 @@ class Backups(object):
             _registered_method=True)
 
     @staticmethod
-    def Barrier(request,
+    def BackupBarrier(request,
             target,
             options=(),
             channel_credentials=None,
@@ -147,7 +147,7 @@ class Backups(object):
         return grpc.experimental.unary_unary(
             request,
             target,
-            '/coord.v1.Backups/Barrier',
+            '/coord.v1.Backups/BackupBarrier',
             coord_dot_v1_dot_backup__pb2.BackupBarrierRequest.SerializeToString,
             coord_dot_v1_dot_backup__pb2.BackupBarrierResponse.FromString,
             options,
@@ -161,7 +161,7 @@ class Backups(object):
             _registered_method=True)
 
     @staticmethod
-    def Record(request,
+    def RecordBackup(request,
             target,
             options=(),
             channel_credentials=None,
@@ -174,7 +174,7 @@ class Backups(object):
         return grpc.experimental.unary_unary(
             request,
             target,
-            '/coord.v1.Backups/Record',
+            '/coord.v1.Backups/RecordBackup',
             coord_dot_v1_dot_backup__pb2.RecordBackupRequest.SerializeToString,
             coord_dot_v1_dot_backup__pb2.RecordBackupResponse.FromString,
             options,

@@ -128,8 +128,8 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Cluster/SetDiskQuota": ("operator", {}),
     "coord.v1.Cluster/GetNamespaceQuota": ("reader", {}),
     "coord.v1.Cluster/SetNamespaceQuota": ("operator", {"limit_tasks": 1_000}),
-    "coord.v1.Backups/Barrier": ("admin", {}),
-    "coord.v1.Backups/Record": ("admin", {"created_unix_ms": 1, "node_id": "n1"}),
+    "coord.v1.Backups/BackupBarrier": ("admin", {}),
+    "coord.v1.Backups/RecordBackup": ("admin", {"created_unix_ms": 1, "node_id": "n1"}),
     "coord.v1.Auth/WhoAmI": (KNOWN, {}),
     "coord.v1.Auth/GetRoots": (PUBLIC, {}),
     "coord.v1.Auth/Login": (PUBLIC, {"user": "nobody", "password": "x", "secret_hash": HASH}),
@@ -161,7 +161,7 @@ SECRETS: Final = {
 """Public methods that want a secret in the request."""
 
 STREAMING: Final = {
-    "coord.v1.Backups/Create",
+    "coord.v1.Backups/CreateBackup",
     "coord.v1.Stream/Calls",
     "coord.v1.Work/Work",
     "coord.v1.Output/Follow",

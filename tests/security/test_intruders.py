@@ -52,7 +52,7 @@ NO_METHOD: Final = {
 }
 """Commands that nodes make themselves, from calls that have cases or from their settings."""
 STREAMS: Final = {
-    "/coord.v1.Backups/Create",
+    "/coord.v1.Backups/CreateBackup",
     "/coord.v1.Stream/Calls",
     "/coord.v1.Work/Work",
     "/coord.v1.Output/Follow",

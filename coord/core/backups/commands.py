@@ -68,7 +68,7 @@ def _record(ctx: Context, table: Table[int, Backups], command: RecordBackup) -> 
 RECORD_BACKUP: Final = CommandSpec(
     RecordBackup,
     _record,
-    access=Access("coord.v1.Backups/Record", TAKES_BACKUPS, _revision, _always),
+    access=Access("coord.v1.Backups/RecordBackup", TAKES_BACKUPS, _revision, _always),
     validate=_validate_record,
 )
 

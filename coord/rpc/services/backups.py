@@ -19,7 +19,7 @@ from coord.runtime import errors
 from coord.runtime.state_copy import Pace, StateCopy
 from coord.values.errors import ValueUnavailableError
 
-BARRIER: Final = "/coord.v1.Backups/Barrier"
+BARRIER: Final = "/coord.v1.Backups/BackupBarrier"
 MAX_RUNNING: Final = 2  # each can hold the old versions of many rows
 _RETRY_MS: Final = 5_000
 _VERSION: Final = version("coord-store")

@@ -16,7 +16,7 @@ from coord.rpc.streams.protocol import Stream, StreamHandle, StreamService
 from coord.runtime import errors
 from coord.runtime.errors import CallError
 
-PATH: Final = "/coord.v1.Backups/Create"
+PATH: Final = "/coord.v1.Backups/CreateBackup"
 STALLED_S = 300.0
 _BARRIER_S: Final = 5.0
 
