@@ -49,18 +49,13 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.backup": ("coord.security",),
     "coord.backup.verify": ("coord.backup", "coord.codec", "coord.core", "coord.runtime"),
     "coord.recovery": (
+        "coord.backup",
+        "coord.backup.verify",
         "coord.codec",
         "coord.core",
         "coord.replication",
         "coord.runtime",
         "coord.values",
-        "coord.wal",
-    ),
-    "coord.backup.restore": (
-        "coord.backup",
-        "coord.backup.verify",
-        "coord.core",
-        "coord.recovery",
         "coord.wal",
     ),
     "coord.backup.stopped": ("coord.backup", "coord.recovery", "coord.runtime"),
@@ -124,7 +119,6 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
         "coord.backup",
-        "coord.backup.restore",
         "coord.backup.stopped",
         "coord.recovery",
         "coord.backup.verify",

@@ -13,12 +13,12 @@ import pytest
 
 from coord.backup.errors import BackupError
 from coord.backup.listing import list_backups
-from coord.backup.restore import restore_file
 from coord.backup.stopped import back_up_directory
 from coord.client import BackupFailedError, Client, DeadlineError, NoLeaderError, TooStaleError
 from coord.core.backups.state import backups_of
 from coord.node.node import Hardware
 from coord.pb import backup_pb2 as pb
+from coord.recovery.backups import restore_file
 from coord.recovery.seed import Target
 from coord.rpc.streams.backup import PATH
 from coord.runtime.state_copy import Pace

@@ -11,10 +11,10 @@ from typing import Any
 from coord.backup.encryption import BackupKey
 from coord.backup.format import BackupWriter
 from coord.backup.manifest import QUORUM, Manifest
-from coord.backup.restore import restore_file
 from coord.cli.cluster.restore import node_in
 from coord.codec.snapshot import SnapshotEncoder
 from coord.core.machine import Machine
+from coord.recovery.backups import restore_file
 from tests.support.disk_nodes import DiskNodes
 
 

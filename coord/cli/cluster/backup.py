@@ -165,7 +165,7 @@ def restore(
     Run this with the same file for every member in the configuration, then start them all. They
     form a new cluster of the same name, which is on hold until `coord cluster resume`."""
     require_posix("coord backup restore")
-    from coord.backup.restore import restore_file
+    from coord.recovery.backups import restore_file
 
     take_interrupts()
     out, (settings, target) = output_of(ctx, output), node_in(config)

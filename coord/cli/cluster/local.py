@@ -160,7 +160,7 @@ def up(
 
 def _restore(cluster: LocalCluster, file: str, key_file: Path | None) -> Manifest:
     from coord.backup.locations import open_backup
-    from coord.backup.restore import restore_file
+    from coord.recovery.backups import restore_file
     from coord.recovery.seed import Target
 
     key = key_in(key_file)

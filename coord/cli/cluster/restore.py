@@ -65,7 +65,7 @@ def restored_facts(manifest: Manifest) -> dict[str, Any]:
 
 def restored_lines(manifest: Manifest, where: object) -> list[str]:
     """Return the result of a restore, for people."""
-    from coord.backup.restore import level_after
+    from coord.recovery.backups import level_after
 
     lines = [
         f"restored revision {manifest.revision} of cluster {manifest.cluster_id}, taken "

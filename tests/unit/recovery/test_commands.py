@@ -17,7 +17,6 @@ from typing import Any
 import pytest
 
 from coord.backup.encryption import create_key
-from coord.backup.restore import restore_file
 from coord.cli.cluster.restore import node_in
 from coord.codec.snapshot import with_row
 from coord.core.batch import Batch, Request
@@ -25,6 +24,7 @@ from coord.core.cluster.state import guard
 from coord.core.machine import Machine
 from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
+from coord.recovery.backups import restore_file
 from coord.recovery.errors import RecoveryError
 from coord.recovery.recover import finish_interrupted, recover
 from coord.recovery.stopped import open_stopped

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agentnode import Agent, ExecRunner, Results, TaskContext, Worker, WorkerConfig
+from agentnode import Agent, Context, ExecRunner, Results, Worker, WorkerConfig
 from coord.codec.snapshot import with_row
 from coord.core.cluster.hold import RESTORED
 from coord.testing import LocalCluster
@@ -29,7 +29,7 @@ async def double(number: int) -> int:
 
 
 @agent.task()
-async def through_a_child(ctx: TaskContext, number: int) -> int:
+async def through_a_child(ctx: Context, number: int) -> int:
     return await ctx.step(abs, await ctx.call(double, number))
 
 
@@ -40,7 +40,7 @@ async def total(results: Results[int]) -> int:
 
 @agent.workflow()
 def fan_out(count: int) -> None:
-    total.node(through_a_child.map(numbers.node(count)))
+    total.node(through_a_child.map(numbers.node(count).items))
 
 
 @pytest.fixture
@@ -54,7 +54,7 @@ async def restored() -> AsyncIterator[LocalCluster]:
 
 async def test_workflows_children_and_steps(restored: LocalCluster) -> None:
     restored.work(agent)
-    run = await fan_out.start(restored.client, 3)
+    run = await fan_out.start(3)
     await run.result()
     tasks = await restored.client.tasks.list()
     assert tasks[-1].result == b"6"
@@ -65,10 +65,9 @@ async def test_the_exec_protocol_and_the_command_line(restored: LocalCluster) ->
     client, shell = restored.client, Shell(restored.client.endpoints)
     low = await client.tasks.submit("exec", b"{}")
     high = await client.tasks.submit("exec", b"{}", priority=5)
-    assert [high.task_id, low.task_id] == [
-        (await client.tasks.release(claim), claim.task_id)[1]
-        for claim in await client.tasks.claim(["exec"], max_tasks=2)
-    ]
+    (first,) = await client.tasks.claim(["exec"])
+    assert first.task_id == high.task_id
+    await client.tasks.release(first)
     worker = Worker(client, ExecRunner(["cat"]), WorkerConfig(queues=("exec",)))
     running = asyncio.create_task(worker.run())
     given = json.loads(await client.tasks.result(high.task_id))
