@@ -191,9 +191,13 @@ def test_the_longest_pause_is_that_of_any_load_or_a_snapshot() -> None:
         return Sample(scenario, label, "coord", 1, {"per_second": 1.0, "pause_ms": pause_ms})
 
     snapshot = pause("snapshot", "while a snapshot of 1,000,000 tasks is taken", 30)
-    assert verdict_on("pause", snapshot) is None
-    assert verdict_on("pause", snapshot, pause("depth", "1,000,000 pending: put", 50)) is True
-    assert verdict_on("pause", snapshot, pause("depth", "1,000,000 pending: put", 51)) is False
+    assert verdict_on("Longest pause", snapshot) is None
+    assert (
+        verdict_on("Longest pause", snapshot, pause("depth", "1,000,000 pending: put", 50)) is True
+    )
+    assert (
+        verdict_on("Longest pause", snapshot, pause("depth", "1,000,000 pending: put", 51)) is False
+    )
 
 
 @pytest.mark.parametrize(
