@@ -124,6 +124,7 @@ nav:
       - internals/storage.md
       - internals/references.md
       - internals/values.md
+      - internals/blobs.md
       - internals/restore.md
       - internals/streams.md
       - internals/authentication.md

@@ -6,6 +6,7 @@ import asyncio
 import io
 import json
 import random
+import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
@@ -21,10 +22,15 @@ from coord.client import (
     ResourceExhaustedError,
 )
 from coord.client.blobs.transfer import WRITE_BLOB
+from coord.core.batch import Batch
+from coord.core.blobs.commands import WriteBlob
+from coord.core.machine import Machine
 from coord.pointers import CHUNK_BYTES, MAX_BLOB_BYTES
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
 from tests.support.pages import Shell
+from tests.support.rpc import local_node
+from tests.support.virtual_time import on_virtual_time
 
 DATA = random.Random(1).randbytes(2 * CHUNK_BYTES + 5)
 
@@ -141,6 +147,31 @@ async def test_blobs_count_against_the_quota_of_their_namespace() -> None:
         await client.blobs.delete("a")
         await cluster.advance(1)
         await client.blobs.put("b", DATA)
+
+
+@on_virtual_time
+async def test_an_old_feature_level_refuses_a_large_value_and_names_the_remedy() -> None:
+    async with local_node(level=7) as node, Client(node.address) as client:
+        with pytest.raises(InvalidArgumentError, match="raise its feature level"):
+            await client.blobs.upload_value(DATA * 3, queue="q")
+
+
+async def test_concurrent_uploads_put_one_chunk_at_a_time_into_the_log(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    apply, chunks = Machine.apply, []
+
+    def counted(machine: Machine, batch: Batch) -> Any:
+        chunks.append(sum(isinstance(one.command, WriteBlob) for one in batch.requests))
+        return apply(machine, batch)
+
+    if not sys.modules[Machine.__module__].__file__.endswith(".py"):
+        pytest.skip("a compiled core cannot be patched")
+    monkeypatch.setattr(Machine, "apply", counted)
+    async with LocalCluster() as cluster:
+        data = DATA[: 2 * CHUNK_BYTES - 1]
+        await asyncio.gather(*(cluster.client.blobs.put(name, data) for name in "abcd"))
+    assert (sum(chunks), max(chunks)) == (8, 1)
 
 
 async def test_bad_input_names_its_cause(tmp_path: Path) -> None:

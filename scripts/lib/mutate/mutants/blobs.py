@@ -18,6 +18,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         f"{_NAMED}::test_a_reader_never_gets_a_mix_or_a_short_stream",
     ),
     mutant(
+        "uploads-are-not-paced",
+        "coord/rpc/services/blobs.py",
+        "_CHUNKS_IN_FLIGHT: Final = 1",
+        "_CHUNKS_IN_FLIGHT: Final = 64",
+        f"{_NAMED}::test_concurrent_uploads_put_one_chunk_at_a_time_into_the_log",
+    ),
+    mutant(
         "abandoned-upload-stays",
         "coord/core/blobs/commands.py",
         "ctx.timers.arm(UPLOAD_TIMER, serial, content.expires_at_ms)",
