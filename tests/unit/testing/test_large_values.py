@@ -139,7 +139,9 @@ async def test_steps_effects_and_children_replay_after_a_crash_and_in_a_fork() -
         assert ran == ["s", "e"]
 
 
-@pytest.mark.parametrize("options", [{}, {"roles": ["worker"]}])
+@pytest.mark.parametrize(
+    "options", [{}, pytest.param({"roles": ["worker"]}, marks=pytest.mark.slow)]
+)
 async def test_values_pass_through_nodes_maps_and_nested_workflows(options: Any) -> None:
     own = Agent(queue="own")
 
