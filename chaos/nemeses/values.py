@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import shutil
 import sqlite3
 from collections.abc import Mapping
@@ -62,8 +63,7 @@ class ValueDamage(Nemesis):
         if self.variant == "deleted":
             shutil.rmtree(directory)
         elif self.variant == "truncated":
-            with path.open("r+b") as file:
-                file.truncate(path.stat().st_size // 2)
+            os.truncate(path, path.stat().st_size // 2)
         else:
             # The file may still be damaged from the last time.
             with (

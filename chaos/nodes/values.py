@@ -42,7 +42,9 @@ class FaultyStore(SqliteStore):
                 self._die(change)
             else:  # with a tiny cache, the transaction has changed the file before it commits
                 self._db.execute("PRAGMA cache_size = 1")
-                self._db.set_trace_callback(lambda sql: sql == "COMMIT" and self._die(change))
+                self._db.set_trace_callback(
+                    lambda sql: self._die(change) if sql == "COMMIT" else None
+                )
         yield
 
     def _die(self, change: str) -> None:

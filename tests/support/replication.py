@@ -31,7 +31,7 @@ class RealCluster:
         count: int = 3,
         settings: ReplicaSettings | None = None,
         file_systems: dict[str, FileSystem] | None = None,
-        machine: Callable[[], LogMachine] = LogMachine,
+        machine: Callable[[], LogMachine] | None = None,
     ) -> None:
         self._make_machine = machine
         ports = free_ports(count)
@@ -65,7 +65,7 @@ class RealCluster:
         return member
 
     async def start(self, node_id: str) -> PySyncObjReplicator:
-        machine = self.machines[node_id] = self._make_machine()
+        machine = self.machines[node_id] = (self._make_machine or LogMachine)()
         config = ReplicationConfig(
             self_id=node_id,
             cluster_id="test",
