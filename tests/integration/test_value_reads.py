@@ -131,7 +131,7 @@ async def test_a_task_whose_payload_is_out_of_reach_is_tried_again_later() -> No
     async with cold_node() as (client, disk):
         ids = [(await client.tasks.submit("q", large(number))).task_id for number in range(2)]
         disk.missing[key_of(large(0))] = False
-        async with client.tasks.work(["q"], slots=1) as work:
+        async with asyncio.timeout(60), client.tasks.work(["q"], slots=1) as work:
             began_s, arrivals = now_s(), aiter(work)
             task = await anext(arrivals)
             assert task.task_id == ids[1]
