@@ -19,7 +19,6 @@ from coord.security.private_files import PRIVATE
 
 _PARTIAL: Final = re.compile(r"\.(.+)\.[0-9a-f]{8}\.partial")
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-_NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS, errno.EMLINK)
 # Syncing as we go keeps one large flush from stalling a write-ahead log on the same disk.
 _SYNC_BYTES: Final = 8 * 1024 * 1024
 
@@ -113,12 +112,11 @@ class _FileUpload:
             self._file.close()
             try:
                 os.link(self._partial, self._path)
-            except OSError as error:
+            except OSError:
                 if os.path.lexists(self._path):
                     raise BackupExistsError(str(self._path)) from None
-                if error.errno not in _NO_LINKS:
-                    raise
-                os.rename(self._partial, self._path)  # SMB, FAT and many FUSE mounts
+                # SMB, FAT and many FUSE mounts have no links, and each reports another error.
+                os.rename(self._partial, self._path)
             self.abort()
             _sync_directory(self._path.parent)
 

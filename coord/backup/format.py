@@ -9,7 +9,8 @@ Numbers are big-endian. A checksum is the first half of the SHA-256 of all heade
 far, so damage is found before anything is decoded. Later formats must keep the header's layout.
 
 A block contains whole records: kind (1), length (4) and body. The chunks of the snapshot come
-first, then the values (length of the key (1), key, stored form), and last the summary."""
+first, then the values (length of the key (1), key, stored form), and last the summary. The stored
+form is empty for a value that the cluster had lost."""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ import zstandard
 
 from coord.backup.encryption import BackupKey, BlockCipher
 from coord.backup.errors import BackupError, DamagedBackupError, NewerBackupError
-from coord.backup.manifest import Manifest, Summary, from_object, parse_object, to_json
+from coord.backup.manifest import BackupInfo, Manifest, Summary, from_object, parse_object, to_json
 
 FORMAT: Final = 1
 _MAGIC: Final = b"COORDBAK"
@@ -64,6 +65,7 @@ class BackupWriter:
     ) -> None:
         self.manifest = manifest
         self.size = 0
+        self.missing_values = 0
         self._write = write
         self._sum = hashlib.sha256()
         self._compressor = zstandard.ZstdCompressor(level=3)
@@ -84,6 +86,7 @@ class BackupWriter:
     def add_value(self, key: bytes, stored: bytes) -> None:
         """Add a value that the state refers to, in its stored form."""
         self._values += 1
+        self.missing_values += not stored
         self._add(_VALUE, bytes([len(key)]) + key + stored)
 
     def finish(self, digest: str) -> Summary:
@@ -132,10 +135,16 @@ class BackupReader:
         self._sum = hashlib.sha256(header.raw)
         self.size = len(header.raw) + _CHECKSUM_BYTES
         """The number of bytes read so far."""
+        self.missing_values = 0
+        """The number of values read so far that the cluster had lost."""
         self._records = self._read_records()
         self._next: tuple[int, bytes] | None = None
         self._counts = {_CHUNK: 0, _VALUE: 0, _SUMMARY: 0}
         self._summary: Summary | None = None
+
+    def info(self) -> BackupInfo:
+        """Describe the file, once `finish` has returned."""
+        return BackupInfo(self.name, self.size, self.manifest, self.key_id, self.missing_values)
 
     def chunks(self) -> Iterator[bytes]:
         """Yield the chunks of the snapshot."""
@@ -148,6 +157,7 @@ class BackupReader:
         for body in self._section(_VALUE):
             if not body or len(body) <= body[0]:
                 raise self._damaged("a value is shorter than its key")
+            self.missing_values += len(body) == 1 + body[0]
             yield body[1 : 1 + body[0]], body[1 + body[0] :]
 
     def finish(self) -> Summary:

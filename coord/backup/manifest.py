@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields
 from typing import Any, Final, TypeVar
 
 QUORUM: Final = "quorum"
@@ -48,12 +48,14 @@ class Manifest:
 @dataclass(frozen=True, slots=True)
 class BackupInfo:
     """A stored backup: its path or URL, its size and its manifest. `key_id` names the key that
-    encrypts it, and is empty if it is not encrypted."""
+    encrypts it, and is empty if it is not encrypted. `missing_values` counts the large values that
+    it omits. Only reading the whole file reveals that, so it is None in a listing."""
 
     path: str
     bytes: int
     manifest: Manifest
     key_id: str
+    missing_values: int | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,9 +88,9 @@ def parse_object(data: bytes) -> dict[str, Any]:
 def from_object(kind: type[Described], values: dict[str, Any]) -> Described:
     """Return a manifest or a summary, ignoring fields that later builds add. Raises ValueError."""
     known: dict[str, Any] = {}
-    for field in fields(kind):
-        value = known[field.name] = values.get(field.name)
+    for one in fields(kind):
+        value = known[one.name] = values.get(one.name)
         is_in_range = not isinstance(value, int) or 0 <= value < _MAX_NUMBER
-        if type(value) not in _TYPES[str(field.type)] or not is_in_range:
-            raise ValueError(f"field {field.name} is missing or invalid")
+        if type(value) not in _TYPES[str(one.type)] or not is_in_range:
+            raise ValueError(f"field {one.name} is missing or invalid")
     return kind(**known)

@@ -22,6 +22,7 @@ from coord.backup.format import Read
 PART_BYTES = 8 * 1024 * 1024
 # S3 allows 10,000 parts, so parts grow by `PART_BYTES` after this many. That is enough for 430 GB.
 _PARTS_PER_SIZE: Final = 1_000
+_NOT_IMPLEMENTED: Final = 501
 _CREDENTIALS: Final = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
 _REMEDIES: Final = {
     "NoSuchBucket": "create the bucket first",
@@ -123,12 +124,16 @@ class _ObjectUpload:
 
     def commit(self) -> None:
         self._send(len(self._buffer))
-        if _exists(self._client, self._target, self._url):  # for stores that ignore If-None-Match
+        if _exists(self._client, self._target, self._url):  # not every store has If-None-Match
             raise BackupExistsError(self._url)
+        request = {**self._upload, "MultipartUpload": {"Parts": self._parts}}
         with _reporting("write", self._url):
-            self._client.complete_multipart_upload(
-                **self._upload, MultipartUpload={"Parts": self._parts}, IfNoneMatch="*"
-            )
+            try:
+                self._client.complete_multipart_upload(**request, IfNoneMatch="*")
+            except ClientError as error:
+                if error.response["ResponseMetadata"]["HTTPStatusCode"] != _NOT_IMPLEMENTED:
+                    raise
+                self._client.complete_multipart_upload(**request)
         self._upload = {}
 
     def abort(self) -> None:

@@ -71,7 +71,9 @@ class _File:
         if part.digest:
             writer.finish(part.digest)
             path, key_id = self._destination.path(self._name), self._key.id if self._key else ""
-            self._info = BackupInfo(path, writer.size, writer.manifest, key_id)
+            self._info = BackupInfo(
+                path, writer.size, writer.manifest, key_id, writer.missing_values
+            )
 
     def commit(self) -> BackupInfo:
         if self._upload is None or self._info is None:

@@ -20,7 +20,12 @@ from coord.runtime.state_copy import StateCopy
 
 
 async def back_up_directory(
-    data_dir: Path, location: Location, key: BackupKey | None, max_stale_ms: int | None = None
+    data_dir: Path,
+    location: Location,
+    key: BackupKey | None,
+    max_stale_ms: int | None = None,
+    *,
+    skip_missing: bool = False,
 ) -> BackupInfo:
     """Back up a stopped node without changing its directory. This blocks the event loop while the
     state loads. Raises BackupError."""
@@ -31,22 +36,22 @@ async def back_up_directory(
                     f"the age of the state in {data_dir} is unknown, because other nodes may have "
                     "accepted writes; omit --max-stale-ms"
                 )
-            async with aclosing(_parts(node)) as parts:
+            async with aclosing(_parts(node, skip_missing)) as parts:
                 return await save(parts, destination, key)
     except RecoveryError as error:
         raise BackupError(str(error)) from error
 
 
-async def _parts(node: StoppedNode) -> AsyncGenerator[pb.BackupPart]:
+async def _parts(node: StoppedNode, skip_missing: bool) -> AsyncGenerator[pb.BackupPart]:
     async def read_values(keys: Sequence[bytes]) -> list[bytes]:
         found = []
         for key, stored in zip(keys, node.read_values(keys), strict=True):
-            if stored is None:
+            if stored is None and not skip_missing:
                 raise BackupError(
                     f"value {key[:8].hex()} is missing or damaged in {node.path}; use another "
-                    "node's data directory"
+                    "node's data directory, or back up the rest with --skip-missing-values"
                 )
-            found.append(stored)
+            found.append(stored or b"")
         return found
 
     state = node.machine.state

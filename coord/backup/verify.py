@@ -54,6 +54,8 @@ def checked_values(reader: BackupReader, refs: set[Ref]) -> Iterator[tuple[bytes
         ref = wanted.pop(key, None)
         if ref is None:
             raise DamagedBackupError(reader.name, f"value {key[:8].hex()} belongs to nothing")
+        if not stored:  # the cluster had lost it
+            continue
         try:
             is_intact = key_of(plain_of(ref, stored)) == key
         except ValueDamagedError:

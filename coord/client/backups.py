@@ -20,6 +20,7 @@ from coord.client.transport.errors import (
     DeadlineError,
     NoLeaderError,
     OutcomeUnknownError,
+    UnavailableError,
     UnimplementedError,
     from_rpc_error,
 )
@@ -56,6 +57,7 @@ class Backups:
         *,
         key_file: str | os.PathLike[str] | None = None,
         max_stale_ms: int | None = 0,
+        skip_missing_values: bool = False,
         timeout_ms: int | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
@@ -64,8 +66,11 @@ class Backups:
         If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
         than 0, it backs up the most current reachable node instead, provided that its state is at
         most that old (None: any age). The manifest gives the age. `timeout_ms` limits the wait for
-        a quorum, not the transfer. Raises BackupFailedError if the transfer or the destination
-        fails."""
+        a quorum, not the transfer.
+
+        Raises BackupFailedError if the transfer or the destination fails, or if no reachable node
+        has an intact copy of a large value. With `skip_missing_values`, the backup omits such
+        values instead, and the result counts them."""
         from coord.backup.encryption import read_key
         from coord.backup.locations import open_destination
         from coord.backup.saving import save
@@ -74,30 +79,31 @@ class Backups:
         try:
             key = None if key_file is None else await asyncio.to_thread(read_key, key_file)
             with closing(await asyncio.to_thread(open_destination, destination)) as target:
-                async with aclosing(self._parts(max_stale_ms, timeout_ms)) as parts:
+                request = pb.CreateBackupRequest(skip_missing_values=skip_missing_values)
+                async with aclosing(self._parts(request, max_stale_ms, timeout_ms)) as parts:
                     info = await save(parts, target, key)
         except BackupError as error:
             raise BackupFailedError(str(error), "BACKUP_FAILED") from error
         manifest = info.manifest
-        if manifest.source == QUORUM:
+        if manifest.source == QUORUM and not info.missing_values:
             await self._record(manifest, timeout_ms)
         return info
 
     async def _parts(
-        self, max_stale_ms: int | None, timeout_ms: int | None
+        self, request: pb.CreateBackupRequest, max_stale_ms: int | None, timeout_ms: int | None
     ) -> AsyncGenerator[pb.BackupPart]:
         try:
-            stream, part = await self._open_current(self._core.deadline(timeout_ms))
+            stream, part = await self._open_current(request, self._core.deadline(timeout_ms))
         except UnimplementedError as error:
             raise UnimplementedError(_TOO_OLD, error.reason) from None
         except CoordError as error:
-            lacks_quorum = isinstance(error, NoLeaderError | DeadlineError)
+            lacks_quorum = isinstance(error, NoLeaderError | DeadlineError | UnavailableError)
             if max_stale_ms == 0 or not (lacks_quorum or error.reason == "DISK_FULL"):
                 raise
             survivor = await self._most_current()
             if survivor is None:
                 raise
-            request = pb.CreateBackupRequest(stale=True, max_stale_ms=max_stale_ms)
+            request.MergeFrom(pb.CreateBackupRequest(stale=True, max_stale_ms=max_stale_ms))
             stream, part = await _open(survivor, request)
         node_id = part.manifest.node_id
         try:
@@ -105,21 +111,24 @@ class Backups:
             while not part.digest:
                 yield (part := await _read(stream, _SILENCE_S))
         except CoordError as error:
+            remedy = "" if error.reason == "VALUE_LOST" else "; try again"
             raise BackupError(
-                f"the backup from node {node_id} was interrupted and discarded: {error.message}; "
-                "try again"
+                f"the backup from node {node_id} was interrupted and discarded: {error.message}"
+                + remedy
             ) from error
         finally:
             stream.cancel()
 
-    async def _open_current(self, deadline: Deadline) -> tuple[Any, pb.BackupPart]:
+    async def _open_current(
+        self, request: pb.CreateBackupRequest, deadline: Deadline
+    ) -> tuple[Any, pb.BackupPart]:
         caller = self._core.caller
         while True:
             # Like any read, this finds a node that has a quorum, and renews the credentials.
             await caller.call(BACKUP_BARRIER, pb.BackupBarrierRequest(), deadline, reads=True)
             connection = caller.discovery.pick()
             try:
-                return await _open(connection, pb.CreateBackupRequest())
+                return await _open(connection, request)
             except CoordError as error:
                 caller.note(connection, error)
                 if not error.retryable or deadline.remaining_s < 2 * _RETRY_S:

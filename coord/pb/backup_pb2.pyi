@@ -7,12 +7,14 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class CreateBackupRequest(_message.Message):
-    __slots__ = ("stale", "max_stale_ms")
+    __slots__ = ("stale", "max_stale_ms", "skip_missing_values")
     STALE_FIELD_NUMBER: _ClassVar[int]
     MAX_STALE_MS_FIELD_NUMBER: _ClassVar[int]
+    SKIP_MISSING_VALUES_FIELD_NUMBER: _ClassVar[int]
     stale: bool
     max_stale_ms: int
-    def __init__(self, stale: bool = ..., max_stale_ms: _Optional[int] = ...) -> None: ...
+    skip_missing_values: bool
+    def __init__(self, stale: bool = ..., max_stale_ms: _Optional[int] = ..., skip_missing_values: bool = ...) -> None: ...
 
 class BackupManifest(_message.Message):
     __slots__ = ("cluster_id", "node_id", "revision", "level", "applied_index", "created_unix_ms", "state_unix_ms", "source", "max_age_ms", "version")

@@ -8,7 +8,7 @@ from coord.backup.encryption import BackupKey
 from coord.backup.errors import BackupError
 from coord.backup.format import BackupReader
 from coord.backup.locations import Location, open_backup
-from coord.backup.manifest import Manifest
+from coord.backup.manifest import BackupInfo, Manifest
 from coord.backup.verify import check_level, checked_values
 from coord.core.base.values import Ref
 from coord.core.cluster.restore import RESTORE_LEVEL
@@ -39,7 +39,7 @@ def level_after(manifest: Manifest) -> int:
 
 def restore_file(
     file: Location, key: BackupKey | None, target: Target, fs: FileSystem | None = None
-) -> Manifest:
+) -> BackupInfo:
     """Restore a backup for one node. Raises BackupError and RecoveryError."""
     with open_backup(file, key) as reader:
         check_level(reader)
@@ -51,4 +51,4 @@ def restore_file(
                 f"{name!a}: a restored cluster keeps its name"
             )
         restore(_Backup(reader), target, fs)
-    return reader.manifest
+    return reader.info()

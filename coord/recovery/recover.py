@@ -58,6 +58,16 @@ class _Survivor:
                     yield key, stored
 
 
+def count_missing_values(node: StoppedNode) -> int:
+    """Return how many values of the state a recovery would lack. This reads all of them."""
+    refs: set[Ref] = set()
+    if node.machine.state.ctx.refs.count:
+        with contextlib.closing(SnapshotEncoder(node.machine.freeze(), refs.add)) as encoder:
+            while encoder.next_chunk() is not None:
+                pass
+    return sum(node.read_values(keys).count(None) for keys in _batches(refs))
+
+
 def _batches(refs: set[Ref]) -> Iterator[list[bytes]]:
     keys: list[bytes] = []
     size = 0

@@ -19,7 +19,7 @@ from coord.core.state import State
 from coord.pb import backup_pb2 as pb
 
 ReadValues = Callable[[Sequence[bytes]], Awaitable[Sequence[bytes]]]
-"""Returns the stored forms of these keys, or raises."""
+"""Returns the stored forms of these keys, or raises. An empty one marks a missing value."""
 
 _ROWS_PER_CHUNK: Final = 256  # a few milliseconds of work
 _VALUES_PER_PART: Final = 256

@@ -14,15 +14,28 @@ import pytest
 from coord.backup.errors import BackupError
 from coord.backup.listing import list_backups
 from coord.backup.stopped import back_up_directory
-from coord.client import BackupFailedError, Client, DeadlineError, NoLeaderError, TooStaleError
+from coord.client import (
+    BackupFailedError,
+    Client,
+    DeadlineError,
+    NoLeaderError,
+    TooStaleError,
+    ValueLostError,
+)
 from coord.core.backups.state import backups_of
+from coord.core.batch import Batch, Request
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.spec import TaskSpec
 from coord.node.node import Hardware
 from coord.pb import backup_pb2 as pb
 from coord.recovery.backups import restore_file
 from coord.recovery.seed import Target
 from coord.rpc.streams.backup import PATH
 from coord.runtime.state_copy import Pace
+from tests.support.backup_files import restore_into, write_backup
 from tests.support.backups import real_nodes, verified
+from tests.support.core_machine import new_machine
+from tests.support.disk_nodes import DiskNodes
 from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -110,6 +123,52 @@ async def test_from_a_healthy_cluster_down_to_a_stopped_node(tmp_path: Path) -> 
     assert (stopped.manifest.source, stopped.manifest.max_age_ms) == ("directory", None)
     assert stopped.manifest.revision == revision
     assert verified(stopped.path).values == verified(stale.path).values == 1
+
+
+async def test_a_restarted_survivor_does_not_back_up_a_state_without_its_log(
+    tmp_path: Path,
+) -> None:
+    place = tmp_path / "backups"
+    async with DiskNodes(tmp_path, 2, leader_wait_ms=50) as nodes, nodes.client() as client:
+        await nodes.serving()
+        revision = await client.kv.put("k", "only in the log")
+        await nodes.stop()
+        nodes.lose_disk("n2")
+        for node_id, words in (("n2", "not received any state"), ("n1", "--data-dir")):
+            await nodes.start(node_id)
+            async with nodes.client(node_id) as direct:
+                with pytest.raises(TooStaleError, match=words):
+                    await direct.backups.create(place, max_stale_ms=None, timeout_ms=200)
+            await nodes.stop()
+    assert not place.exists()
+    assert (await back_up_directory(nodes.data(), place, None)).manifest.revision >= revision
+
+
+async def test_a_cluster_that_has_lost_a_value_can_back_up_the_rest(tmp_path: Path) -> None:
+    place, kept = tmp_path / "backups", os.urandom(5_000)
+    machine = new_machine()
+    submit = SubmitTasks([TaskSpec(queue="q", payload=one) for one in (b"lost" * 1_000, kept)])
+    (lost, _), (other, stored) = machine.apply(Batch(0, 1_000, [Request(submit)])).values
+    file = write_backup(tmp_path / "file", machine, values={lost.key: b"", other.key: stored})
+    async with DiskNodes(tmp_path) as nodes, nodes.client() as client:
+        restore_into(nodes, file)
+        await nodes.serving()
+        with pytest.raises(BackupFailedError, match="--skip-missing-values"):
+            await client.backups.create(place)
+        running = await client.backups.create(place, skip_missing_values=True)
+        assert not (await client.cluster.status()).backup.last_unix_ms
+        await nodes.stop()
+        with pytest.raises(BackupError, match="--skip-missing-values"):
+            await back_up_directory(nodes.data(), place, None)
+        stopped = await back_up_directory(nodes.data(), place, None, skip_missing=True)
+        assert (running.missing_values, stopped.missing_values) == (1, 1)
+        assert (len(os.listdir(place)), verified(stopped.path).values) == (2, 2)
+
+        restore_into(nodes, running.path)
+        await nodes.serving()
+        assert (await client.tasks.get("t2")).payload == kept
+        with pytest.raises(ValueLostError):
+            await client.tasks.get("t1")
 
 
 async def test_one_node_takes_each_slot_across_a_failover_and_a_restart(tmp_path: Path) -> None:

@@ -33,7 +33,8 @@ def use_s3_at(monkeypatch: pytest.MonkeyPatch, port: int) -> None:
 
 class FakeS3(ThreadingHTTPServer):
     """`failing_part` gets an error. With `cuts_reads`, a download ends halfway. With
-    `hides_objects`, HEAD is denied, as for credentials that may only write."""
+    `hides_objects`, HEAD is denied, as for credentials that may only write. Without
+    `has_conditions`, If-None-Match is rejected."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -43,6 +44,7 @@ class FakeS3(ThreadingHTTPServer):
         self.failing_part = 0
         self.cuts_reads = False
         self.hides_objects = False
+        self.has_conditions = True
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -87,6 +89,8 @@ class _Handler(BaseHTTPRequestHandler):
             if int(query["partNumber"]) == s3.failing_part:
                 return self._error(500, "InternalError")
             s3.uploads[key].append(body)
+        elif "If-None-Match" in self.headers and not s3.has_conditions:
+            return self._error(501, "NotImplemented")
         elif key in s3.objects and self.headers["If-None-Match"] == "*":
             return self._error(412, "PreconditionFailed")
         else:

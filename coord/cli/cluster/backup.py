@@ -23,6 +23,7 @@ from coord.cli.remote import OutputOption, Remote, group, output_of, remote
 from coord.terminal.help import PlainCommand
 from coord.terminal.interrupts import take_interrupts
 from coord.terminal.options import whole
+from coord.terminal.text import counted
 
 app = group("backup", "Create, verify and restore backups.")
 
@@ -66,6 +67,13 @@ async def create(
             show_default=False,
         ),
     ] = None,
+    skip_missing: Annotated[
+        bool,
+        typer.Option(
+            "--skip-missing-values",
+            help="Omit large values of which no intact copy is left, instead of failing.",
+        ),
+    ] = False,
 ) -> None:
     """Back up the cluster, including every write acknowledged so far.
 
@@ -75,18 +83,23 @@ async def create(
         if data_dir is not None:
             from coord.backup.stopped import back_up_directory
 
-            info = await back_up_directory(data_dir, destination, key_in(key_file), max_stale_ms)
+            info = await back_up_directory(
+                data_dir, destination, key_in(key_file), max_stale_ms, skip_missing=skip_missing
+            )
         else:
             async with cli.client() as client:
                 info = await client.backups.create(
-                    destination, key_file=key_file, max_stale_ms=max_stale_ms
+                    destination,
+                    key_file=key_file,
+                    max_stale_ms=max_stale_ms,
+                    skip_missing_values=skip_missing,
                 )
     if cli.out.is_json:
         cli.out.json(_as_json(info))
     else:
         size = byte_count(info.bytes)
         cli.out.line(f"backed up revision {info.manifest.revision} ({size}) to {info.path}")
-    warn_if_stale(info.manifest)
+    warn_if_incomplete(info)
 
 
 @app.command("list", cls=PlainCommand)
@@ -138,16 +151,15 @@ def verify(
     out = output_of(ctx, output)
     with open_backup(file, key_in(key_file)) as reader:
         summary = verification.verify(reader)
-    manifest = reader.manifest
+    info, manifest = reader.info(), reader.manifest
     if out.is_json:
-        info = BackupInfo(reader.name, reader.size, manifest, reader.key_id)
         out.json({**_as_json(info), "digest": summary.digest, "values": summary.values})
     else:
         out.line(
             f"ok: cluster {manifest.cluster_id}, revision {manifest.revision}, taken "
             f"{utc_time(manifest.created_unix_ms)}, digest {summary.digest}"
         )
-    warn_if_stale(manifest)
+    warn_if_incomplete(info)
 
 
 @app.command("restore", cls=PlainCommand)
@@ -169,17 +181,18 @@ def restore(
 
     take_interrupts()
     out, (settings, target) = output_of(ctx, output), node_in(config)
-    manifest = restore_file(file, key_in(key_file), target)
+    info = restore_file(file, key_in(key_file), target)
+    manifest = info.manifest
     members = [member.node_id for member in settings.cluster_members()]
     if out.is_json:
         own = {"node_id": target.node_id, "data_dir": str(target.data_dir), "members": members}
-        out.json({**own, **restored_facts(manifest)})
+        out.json({**own, **restored_facts(manifest), "missing_values": info.missing_values})
     else:
         for line in restored_lines(manifest, target.data_dir):
             out.line(line)
         if others := [one for one in members if one != target.node_id]:
             out.line(f"Next, restore the same file on {', '.join(others)}, and start all members.")
-    warn_if_stale(manifest)
+    warn_if_incomplete(info)
 
 
 @app.command("keygen", cls=PlainCommand)
@@ -209,7 +222,17 @@ def _cleanup_on_sigterm() -> Iterator[None]:
         signal.signal(signal.SIGTERM, before)
 
 
-def warn_if_stale(manifest: Manifest) -> None:
+def warn_if_incomplete(info: BackupInfo) -> None:
+    """Say what a backup lacks, or may lack."""
+    if info.missing_values:
+        note(
+            f"warning: this backup lacks {counted(info.missing_values, 'large value')} of which "
+            "no intact copy was found; after a restore, reading one fails with VALUE_LOST"
+        )
+    _warn_if_stale(info.manifest)
+
+
+def _warn_if_stale(manifest: Manifest) -> None:
     """Say what a backup may lack if no quorum confirmed its state."""
     if manifest.source == QUORUM:
         return
@@ -230,4 +253,10 @@ def warn_if_stale(manifest: Manifest) -> None:
 
 
 def _as_json(info: BackupInfo) -> dict[str, Any]:
-    return {"path": info.path, "bytes": info.bytes, **asdict(info.manifest), "key_id": info.key_id}
+    return {
+        "path": info.path,
+        "bytes": info.bytes,
+        **asdict(info.manifest),
+        "key_id": info.key_id,
+        "missing_values": info.missing_values,
+    }

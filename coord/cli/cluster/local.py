@@ -12,8 +12,8 @@ from typing import Annotated, Any, Concatenate, ParamSpec
 
 import typer
 
-from coord.backup.manifest import Manifest
-from coord.cli.cluster.backup import KeyFile, key_in, warn_if_stale
+from coord.backup.manifest import BackupInfo, Manifest
+from coord.cli.cluster.backup import KeyFile, key_in, warn_if_incomplete
 from coord.cli.cluster.restore import restored_facts, restored_lines
 from coord.cli.exits import INTERRUPTED, REFUSED, require_posix
 from coord.cli.output import Column, Format, Output, note
@@ -166,11 +166,14 @@ def _restore(cluster: LocalCluster, file: str, key_file: Path | None) -> Manifes
     key = key_in(key_file)
     with open_backup(file, key) as reader:
         name = reader.manifest.cluster_id
+    restored: list[BackupInfo] = []
     cluster.prepare_data(
         name,
-        lambda folder, node, secured: restore_file(file, key, Target(folder, name, node, secured)),
+        lambda folder, node, secured: restored.append(
+            restore_file(file, key, Target(folder, name, node, secured))
+        ),
     )
-    warn_if_stale(reader.manifest)
+    warn_if_incomplete(restored[0])
     return reader.manifest
 
 

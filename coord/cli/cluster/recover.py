@@ -15,6 +15,7 @@ from coord.cli.output import Output, note, utc_time
 from coord.cli.remote import OutputOption, output_of
 from coord.terminal.help import PlainCommand
 from coord.terminal.interrupts import take_interrupts
+from coord.terminal.text import counted
 from coord.textfiles import read_lines, standard_input
 
 if TYPE_CHECKING:
@@ -57,6 +58,7 @@ def recover(
         with open_stopped(target.data_dir) as node:
             recovery.check_owner(node, target)
             facts |= _assess(node, settings)
+            facts["missing_values"] = recovery.count_missing_values(node)
             if not (out.is_json and (yes or dry_run)):
                 for line in _describe(facts):
                     (note if out.is_json else out.line)(line)
@@ -111,6 +113,11 @@ def _describe(facts: dict[str, Any]) -> list[str]:
         lines.append("This node was the only voter, so no acknowledged write will be lost.")
     if not facts["was_voting"]:
         lines.append("This node was still copying the log, so its state may be far behind.")
+    if missing := facts["missing_values"]:
+        lines.append(
+            f"This node lacks an intact copy of {counted(missing, 'large value')}, which will be "
+            "lost. If another node survived, consider recovering that one instead."
+        )
     lines.append("All sessions, locks and leases will end.")
     if dropped := facts["dropped_members"]:
         lines.append(f"These nodes will no longer be members: {', '.join(dropped)}.")
@@ -138,14 +145,14 @@ def _report(out: Output, facts: dict[str, Any], done: Recovered | None) -> None:
     warnings = warnings_for(facts.get("last_write_unix_ms", 0), _SOURCE)
     if done is not None and done.missing_values:
         warnings.append(
-            f"{done.missing_values} values were missing or damaged on this node, so reading them "
-            "fails. If another node survived, consider recovering that one instead."
+            f"The cluster lacks {counted(done.missing_values, 'large value')}, so some reads fail "
+            "with VALUE_LOST, and so do backups unless you pass --skip-missing-values."
         )
     if out.is_json:
         outcome = {
             "recovered": done is not None,
             "previous_files": done and str(done.previous_files),
-            "missing_values": done and done.missing_values,
+            "missing_values": done.missing_values if done else facts["missing_values"],
         }
         out.json({**facts, **outcome, "warnings": warnings})
     elif done is not None:

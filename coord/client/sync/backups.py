@@ -27,6 +27,7 @@ class Backups:
         *,
         key_file: str | os.PathLike[str] | None = None,
         max_stale_ms: int | None = 0,
+        skip_missing_values: bool = False,
         timeout_ms: int | None = None,
     ) -> BackupInfo:
         """Write a backup to a directory or an `s3://` URL, encrypted if `key_file` is given. It
@@ -35,10 +36,17 @@ class Backups:
         If the cluster has no quorum, the call raises NoLeaderError. With a `max_stale_ms` other
         than 0, it backs up the most current reachable node instead, provided that its state is at
         most that old (None: any age). The manifest gives the age. `timeout_ms` limits the wait for
-        a quorum, not the transfer. Raises BackupFailedError if the transfer or the destination
-        fails."""
+        a quorum, not the transfer.
+
+        Raises BackupFailedError if the transfer or the destination fails, or if no reachable node
+        has an intact copy of a large value. With `skip_missing_values`, the backup omits such
+        values instead, and the result counts them."""
         return self._loop.run(
             self._inner.create(
-                destination, key_file=key_file, max_stale_ms=max_stale_ms, timeout_ms=timeout_ms
+                destination,
+                key_file=key_file,
+                max_stale_ms=max_stale_ms,
+                skip_missing_values=skip_missing_values,
+                timeout_ms=timeout_ms,
             )
         )

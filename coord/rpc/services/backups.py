@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import time
-from collections.abc import AsyncGenerator, Iterable
+from collections.abc import AsyncGenerator, Iterable, Sequence
 from contextlib import aclosing, closing
+from functools import partial
 from importlib.metadata import version
 from typing import Final
 
@@ -18,6 +19,7 @@ from coord.rpc.services.context import Backend
 from coord.runtime import errors
 from coord.runtime.state_copy import Pace, StateCopy
 from coord.values.errors import ValueUnavailableError
+from coord.values.front import Values
 
 BARRIER: Final = "/coord.v1.Backups/BackupBarrier"
 MAX_RUNNING: Final = 2  # each can hold the old versions of many rows
@@ -44,7 +46,7 @@ class BackupService:
 
 
 async def backup_parts(
-    backend: Backend, *, is_current: bool, unix_ms: int = 0
+    backend: Backend, *, is_current: bool, unix_ms: int = 0, skip_missing: bool = False
 ) -> AsyncGenerator[pb.BackupPart]:
     """Yield a backup of this node's applied state. `is_current` means that the caller has passed a
     read barrier. Close the generator when done. Raises CallError."""
@@ -63,20 +65,35 @@ async def backup_parts(
         max_age_ms=0 if is_current else backend.replicator.age_ms(),
         version=_VERSION,
     )
+    read = partial(_read_available, values) if skip_missing else values.read
     activity.running += 1
     try:
         with values.pin(), closing(StateCopy(state)) as copy:
             yield pb.BackupPart(manifest=manifest)
-            async with aclosing(copy.parts(values.read, activity.pace)) as parts:
+            async with aclosing(copy.parts(read, activity.pace)) as parts:
                 async for part in parts:
                     yield part
     except ViewGivenUpError as error:
         cause = "the state changed faster than the backup could be written"
         raise errors.busy(_RETRY_MS, cause) from error
     except ValueUnavailableError as error:
-        raise errors.value_lost(str(error), definite=True) from error
+        raise errors.value_lost(
+            f"no reachable node has an intact copy of value {error.key[:8].hex()}; start any nodes "
+            "that are down, or back up the rest with 'coord backup create --skip-missing-values'",
+            definite=True,
+        ) from error
     finally:
         activity.running -= 1
+
+
+async def _read_available(values: Values, keys: Sequence[bytes]) -> list[bytes]:
+    """Return the stored form of each value, or b"" for one that no reachable node has."""
+    try:
+        return await values.read(keys)
+    except ValueUnavailableError:
+        if len(keys) == 1:
+            return [b""]
+    return [(await _read_available(values, [key]))[0] for key in keys]
 
 
 def backup_status(backend: Backend) -> cluster_pb2.BackupStatus:

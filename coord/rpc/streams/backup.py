@@ -14,7 +14,7 @@ from coord.rpc.services.backups import BARRIER, backup_parts
 from coord.rpc.services.context import Backend
 from coord.rpc.streams.protocol import Stream, StreamHandle, StreamService
 from coord.runtime import errors
-from coord.runtime.errors import CallError
+from coord.runtime.errors import CallError, Code, ServiceReason
 
 PATH: Final = "/coord.v1.Backups/CreateBackup"
 STALLED_S = 300.0
@@ -54,13 +54,14 @@ class _BackupStream(Stream):
         call = self._dispatcher.call(message, handle.context)
         call.path = PATH
         backend.rules.check(call, TAKES_BACKUPS, call)
-        if not message.stale:
+        if message.stale:
+            self._check_survivor(message)
+        else:
             await self._catch_up()
-        elif message.HasField("max_stale_ms"):
-            age_ms = backend.replicator.age_ms()
-            if age_ms is None or age_ms > message.max_stale_ms:
-                raise errors.too_stale(age_ms, message.max_stale_ms)
-        async with aclosing(backup_parts(backend, is_current=not message.stale)) as parts:
+        copy = backup_parts(
+            backend, is_current=not message.stale, skip_missing=message.skip_missing_values
+        )
+        async with aclosing(copy) as parts:
             async for part in parts:
                 backend.rules.check(call, TAKES_BACKUPS, call)  # the right may have been revoked
                 if part.HasField("manifest"):
@@ -71,6 +72,21 @@ class _BackupStream(Stream):
     def leave(self) -> None:
         """See `Stream.leave`."""
         self._handle.fail(errors.shutting_down())
+
+    def _check_survivor(self, message: pb.CreateBackupRequest) -> None:
+        """Raise CallError unless this node's state is worth a backup without a quorum."""
+        backend = self._backend
+        age_ms, node = backend.replicator.age_ms(), f"node {backend.node_id}"
+        # A node starts from its last snapshot, and applies its log only once it has a leader.
+        if age_ms is None and backend.replicator.has_unapplied_data:
+            raise _unfit(
+                f"{node} has had no quorum since it started, so its latest writes are only in its "
+                "log; stop it, and run 'coord backup create DEST --data-dir DIR' on its machine"
+            )
+        if age_ms is None and not backend.state.revision:
+            raise _unfit(f"{node} has not received any state; back up another node")
+        if message.HasField("max_stale_ms") and (age_ms is None or age_ms > message.max_stale_ms):
+            raise errors.too_stale(age_ms, message.max_stale_ms)
 
     async def _catch_up(self) -> None:
         """Wait until this node has applied every acknowledged write."""
@@ -92,3 +108,7 @@ class _BackupStream(Stream):
                 await self._handle.outgoing.flushed()
         except TimeoutError:
             raise errors.outcome_unknown(f"the client read nothing for {STALLED_S:.0f} s") from None
+
+
+def _unfit(why: str) -> CallError:
+    return CallError(Code.UNAVAILABLE, ServiceReason.TOO_STALE, why)

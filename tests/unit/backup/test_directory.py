@@ -45,12 +45,12 @@ async def test_a_backup_is_private_and_listed(tmp_path: Path) -> None:
     assert list_backups(path.parent).backups == [info]
 
 
-@pytest.mark.parametrize("has_links", [True, False])
+@pytest.mark.parametrize("link_error", [0, errno.EPERM, errno.EACCES, errno.EINVAL])
 async def test_an_existing_file_is_never_replaced(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_links: bool
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, link_error: int
 ) -> None:
-    if not has_links:
-        monkeypatch.setattr(os, "link", failing_with(errno.EPERM))
+    if link_error:
+        monkeypatch.setattr(os, "link", failing_with(link_error))
     (tmp_path / "x.backup").write_text("precious")
     with pytest.raises(BackupExistsError):
         await save(parts(), Directory(tmp_path), None, name="x.backup")

@@ -70,6 +70,14 @@ async def test_an_object_is_never_replaced(s3: FakeS3, hidden: bool) -> None:
     assert (s3.objects, s3.uploads) == ({"a b/x.backup": b"precious"}, {})
 
 
+async def test_a_store_without_conditional_writes_takes_backups(s3: FakeS3) -> None:
+    s3.has_conditions = False
+    info = await saved()
+    assert list_backups("s3://bucket/a b").backups == [info]
+    with pytest.raises(BackupExistsError):
+        await saved()
+
+
 async def test_a_missing_bucket_or_object_names_the_remedy(s3: FakeS3) -> None:
     with pytest.raises(BackupError, match="create the bucket"):
         await saved("s3://other")

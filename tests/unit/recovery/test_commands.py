@@ -102,6 +102,16 @@ def test_restore_of_an_encrypted_backup_as_json(world: World) -> None:
     world.assert_restored()
 
 
+def test_verify_and_restore_report_the_values_that_a_backup_omits(
+    world: World, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = world.backup(values=dict.fromkeys(world.values, b""))
+    verify = coord_here(capsys, "backup", "verify", str(file), "-o", "json")
+    for done in (verify, world.coord("backup", "restore", file, "-o", "json")):
+        assert json.loads(done.stdout)["missing_values"] == 1
+        assert "lacks 1 large value" in done.stderr
+
+
 def _changed(file: Path, change: Callable[[bytes], bytes]) -> Path:
     file.write_bytes(change(file.read_bytes()))
     return file
@@ -256,7 +266,11 @@ def test_recover_says_what_may_be_lost_and_asks(
     assert "are valid again" in shown
     world.assert_restored()
 
+    assert "large value" not in shown
+
     shutil.rmtree(world.data / "values")
+    assert "intact copy of 1 large value," in said(world.coord("recover", "--dry-run"))
+    assert json.loads(world.coord("recover", "--dry-run", "-o", "json").stdout)["missing_values"]
     facts = json.loads(world.coord("recover", "--yes", "-o", "json").stdout)
     assert (facts["recovered"], facts["may_lose_writes"]) == (True, False)
     assert facts["missing_values"] == 1
