@@ -76,6 +76,7 @@ nav:
       - operations/quotas.md
       - operations/backup.md
       - operations/performance.md
+      - operations/capacity.md
       - operations/slow-networks.md
       - operations/recovery.md
       - operations/upgrading.md
