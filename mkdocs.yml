@@ -120,6 +120,7 @@ nav:
           - reference/pysyncobj-defects.md
   - Internals:
       - internals/decisions.md
+      - internals/layers.md
       - internals/replication.md
       - internals/membership.md
       - internals/storage.md

@@ -1,4 +1,4 @@
-"""ARCHITECTURE.md: what it names exists, its rooms are those of the arrows, and it stays short."""
+"""ARCHITECTURE.md and the import rules: all names exist, and the layers are those enforced."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from tests.architecture.test_import_arrows import PACKAGES, ROOMS
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
+LAYERS = (ROOT / "docs/internals/layers.md").read_text(encoding="utf-8")
 MAX_WORDS = 1_500
 NOTHING = "–"
 ROW = re.compile(r"^\| `([\w.]+)` \| ([^|]+) \| ([^|]+) \|$", re.MULTILINE)
@@ -93,7 +94,7 @@ def is_short(text: str) -> bool:
 
 def test_every_path_exists() -> None:
     assert len(paths(PAGE)) > 40
-    assert missing_paths(PAGE) == []
+    assert missing_paths(PAGE + LAYERS) == []
 
 
 def test_every_path_of_the_page_for_contributors_exists() -> None:
@@ -103,11 +104,11 @@ def test_every_path_of_the_page_for_contributors_exists() -> None:
 
 
 def test_every_module_exists() -> None:
-    assert missing_modules(PAGE) == []
+    assert missing_modules(PAGE + LAYERS) == []
 
 
 def test_the_rooms_are_those_of_the_arrows() -> None:
-    assert differences(rooms_table(PAGE)) == []
+    assert differences(rooms_table(LAYERS)) == []
 
 
 def test_the_page_is_short() -> None:
@@ -134,7 +135,7 @@ def test_a_missing_module_is_found() -> None:
 
 
 def test_a_room_that_is_missing_new_or_different_is_found() -> None:
-    table = rooms_table(PAGE)
+    table = rooms_table(LAYERS)
     without = {room: names for room, names in table.items() if room != "coord.codec"}
     wider = table | {"coord.codec": table["coord.codec"] | {"coord.rpc"}}
     other = table | {"coord.gone": frozenset()}

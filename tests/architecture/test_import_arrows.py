@@ -1,4 +1,4 @@
-"""Holds the arrows of ARCHITECTURE.md: who may import whom, and that the core stays pure."""
+"""Enforces docs/internals/layers.md: who may import whom, and that the core stays pure."""
 
 from __future__ import annotations
 
@@ -190,7 +190,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.node.grpc_io",
         "coord.workflow",
     ),
-    "bench.apps": ("agentnode",),
+    "bench.apps": ("agentnode", "coord.client"),
     # ... and what is measured in the node's process, or of its parts.
     "bench.bounds": ("coord.core", "coord.codec"),
     "bench.profiling.task_stages": ("coord.client", "coord.core", "coord.codec"),
