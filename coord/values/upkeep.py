@@ -14,7 +14,7 @@ from coord.wal.errors import DiskFullError
 
 VALUES_MISSING: Final = "VALUES_MISSING"
 VALUES_LOST: Final = "VALUES_LOST"
-_DELETE_AT_ONCE: Final = 256
+_DELETE_AT_ONCE: Final = 512
 _MARK_AT_ONCE: Final = 50_000
 _MAINTAIN_S: Final = 2.0
 _SPARE_S: Final = 15.0  # the store keeps reusable space for the writes of two such periods

@@ -26,7 +26,7 @@ class ValueLimits:
     """The memory for values in bytes, and times in seconds."""
 
     cache_bytes: int = 32 * _MEBIBYTE
-    batch_bytes: int = 4 * _MEBIBYTE  # written in one transaction
+    batch_bytes: int = 4 * _MEBIBYTE  # that start a write; a backlog makes larger ones
     max_pending_bytes: int = 32 * _MEBIBYTE  # then applying waits for the store
     flush_s: float = 0.5  # before a batch that is not full is written
     answer_bytes: int = _MEBIBYTE  # in one message to a peer
@@ -85,11 +85,12 @@ class Writer:
         """Write the oldest pending values, unless a write is running."""
         if self._writing or not self.pending or self._worker is None:
             return
-        batch, size = {}, 0
+        # A write costs several syncs whatever its size, so a slow disk needs large ones.
+        batch, size, most = {}, 0, self._limits.max_pending_bytes // 2
         for key, stored in self.pending.items():
             batch[key] = stored
             size += len(stored)
-            if size >= self._limits.batch_bytes or len(batch) == _BATCH_VALUES:
+            if size >= most or len(batch) == _BATCH_VALUES:
                 break
         self._writing = True
         self._worker.run(lambda store: store.write(batch), lambda end: self._wrote(batch, end))
