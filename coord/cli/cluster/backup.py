@@ -16,7 +16,7 @@ from coord.backup.encryption import BackupKey, create_key, read_key
 from coord.backup.listing import list_backups
 from coord.backup.locations import open_backup
 from coord.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
-from coord.cli.cluster.restore import node_in, restored_facts, restored_lines
+from coord.cli.cluster.restore import node_in, restored_facts, restored_lines, warn_about_owner
 from coord.cli.exits import require_posix
 from coord.cli.output import Column, byte_count, duration, note, utc_time
 from coord.cli.remote import OutputOption, Remote, group, output_of, remote
@@ -192,6 +192,7 @@ def restore(
             out.line(line)
         if others := [one for one in members if one != target.node_id]:
             out.line(f"Next, restore the same file on {', '.join(others)}, and start all members.")
+    warn_about_owner(target.data_dir)
     warn_if_incomplete(info)
 
 

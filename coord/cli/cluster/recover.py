@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from coord.cli.cluster.restore import node_in, warnings_for
+from coord.cli.cluster.restore import node_in, warn_about_owner, warnings_for
 from coord.cli.exits import USAGE, CommandError, require_posix
 from coord.cli.output import Output, note, utc_time
 from coord.cli.remote import OutputOption, output_of
@@ -68,6 +68,8 @@ def recover(
                 (own,) = (m for m in settings.cluster_members() if m.node_id == target.node_id)
                 done = recovery.recover(node, target, own)
     _report(out, facts, done)
+    if done is not None:
+        warn_about_owner(target.data_dir)
 
 
 def _assess(node: StoppedNode, settings: ServerConfig) -> dict[str, Any]:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import shlex
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from coord.cli.exits import USAGE, CommandError
-from coord.cli.output import utc_time
+from coord.cli.output import note, utc_time
 
 if TYPE_CHECKING:  # imported on use, because they slow down every other command
     from coord.backup.manifest import Manifest
@@ -30,6 +32,18 @@ def node_in(file: Path) -> tuple[ServerConfig, Target]:
         raise CommandError(f"{file} is for a node without a data directory; unset in_memory", USAGE)
     secured = config.tls_dir is not None
     return config, Target(config.data_dir, config.cluster_id, config.node_id, secured)
+
+
+def warn_about_owner(data_dir: Path) -> None:
+    """Warn if root has written files for a node that probably runs as another user."""
+    if os.geteuid() != 0:
+        return
+    path = data_dir.resolve()
+    if owner := path.stat().st_uid or path.parent.stat().st_uid:
+        note(
+            "warning: the new files belong to root; if the node runs as another user, run: "
+            f"chown -R {owner} {shlex.quote(str(path))}"
+        )
 
 
 def warnings_for(state_unix_ms: int, source: str = "the backup") -> list[str]:

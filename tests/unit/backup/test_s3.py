@@ -85,14 +85,16 @@ async def test_a_missing_bucket_or_object_names_the_remedy(s3: FakeS3) -> None:
         pass
 
 
-def test_retention_leaves_other_series_alone(s3: FakeS3) -> None:
-    with closing(open_destination("s3://bucket")) as place:
+@pytest.mark.parametrize("folder", ["", "prod/coord/"])
+def test_retention_leaves_other_series_alone(s3: FakeS3, folder: str) -> None:
+    with closing(open_destination(f"s3://bucket/{folder}")) as place:
         series, twin = Series(place, "c", "aa"), Series(place, "c", "bb")
         names = [series.name_of(0), series.name_of(1_000), twin.name_of(0)]
-        s3.objects, s3.uploads = dict.fromkeys(names, b""), {names[0]: [], names[2]: []}
+        keys = [folder + name for name in (*names, f"archive/{names[0]}")]
+        s3.objects, s3.uploads = dict.fromkeys(keys, b""), {keys[0]: [], keys[2]: []}
         series.prune(names[1], keep=1)
         series.discard_unfinished(names[1])
-    assert (list(s3.objects), list(s3.uploads)) == (names[1:], names[2:])
+    assert (list(s3.objects), list(s3.uploads)) == (keys[1:], [keys[2]])
 
 
 def test_without_boto3_the_extra_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

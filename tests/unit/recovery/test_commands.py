@@ -112,6 +112,16 @@ def test_verify_and_restore_report_the_values_that_a_backup_omits(
         assert "lacks 1 large value" in done.stderr
 
 
+def test_root_is_told_to_give_the_files_to_the_nodes_user(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    owner = os.geteuid() or 65_534
+    os.chown(world.data.parent, owner, -1)
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    for arguments in (("backup", "restore", world.backup()), ("recover", "--yes")):
+        assert f"chown -R {owner} " in world.coord(*arguments).stderr
+
+
 def _changed(file: Path, change: Callable[[bytes], bytes]) -> Path:
     file.write_bytes(change(file.read_bytes()))
     return file
