@@ -59,6 +59,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _TESTS.format("verify"),
     ),
     mutant(
+        "restarted-survivor-backs-up-without-its-log",
+        "coord/rpc/streams/backup.py",
+        "if age_ms is None and backend.replicator.has_unapplied_data:",
+        "if False:",
+        "tests/integration/test_backups.py",
+    ),
+    mutant(
         "readers-may-take-backups",
         "coord/core/auth/grants.py",
         "not in (Thing.SECURITY, Thing.BACKUP)",
