@@ -81,7 +81,7 @@ def must_gather(
 
 def _has_items_elsewhere(ctx: Context, tables: FlowTables, workflow: Workflow, name: str) -> bool:
     """Return whether the items of a node are in its result, or with a node that its task added.
-    A result that is not at hand may have them."""
+    A result that is not at hand, or is behind a pointer, may have them."""
     graph, serial = tables.graph(workflow), workflow.serial
     place = graph.places[name]
     if not maps_returned_lists(workflow) or (serial, place) in tables.items:
@@ -91,7 +91,7 @@ def _has_items_elsewhere(ctx: Context, tables: FlowTables, workflow: Workflow, n
     if (serial, source_of(tables, workflow, place)) in tables.items:
         return True
     result = ctx.refs.at_hand(single_result(tables, workflow, place) or b"")
-    return result is None or is_list(result)
+    return result is None or is_list(result) or MARK in result
 
 
 def gather(ctx: Context, tables: FlowTables, workflow: Workflow, job: Job) -> bool:
