@@ -213,8 +213,8 @@ def _exceeded(usage: Usage) -> Rejected:
     used, limit = usage.used_bytes, usage.limit_bytes
     return Rejected(
         Reason.QUOTA_EXCEEDED,
-        f"the cluster's state uses {used} of {limit} bytes of {usage.resource}, so new data is "
-        f"rejected: {remedy(usage)}",
+        f"the cluster's state uses {used:,} of {limit:,} bytes of {usage.resource}, so new data "
+        f"is rejected: {remedy(usage)}",
         (
             ("limit", str(limit)),
             ("resource", usage.resource.value),

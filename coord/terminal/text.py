@@ -53,12 +53,12 @@ def duration(milliseconds: int) -> str:
     return f"{hours // 24} d {hours % 24} h"
 
 
-def os_reason(error: OSError) -> str:
+def os_reason(error: OSError, *, with_file: bool = True) -> str:
     """Return what the system said, without its number, and the file if it named one."""
     reason = _ERRNO.sub("", error.strerror or str(error)) or type(error).__name__
     reason = reason[:1].lower() + reason[1:]
     name = error.filename
-    if name is None:
+    if name is None or not with_file:
         return reason
     return f"{os.fsdecode(name) if isinstance(name, bytes) else name}: {reason}"
 

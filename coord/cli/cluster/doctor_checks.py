@@ -88,6 +88,12 @@ class Evidence:
         """Followers may still name a leader that has just failed."""
         return any(one.id == self.status.leader and one.role == "leader" for one in self.reachable)
 
+    @property
+    def is_restoring(self) -> bool:
+        """The first leader of a restored cluster raises the revision, and none has done so yet."""
+        status = self.status
+        return status.on_hold and status.revision == status.restored_revision
+
 
 @dataclass(frozen=True, slots=True)
 class Finding:
@@ -144,6 +150,17 @@ def _unmeasured(evidence: Evidence, what: str) -> Iterator[Result]:
 def _quorum(evidence: Evidence) -> Iterator[Result]:
     status, up = evidence.status, evidence.reachable
     summary = f"{len(up)} of {counted(len(status.members), 'member')} reachable"
+    if evidence.is_restoring and not evidence.has_leader:
+        # The advice for an ordinary outage (recover, replace, promote) would do harm here.
+        absent = ", ".join(one.id for one in status.members if not one.reachable)
+        yield Result(
+            Status.PROBLEM,
+            f"the restore is not complete; {summary}" + (f" (not {absent})" if absent else ""),
+            "Restore the same file on every member, and start them all. A member that was started "
+            "empty or from another file logs OTHER_EPOCH: stop it, move its data directory away, "
+            "and restore it.",
+        )
+        return
     if not evidence.has_leader:
         yield Result(
             Status.PROBLEM,

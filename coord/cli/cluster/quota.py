@@ -125,8 +125,8 @@ def _show(cli: Remote, quota: Quota) -> None:
                 byte_count(one.limit_bytes) + derived if one.limit_bytes else "none"
             )
         facts[f"{one.resource} used by"] = used_by(one)
-    cli.out.facts(
-        {**facts, "alarm": "on: new tasks and keys are rejected" if quota.alarm else "off"}
-    )
+    only_disk = [one.resource for one in quota.usage if one.alarm] == ["disk"]
+    alarm = f"on: new tasks and {'blobs' if only_disk else 'keys'} are rejected"
+    cli.out.facts({**facts, "alarm": alarm if quota.alarm else "off"})
     for line in alarm_lines(quota.usage):
         cli.out.line(line)

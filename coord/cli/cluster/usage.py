@@ -31,4 +31,9 @@ def alarm_lines(usage: Iterable[ResourceUsage]) -> list[str]:
                 f"  used by: {used_by(one)}",
                 f"  what to do: {one.remedy}",
             ]
+            if one.resource == "disk" and "blobs" in dict(one.used_by):
+                lines.append(
+                    "  blobs include task and workflow values of more than 1 MiB: "
+                    "see `coord blob list --owned`"
+                )
     return lines

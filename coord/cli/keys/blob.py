@@ -53,7 +53,8 @@ async def put(
             stored = await client.blobs.put(name, source)
         except OSError as error:
             what = "standard input" if file == _STANDARD else repr(file)
-            raise CommandError(f"cannot read {what}: {os_reason(error)}", USAGE) from error
+            why = os_reason(error, with_file=False)
+            raise CommandError(f"cannot read {what}: {why}", USAGE) from error
     if cli.out.is_json:
         cli.out.json(asdict(stored))
     else:
@@ -83,7 +84,8 @@ async def get(
         try:
             size = await client.blobs.download(name, file, task_id=task, workflow_id=workflow)
         except OSError as error:
-            raise CommandError(f"cannot write {file!r}: {os_reason(error)}", USAGE) from error
+            why = os_reason(error, with_file=False)
+            raise CommandError(f"cannot write {file!r}: {why}", USAGE) from error
     if cli.out.is_json:
         cli.out.json({"name": name, "path": file, "size": size})
     elif sys.stdout.isatty():

@@ -219,3 +219,14 @@ def test_exit_codes(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixtu
     assert "\x1b" not in shown.out
     assert shown.out.endswith("1 problem, 0 warnings, 0 skipped\n")
     assert list(as_json.json["findings"][0]) == ["check", "status", "message", "advice", "node"]
+
+
+@pytest.mark.parametrize(("restored_revision", "restoring"), [(7, True), (2, False)])
+def test_an_unfinished_restore_is_not_mistaken_for_an_outage(
+    restored_revision: int, restoring: bool
+) -> None:
+    status = {"leader": "", "on_hold": True, "restored_revision": restored_revision}
+    findings = examine(evidence({"reachable": False}, status=status))
+    said = " ".join(f"{one.message} {one.advice}" for one in findings if one.check == "quorum")
+    assert ("the restore is not complete; 2 of 3 members reachable (not n3)" in said) == restoring
+    assert ("coord recover" in said) == ("member replace" in said) == (not restoring)

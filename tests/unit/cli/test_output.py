@@ -21,6 +21,7 @@ from coord.cli.output import (
     printable,
 )
 from coord.cli.values import read_value
+from coord.terminal.text import os_reason
 
 
 def test_utf8_is_text_and_the_rest_base64() -> None:
@@ -108,3 +109,9 @@ def test_pairs() -> None:
 )
 def test_durations(milliseconds: int, expected: str) -> None:
     assert duration(milliseconds) == expected
+
+
+def test_a_message_that_names_its_file_does_not_repeat_it() -> None:
+    error = FileNotFoundError(2, "No such file or directory", "in/f")
+    assert os_reason(error) == "in/f: no such file or directory"
+    assert os_reason(error, with_file=False) == "no such file or directory"

@@ -192,6 +192,14 @@ def test_status_says_what_is_full_what_uses_it_and_what_to_do(cli: Cli) -> None:
     assert "4 GiB (from the leader's free space)" in cli("quota", "set", "--disk", "0").out
 
 
+def test_a_disk_full_of_blobs_says_where_to_find_them(cli: Cli) -> None:
+    disk = ResourceUsage("disk", 9, 9, False, True, False, (("blobs", 9),), "delete blobs")
+    cli.client.replies["cluster.quota"] = Quota(10, 100, True, True, (disk,))
+    shown = cli("quota", "show").out
+    assert "`coord blob list --owned`" in shown
+    assert "new tasks and blobs are rejected" in shown, "keys are still accepted"
+
+
 def test_a_dropped_payload_is_told(cli: Cli) -> None:
     cli.client.replies["tasks.get"] = make_task(payload_dropped=True)
     assert "(not kept after completion)" in cli("task", "get", "t1").out

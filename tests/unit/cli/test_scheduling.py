@@ -301,6 +301,8 @@ def test_what_holds_a_task_is_explained(cli: Cli) -> None:
     (blocker,) = cli("task", "explain", "t1", "-o", "json").json["blocked_by"]
     assert (blocker["kind"], blocker["name"], blocker["since_ms"]) == ("limit", "openai", 5_000)
     assert "held by" in cli("task", "explain", "t1").out
+    cli.client.replies["tasks.explain"] = replace(found, blocked_by=(replace(HELD, name=""),))
+    assert "held by  limit: " in cli("task", "explain", "t1").out
 
 
 def test_a_task_shows_what_it_needs(cli: Cli) -> None:
