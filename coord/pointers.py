@@ -10,7 +10,7 @@ as usual.
 Workflows compose JSON from several values, so a pointer can also occur within a text. A pick stands
 for one field of a text that contains pointers, which only a client can extract; with an empty
 name, for `coord.workflow.arguments.input_members`. MARK is not valid UTF-8, so it never occurs in
-JSON."""
+JSON. Workflows refuse any other value that contains it, because readers would misread that."""
 
 from __future__ import annotations
 
@@ -31,6 +31,13 @@ MAX_INLINE_BYTES: Final = 1024 * 1024
 TOO_LARGE_TO_SHOW: Final = b'"(too large to show)"'
 
 MARK: Final = bytes.fromhex("ffc1b70b9e5df8a3d20c6fe4915a87fe")
+STRAY_MARK: Final = (
+    "is or contains a pointer to a large value where none is allowed: pass the result of"
+    " upload_value unchanged, and only as a task's payload or result or to start a workflow;"
+    " encode binary data that contains the same marker as base64"
+)
+"""The error message that follows the name of a field."""
+
 _POINTER: Final = struct.Struct(">16s32sQ")
 _PICK: Final = struct.Struct(">16s32sII")
 _NO_DIGEST: Final = bytes(32)

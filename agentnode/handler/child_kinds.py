@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 from agentnode.base.prerequisites import NOTHING, Prerequisites, limits_defined
+from agentnode.base.uploads import uploaded
 from coord.client import (
     AppVersion,
     Client,
@@ -22,7 +23,6 @@ from coord.client import (
 )
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.workflows import Workflows
-from coord.pointers import MAX_INLINE_BYTES
 from coord.workflow.arguments import json_list
 from coord.workflow.bundle import Bundle
 
@@ -120,11 +120,12 @@ class ChildTask(Generic[R]):
         spec = replace(self.spec, idempotency_key=token)
         if copy:  # it starts now, and not on the worker of the straggler by preference
             spec = replace(spec, delay_ms=0, affinity_key="", affinity_wait_ms=0)
-        if len(spec.payload) > MAX_INLINE_BYTES:
-            pointer = await client.blobs.upload_value(spec.payload, task_id=parent.task_id)
-            spec = replace(spec, payload=pointer)
         try:
-            async with limits_defined(client, self.prerequisites):
+            async with (
+                uploaded(client, spec.payload, task_id=parent.task_id) as payload,
+                limits_defined(client, self.prerequisites),
+            ):
+                spec = spec if payload is spec.payload else replace(spec, payload=payload)
                 (task,) = await client.tasks.submit_many(
                     [spec], parent=parent, version=self.version
                 )
@@ -175,9 +176,11 @@ class ChildWorkflow(Generic[R]):
 
     async def submit(self, client: Client, token: str, parent: Parent, *, copy: bool) -> str:
         child_id = f"{parent.task_id}-{token}"
-        payload = await client.blobs.upload_value(self.payload, task_id=parent.task_id)
         try:
-            async with limits_defined(client, self.prerequisites):
+            async with (
+                uploaded(client, self.payload, task_id=parent.task_id) as payload,
+                limits_defined(client, self.prerequisites),
+            ):
                 await client.workflows.start(
                     self.definition,
                     payload,

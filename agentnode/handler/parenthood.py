@@ -69,6 +69,12 @@ def in_handler() -> bool:
     return _running() is not None
 
 
+def held_by_handler() -> HeldTask | None:
+    """Return the task of the calling handler, if there is one."""
+    attempt = _running()
+    return None if attempt is None else attempt.held
+
+
 def slot_lent() -> AbstractContextManager[None]:
     """Lend the slot of the calling handler while the block runs. Elsewhere, do nothing."""
     attempt = _running()

@@ -16,7 +16,7 @@ from agentnode.handler.results import Result, Results
 from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
 from agentnode.sdk.handles import Handle, task_result
-from agentnode.sdk.large_arguments import in_batches
+from agentnode.sdk.large_arguments import submit_in_batches
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
 from agentnode.sdk.signature import TaskSignature
@@ -202,9 +202,8 @@ class TaskFunction(Generic[P, R]):
             if max([len(spec.payload) for spec in specs], default=0) <= MAX_INLINE_BYTES:
                 tasks = await _submit(client, specs, self._version)
             else:
-                tasks = []
-                async for batch in in_batches(client, specs):
-                    tasks += await _submit(client, batch, self._version)
+                submit = functools.partial(_submit, client, version=self._version)
+                tasks = await submit_in_batches(client, specs, submit)
         return [
             Handle(
                 task.task_id, self._connections, self._signature.result_type, existed=task.existed

@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
-from coord.client import Client, InvalidArgumentError, TaskSpec
+from agentnode.base.uploads import uploaded
+from agentnode.handler.parenthood import held_by_handler
+from coord.client import Client, InvalidArgumentError, SubmittedTask, TaskSpec
 from coord.client.blobs.large_values import too_large
 from coord.pointers import MAX_INLINE_BYTES, MAX_VALUE_BYTES
 
 
-async def in_batches(client: Client, specs: Sequence[TaskSpec]) -> AsyncIterator[list[TaskSpec]]:
-    """Yield the tasks in order, with pointers in place of large payloads. A batch ends after each
+async def submit_in_batches(
+    client: Client,
+    specs: Sequence[TaskSpec],
+    submit: Callable[[list[TaskSpec]], Awaitable[list[SubmittedTask]]],
+) -> list[SubmittedTask]:
+    """Submit the tasks in order, with pointers in place of large payloads. A batch ends after each
     upload, so that none expires while the others are made. If any payload is above the limit,
     raises InvalidArgumentError before the first batch."""
     for spec in specs:
@@ -19,12 +25,12 @@ async def in_batches(client: Client, specs: Sequence[TaskSpec]) -> AsyncIterator
             message = too_large(f"the payload of task {spec.type!r}", len(spec.payload))
             raise InvalidArgumentError(message, "TOO_LARGE", {"limit": str(MAX_VALUE_BYTES)})
     batch: list[TaskSpec] = []
+    tasks: list[SubmittedTask] = []
     for spec in specs:
         if len(spec.payload) <= MAX_INLINE_BYTES:
             batch.append(spec)
             continue
-        pointer = await client.blobs.upload_value(spec.payload, queue=spec.queue)
-        yield [*batch, replace(spec, payload=pointer)]
+        async with uploaded(client, spec.payload, held_by_handler(), queue=spec.queue) as pointer:
+            tasks += await submit([*batch, replace(spec, payload=pointer)])
         batch = []
-    if batch:
-        yield batch
+    return tasks + await submit(batch) if batch else tasks

@@ -8,10 +8,11 @@ from typing import Any, Final, Generic, ParamSpec, TypedDict, TypeVar, cast
 
 from agentnode.base.durations import Duration, Share, to_ms
 from agentnode.base.prerequisites import limits_defined
+from agentnode.base.uploads import uploaded
 from agentnode.base.values import ValueType
 from agentnode.handler.child_kinds import ChildKind, ChildWorkflow
 from agentnode.handler.draft import Draft, current, drawing
-from agentnode.handler.parenthood import submit_as_child
+from agentnode.handler.parenthood import held_by_handler, submit_as_child
 from agentnode.handler.registry import Registry
 from agentnode.handler.results import Results, packed
 from agentnode.sdk.budgets import Budget
@@ -145,11 +146,14 @@ class WorkflowFunction(Generic[P, R]):
         """
         payload, bundle = self._payload(args, kwargs), self.definition
         client = await self._connections.client()
-        async with limits_defined(client, self._drawn[0].prerequisites):
+        async with (
+            limits_defined(client, self._drawn[0].prerequisites),
+            uploaded(client, payload, held_by_handler(), definition=self.name) as sent,
+        ):
             start = functools.partial(
                 client.workflows.start,
                 bundle,
-                await client.blobs.upload_value(payload, definition=self.name),
+                sent,
                 workflow_id=id,
                 attributes=attributes,
                 retention_ms=to_ms(retention_ms),

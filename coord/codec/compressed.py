@@ -14,6 +14,7 @@ from coord.codec.values import checked_plain
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import KEY_BYTES, ZSTD, Compressed, key_of
 from coord.core.batch import Command
+from coord.pointers import MARK
 
 MIN_PLAIN_BYTES: Final = 1_024
 """A compressed value always becomes a reference, and smaller ones must stay inline."""
@@ -93,6 +94,9 @@ def add_keys(message: Any, where: Compressible) -> None:
         if len(frame) >= one.size:  # quotas count the plain size
             raise DecodeError(f"compressed {name} is not smaller than its size; send plain bytes")
         try:
-            one.key = key_of(checked_plain(ZSTD + frame, one.size, one.crc32))
+            plain = checked_plain(ZSTD + frame, one.size, one.crc32)
         except ValueDamagedError as error:
             raise DecodeError(f"compressed {name} is invalid: {error}") from None
+        if MARK in plain:  # the state machine has to see it
+            raise DecodeError(f"compressed {name} has the marker of a pointer; send plain bytes")
+        one.key = key_of(plain)

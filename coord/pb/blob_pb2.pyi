@@ -59,20 +59,24 @@ class BlobInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., size: _Optional[int] = ..., version: _Optional[int] = ..., written_unix_ms: _Optional[int] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., role: _Optional[str] = ...) -> None: ...
 
 class ReadBlobRequest(_message.Message):
-    __slots__ = ("name", "task_id", "workflow_id", "fencing_token", "chunk", "version")
+    __slots__ = ("name", "task_id", "workflow_id", "fencing_token", "chunk", "version", "node", "position")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CHUNK_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
     name: str
     task_id: str
     workflow_id: str
     fencing_token: int
     chunk: int
     version: int
-    def __init__(self, name: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., chunk: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
+    node: str
+    position: int
+    def __init__(self, name: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., chunk: _Optional[int] = ..., version: _Optional[int] = ..., node: _Optional[str] = ..., position: _Optional[int] = ...) -> None: ...
 
 class ReadBlobResponse(_message.Message):
     __slots__ = ("header", "blob", "data")
@@ -111,18 +115,20 @@ class ListBlobsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., blobs: _Optional[_Iterable[_Union[BlobInfo, _Mapping]]] = ..., next: _Optional[str] = ...) -> None: ...
 
 class DeleteBlobRequest(_message.Message):
-    __slots__ = ("header", "name", "task_id", "workflow_id", "upload")
+    __slots__ = ("header", "name", "task_id", "workflow_id", "upload", "pointer")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     UPLOAD_FIELD_NUMBER: _ClassVar[int]
+    POINTER_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     name: str
     task_id: str
     workflow_id: str
     upload: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., upload: _Optional[int] = ...) -> None: ...
+    pointer: bytes
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., upload: _Optional[int] = ..., pointer: _Optional[bytes] = ...) -> None: ...
 
 class DeleteBlobResponse(_message.Message):
     __slots__ = ("header", "deleted")

@@ -20,7 +20,7 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -46,12 +46,16 @@ class SandboxError(Exception):
     """The child process could not be started, hung, or was terminated from outside."""
 
 
-def call(function: Callable[..., Any], *args: Any, cpu_s: float) -> Any:
-    """Return the result of a module-level function. Arguments and result travel as JSON. Blocks,
-    and raises OverLimitError or SandboxError."""
-    request = json.dumps([function.__module__, function.__name__, args, cpu_s])
+def call(
+    function: Callable[..., Any], *args: Any, cpu_s: float, data: Sequence[bytes] | None = None
+) -> Any:
+    """Return the result of a module-level function. Arguments and result travel as JSON. The pieces
+    of `data` travel unchanged, which does not hold the GIL, and are joined into a last argument.
+    Blocks, and raises OverLimitError or SandboxError."""
+    size = None if data is None else sum(map(len, data))
+    line = json.dumps([function.__module__, function.__name__, args, cpu_s, size])
     parent = _parents.setdefault(os.getpid(), _Parent())
-    return parent.call(request.encode() + b"\n", _HUNG_S + _HUNG_PER_CPU_S * cpu_s)
+    return parent.call([line.encode() + b"\n", *(data or ())], _HUNG_S + _HUNG_PER_CPU_S * cpu_s)
 
 
 class _Parent:
@@ -61,7 +65,7 @@ class _Parent:
         self._lock = threading.Lock()
         self._child: subprocess.Popen[bytes] | None = None
 
-    def call(self, request: bytes, wall_s: float) -> Any:
+    def call(self, request: list[bytes], wall_s: float) -> Any:
         with self._lock:
             try:
                 reply = self._exchange(request, wall_s)
@@ -73,7 +77,7 @@ class _Parent:
                 self.stop()
             return result
 
-    def _exchange(self, request: bytes, wall_s: float) -> bytes:
+    def _exchange(self, request: list[bytes], wall_s: float) -> bytes:
         if self._child is not None and (reply := _ask(self._child, request, wall_s)):
             return reply
         self.stop()  # it exits when idle
@@ -116,7 +120,7 @@ def _start() -> subprocess.Popen[bytes]:
         raise SandboxError(f"it cannot be started: {error}") from error
 
 
-def _ask(child: subprocess.Popen[bytes], request: bytes, wall_s: float) -> bytes:
+def _ask(child: subprocess.Popen[bytes], request: list[bytes], wall_s: float) -> bytes:
     """Return the reply to a request, or nothing if the child exited before it started on it."""
     assert child.stdout is not None
     watchdog = threading.Timer(wall_s, child.kill)
@@ -137,12 +141,12 @@ def _ask(child: subprocess.Popen[bytes], request: bytes, wall_s: float) -> bytes
     raise OverLimitError
 
 
-def _submit(child: subprocess.Popen[bytes], request: bytes) -> bool:
+def _submit(child: subprocess.Popen[bytes], request: list[bytes]) -> bool:
     """Send a request, and return whether the child has started to work on it."""
     assert child.stdin is not None
     assert child.stdout is not None
     try:
-        child.stdin.write(request)
+        child.stdin.writelines(request)
         child.stdin.flush()
     except OSError:
         return False
@@ -160,13 +164,16 @@ def _serve() -> None:
     for request in sys.stdin.buffer:
         if _HAS_TIMERS:
             signal.alarm(0)
-        module, name, args, cpu_s = json.loads(request)
+        module, name, args, cpu_s, size = json.loads(request)
+        if size is not None:
+            args.append(sys.stdin.buffer.read(size))
         function = getattr(importlib.import_module(module), name)
         replies.write(_STARTED)
         replies.flush()
         _exit_after(cpu_s)
         result = function(*args)  # a MemoryError ends the process
         _exit_after(0)
+        del args
         replies.write(json.dumps([result, _has_grown()]).encode() + b"\n")
         replies.flush()
         if _HAS_TIMERS:

@@ -24,27 +24,28 @@ _MAX_PATH_CHARS: Final = 300
 _CPU_S: Final = 2.0
 
 
-def value_problems(schema: bytes, value: bytes, within_s: float = _CPU_S) -> list[str]:
-    """Return how a value differs from a JSON Schema. Without a schema, any value is valid.
-    `within_s` is CPU time. Blocks, and raises SandboxError."""
+def value_problems(
+    schema: bytes, value: bytes | list[bytes], within_s: float = _CPU_S
+) -> list[str]:
+    """Return how a value, which may come in pieces, differs from a JSON Schema. Without a schema,
+    any value is valid. `within_s` is CPU time. Blocks, and raises SandboxError."""
     if not schema:
         return []
-    texts = schema.decode("latin-1"), value.decode("latin-1")
+    text, pieces = schema.decode("latin-1"), [value] if isinstance(value, bytes) else value
     try:
         cpu_s = within_s + len(schema) * CPU_S_PER_BYTE
-        problems: list[str] = sandbox.call(_compare, *texts, cpu_s=cpu_s)
+        problems: list[str] = sandbox.call(_compare, text, cpu_s=cpu_s, data=pieces)
     except sandbox.OverLimitError:
         return [
             f"validating it against its schema takes more than {within_s:g} s or "
-            f"{sandbox.MAX_MEMORY_BYTES >> 20} MiB: simplify the schema"
+            f"{sandbox.MAX_MEMORY_BYTES >> 20} MiB: simplify the schema, or send less data"
         ]
     return problems
 
 
-def _compare(schema: str, value: str) -> list[str]:
+def _compare(schema: str, value: bytes) -> list[str]:
     try:
-        text = value.encode("latin-1") or b"null"
-        data = json.loads(text, parse_constant=reject_constant, parse_float=_finite)
+        data = json.loads(value or b"null", parse_constant=reject_constant, parse_float=_finite)
     except ValueError as error:
         return [f"it is not JSON: {error}"]
     except RecursionError:

@@ -441,6 +441,7 @@ async def _(face: Face, cluster: Cluster) -> None:
 @sample("blobs.list")
 @sample("blobs.delete")
 @sample("blobs.upload_value")
+@sample("blobs.discard_value")
 async def _(face: Face, cluster: Cluster) -> None:
     name, copy = new("blob") + "/", io.BytesIO()
     stored = await face.call("blobs.put", name, iter([b"a", b"b"]))
@@ -450,6 +451,7 @@ async def _(face: Face, cluster: Cluster) -> None:
     assert (await face.call("blobs.download", name, copy), copy.getvalue()) == (2, b"ab")
     assert await face.call("blobs.delete", name)
     assert await face.call("blobs.upload_value", b"small", queue="q") == b"small"
+    assert not await face.call("blobs.discard_value", b"small")
 
 
 # ---- locks

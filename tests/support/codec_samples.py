@@ -822,6 +822,11 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
     ),
     (K.DELETE_BLOB, blob_pb2.DeleteBlobRequest(header=HEADER, upload=3), DeleteBlob("", upload=3)),
     (
+        K.DELETE_BLOB,
+        blob_pb2.DeleteBlobRequest(header=HEADER, pointer=b"p"),
+        DeleteBlob("", pointer=b"p"),
+    ),
+    (
         K.MOVE_RUNS,
         deployment_pb2.MoveRunsRequest(header=HEADER, source="2", task_id="t1"),
         MoveRuns("2", "", task_id="t1"),

@@ -22,6 +22,7 @@ from coord.client.context import ClientContext
 from coord.client.transport.errors import FailedPreconditionError
 from coord.pb import blob_pb2 as pb
 from coord.pb import common_pb2
+from coord.pointers import is_pointer
 
 _RESTARTS: Final = 3  # of a read whose blob was replaced
 
@@ -144,6 +145,18 @@ class Blobs:
         """
         target = {"queue": queue, "definition": definition, "task_id": task_id}
         return await upload_value(self._core, data, timeout_ms, **target)
+
+    async def discard_value(self, pointer: bytes, *, timeout_ms: int | None = None) -> bool:
+        """Free a result of `upload_value` that you will not use, for example after a rejected
+        submit. Otherwise it counts against the quotas until it expires. Returns whether the upload
+        still existed."""
+
+        def build(header: common_pb2.RequestHeader) -> pb.DeleteBlobRequest:
+            return pb.DeleteBlobRequest(header=header, pointer=pointer)
+
+        if not is_pointer(pointer):
+            return False
+        return (await self._core.write(DELETE_BLOB, build, timeout_ms)).deleted
 
 
 def _info(one: pb.BlobInfo) -> BlobInfo:

@@ -109,6 +109,8 @@ async def write_to(target: BlobTarget, chunks: AsyncIterable[bytes]) -> int:
     try:
         with file:
             size = await _write_all(file, chunks)
+            if not is_special:  # or a power cut could leave an empty file in place of the old one
+                await _off_loop(partial(_sync, file))
         if not is_special:
             await _off_loop(partial(_replace, partial_path, path))
     except BaseException:
@@ -122,6 +124,11 @@ def _resolved(path: Path) -> tuple[Path, bool]:
     """Return where to write, and whether that is a device or a pipe, which cannot be replaced."""
     is_special = path.exists() and not path.is_file()
     return path if is_special else path.resolve(), is_special
+
+
+def _sync(file: IO[bytes]) -> None:
+    file.flush()
+    os.fsync(file.fileno())
 
 
 def _replace(new: Path, path: Path) -> None:

@@ -106,14 +106,25 @@ async def whole_task(
     return replace(task, spec=replace(task.spec, payload=payload), result=await whole(task.result))
 
 
-async def whole_tasks(
-    core: ClientContext, tasks: list[Task], timeout_ms: int | None, *, omit: bool = False
-) -> list[Task]:
+async def whole_tasks(core: ClientContext, tasks: list[Task], timeout_ms: int | None) -> list[Task]:
     """Do the same as `whole_task` for several tasks."""
     return [
-        await whole_task(core, task, timeout_ms, omit=omit) if has_pointers(task) else task
-        for task in tasks
+        await whole_task(core, task, timeout_ms) if has_pointers(task) else task for task in tasks
     ]
+
+
+async def still_there(
+    core: ClientContext, tasks: list[Task], timeout_ms: int | None, *, omit: bool
+) -> list[Task]:
+    """Do the same for the tasks of a listing, without those that have been purged since."""
+    found = []
+    for task in tasks:
+        try:
+            found.append(await whole_task(core, task, timeout_ms, omit=omit))
+        except NotFoundError as error:
+            if error.reason != "TASK_NOT_FOUND":
+                raise
+    return found
 
 
 async def whole_workflow(

@@ -46,6 +46,8 @@ class Owner(NamedTuple):
     task_id: str = ""
     workflow_id: str = ""
     fencing_token: int = 0
+    node: str = ""  # with `position`: the result that has the pointer
+    position: int = 0
 
 
 class Uploaded(NamedTuple):

@@ -128,3 +128,9 @@ class Blobs:
                 data, queue=queue, definition=definition, task_id=task_id, timeout_ms=timeout_ms
             )
         )
+
+    def discard_value(self, pointer: bytes, *, timeout_ms: int | None = None) -> bool:
+        """Free a result of `upload_value` that you will not use, for example after a rejected
+        submit. Otherwise it counts against the quotas until it expires. Returns whether the upload
+        still existed."""
+        return self._loop.run(self._inner.discard_value(pointer, timeout_ms=timeout_ms))

@@ -10,7 +10,7 @@ from contextlib import aclosing
 from typing import Unpack
 from weakref import WeakSet, WeakValueDictionary
 
-from coord.client.blobs.large_values import has_pointers, whole_task, whole_tasks
+from coord.client.blobs.large_values import has_pointers, still_there, whole_task, whole_tasks
 from coord.client.context import ClientContext
 from coord.client.family_types import Parent
 from coord.client.output_types import OutputChunk, OutputEvent
@@ -280,15 +280,20 @@ class Tasks(HeldTasks):
                 queue=queue,
                 states=[pb.TaskState.Name(int(s)) for s in states],
                 limit=limit - len(found),
-                after_task_id=found[-1].task_id if found else after,
+                after_task_id=after,
                 omit_payload=omit_payload,
                 accept_pointers=True,
             )
             reply = await self._core.ask(LIST_TASKS, request, deadline, stale)
-            found += [task_from(task) for task in reply.tasks]
+            page = [task_from(task) for task in reply.tasks]
+            if any(map(has_pointers, page)):
+                page = await still_there(self._core, page, timeout_ms, omit=omit_large)
+                deadline = self._core.deadline(timeout_ms)  # downloads have their own
+            found += page
             # A page is also cut where it would be too large for one message.
             if not reply.more or not reply.tasks or len(found) >= limit:
-                return await whole_tasks(self._core, found, timeout_ms, omit=omit_large)
+                return found
+            after = reply.tasks[-1].task_id
 
     async def wait(
         self,

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from zlib import crc32
 
 from coord import clock
+from coord.pointers import MARK
 
 if TYPE_CHECKING:
     from zstandard import ZstdCompressor
@@ -40,7 +41,7 @@ class Compressor:
             if size < MIN_BYTES or size > min(left, MAX_BYTES) or not self._may_spend(size):
                 continue
             frame = self._frame(plain)
-            if len(frame) <= size * _MAX_RATIO:
+            if len(frame) <= size * _MAX_RATIO and MARK not in plain:
                 setattr(holder, field, frame)
                 request.header.compressed.add(index=index, size=size, crc32=crc32(plain))
                 left -= size

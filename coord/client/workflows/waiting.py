@@ -8,6 +8,7 @@ from functools import partial
 from typing import Final
 
 from coord import clock
+from coord.client.blobs.large_values import whole_workflow
 from coord.client.context import ClientContext
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import DeadlineError, FailedPreconditionError, NotFoundError
@@ -45,7 +46,9 @@ class Waiter:
             if is_done or (end is not None and end.remaining_ms <= 0):
                 return found
 
-    async def next_state(self, get: Get, known: Workflow, interval_ms: int) -> Workflow:
+    async def next_state(
+        self, get: Get, known: Workflow, interval_ms: int, *, omit_large: bool
+    ) -> Workflow:
         """Return the workflow with its nodes once it has changed, but not before the interval has
         passed unless it ends."""
         seen = await self.end(max(interval_ms, min(known.node_count, _LONGEST_PAUSE_MS)))
@@ -56,7 +59,8 @@ class Waiter:
         except NotFoundError:
             if not seen.finished:
                 raise
-            return replace(seen, nodes=known.nodes)
+            seen = replace(seen, nodes=known.nodes)
+            return await whole_workflow(self.core, seen, self.timeout_ms, omit=omit_large)
 
     async def approval(self, get: Get, name: str, wait_ms: int | None) -> WorkflowNode:
         """Return an approval once it is open. Raises DeadlineError after `wait_ms`."""

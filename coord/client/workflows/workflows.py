@@ -263,8 +263,8 @@ class Workflows(Controls):
         found = await get(workflow_id, timeout_ms=timeout_ms)
         while not found.finished:
             yield found
-            found = await waiter.next_state(get, found, interval_ms)
-        yield await whole_workflow(self._core, found, timeout_ms, omit=omit_large)
+            found = await waiter.next_state(get, found, interval_ms, omit_large=omit_large)
+        yield found
 
     async def result(
         self, workflow_id: str, *, wait_ms: int | None = None, timeout_ms: int | None = None
@@ -350,12 +350,12 @@ class Workflows(Controls):
                 accept_pointers=True,
             )
             reply = await self._core.read(NODE_RESULTS, request, timeout_ms, stale=stale)
-            for one in reply.results:
+            for position, one in enumerate(reply.results, first):
                 result = one.result if one.HasField("result") else None
                 if result is not None and MARK in result:
-                    owner = Owner(
-                        request.task_id, "" if task else workflow_id, request.fencing_token
-                    )
+                    owner = Owner(workflow_id=workflow_id)
+                    if task is not None:
+                        owner = Owner(task.task_id, "", task.fencing_token, node, position)
                     result = await resolved(self._core, result, owner, timeout_ms)
                 yield result
             first += len(reply.results)

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.core.base.bounds import invalid
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.blobs.errors import upload_not_found
-from coord.core.blobs.store import BLOBS_LEVEL, Blob, BlobStore
-from coord.pointers import MARK, POINTER_BYTES, is_pointer, parse
+from coord.core.blobs.store import BLOBS_LEVEL, DELETED, Blob, BlobStore
+from coord.core.tasks.flows import Commit
+from coord.pointers import MARK, POINTER_BYTES, STRAY_MARK, is_pointer, parse
 
 PAYLOAD: Final = "payload"
 RESULT: Final = "result"
@@ -43,11 +45,13 @@ def attach(ctx: Context, store: BlobStore, upload: int, owner: int, role: str) -
     store.put_owned((owner, store.contents[upload].hashed.hex()), Blob(upload, ctx.wall_ms, role))
 
 
-def use_up(ctx: Context, store: BlobStore, value: Any) -> None:
-    """End one upload that a value points to. Its write has succeeded, or had done so before."""
+def use_up(ctx: Context, store: BlobStore, value: Any) -> bool:
+    """End one upload that a value points to, and return whether there was one."""
     upload = find_upload(ctx, store, value)
-    if isinstance(upload, int) and upload != NO_UPLOAD:
-        store.end_upload(ctx, upload)
+    if isinstance(upload, Rejected) or upload == NO_UPLOAD:
+        return False
+    store.end_upload(ctx, upload)
+    return True
 
 
 def take_upload(ctx: Context, store: BlobStore, value: Any, owner: int, role: str) -> None:
@@ -64,13 +68,30 @@ def check_upload(ctx: Context, store: BlobStore, value: Any) -> Rejected | None:
     return upload if isinstance(upload, Rejected) else None
 
 
+def check_marks(ctx: Context, result: Any, commit: Commit | None) -> Rejected | None:
+    """Return why the task of a workflow cannot end with these values, or None."""
+    if ctx.level < BLOBS_LEVEL:
+        return None
+    if _has_mark(result) and not is_pointer(result):
+        return invalid("result", f"result {STRAY_MARK}")
+    if commit is not None and _has_mark((commit.items, commit.children, commit.signals)):
+        return invalid("commit", f"commit {STRAY_MARK}")
+    return None
+
+
+def _has_mark(value: Any) -> bool:
+    if isinstance(value, tuple):
+        return any(map(_has_mark, value))
+    return isinstance(value, bytes) and MARK in value
+
+
 def pass_on(store: BlobStore, source: int, target: int, values: Any, role: str = "") -> None:
     """Give `target` the blobs of `source` that `values` point to, optionally in another role."""
     if source not in store.owners:
         return
     for name in names_in(values):
         blob = store.owned.get((source, name))
-        if blob is not None:
+        if blob is not None and (blob.content != DELETED or (target, name) not in store.owned):
             store.put_owned((target, name), blob._replace(role=role) if role else blob)
 
 

@@ -14,7 +14,7 @@ from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
 from coord.core.base.replies import ReplyKind
 from coord.core.base.values import Ref, Value, key_of, size_of
-from coord.core.blobs.attaching import uploader
+from coord.core.blobs.attaching import uploader, use_up
 from coord.core.blobs.errors import SENTENCES, upload_not_found, workflow_runs, wrong_offset
 from coord.core.blobs.state import BlobTables, check, make_tables, rebuild, tables_size
 from coord.core.blobs.store import (
@@ -211,6 +211,7 @@ class DeleteBlob:
     task_id: str = ""
     workflow_id: str = ""
     upload: int = 0
+    pointer: bytes = b""
 
 
 class BlobDeleted(NamedTuple):
@@ -231,16 +232,19 @@ def validate_address(name: str, task_id: str, workflow_id: str) -> Rejected | No
 
 
 def _validate_delete(command: DeleteBlob, level: int) -> Rejected | None:
-    if not command.upload:
+    if not command.upload and not command.pointer:
         return validate_address(command.name, command.task_id, command.workflow_id)
-    if command.name or command.task_id or command.workflow_id:
-        return invalid("upload", "set either upload or the name of a blob, not both")
+    is_blob = command.name or command.task_id or command.workflow_id
+    if is_blob or (command.upload and command.pointer):
+        return invalid("upload", "set only one of upload, pointer and the name of a blob")
     return None
 
 
 def _delete(ctx: Context, tables: BlobTables, command: DeleteBlob) -> Rejected | BlobDeleted:
     store = tables.store
-    if command.upload:
+    if command.pointer:
+        deleted = use_up(ctx, store, command.pointer)
+    elif command.upload:
         deleted = _own_upload(ctx, store, command.upload) is not None
         if deleted:
             store.end_upload(ctx, command.upload)

@@ -9,17 +9,18 @@ from coord.core.base.paging import STEP_ROWS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value
 from coord.core.blobs.attaching import names_in
-from coord.core.blobs.errors import blob_not_found, value_deleted
+from coord.core.blobs.errors import blob_not_found, upload_not_found, value_deleted
 from coord.core.blobs.state import blob_tables
 from coord.core.blobs.store import DELETED, Blob
 from coord.core.state import State
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.records import Task, serial_of
-from coord.core.workflows.data.inputs import input_of_task
+from coord.core.workflows.data.inputs import input_of_task, works_on
 from coord.core.workflows.data.results import result_count, results_of
 from coord.core.workflows.errors import workflow_not_found
 from coord.core.workflows.state.records import is_handler
 from coord.core.workflows.state.tables import find_workflow
+from coord.pointers import parse
 
 
 class BlobInfo(NamedTuple):
@@ -32,6 +33,14 @@ class BlobInfo(NamedTuple):
     task_id: str
     workflow_id: str
     role: str
+
+
+class Held(NamedTuple):
+    """A reader that holds a task. It reads a result of `node` or, without one, what came with the
+    task. Looking through all results instead would take too long for each chunk."""
+
+    node: str
+    position: int
 
 
 class Listed(NamedTuple):
@@ -66,7 +75,7 @@ def find_owner(state: State, namespace: str, task_id: str, workflow_id: str) -> 
 
 
 def find_blob(
-    state: State, namespace: str, name: str, task_id: str, workflow_id: str, *, held: bool
+    state: State, namespace: str, name: str, task_id: str, workflow_id: str, held: Held | None
 ) -> Rejected | BlobInfo:
     """Return a blob. Through a task of a workflow, a reader also finds that task's result and, if
     it has `held` the task, its inputs."""
@@ -79,7 +88,7 @@ def find_blob(
         return owner
     task = state.tasks.get(owner)
     if task is not None and task.flow is not None and (owner, name) not in store.owned:
-        inputs = input_names(state, task, upstream=True) if held else []
+        inputs = [] if held is None else _held_names(state, task, held)
         if name in inputs or name in names_in(task.result):
             owner = task.flow.workflow
     blob = store.owned.get((owner, name))
@@ -91,14 +100,33 @@ def find_blob(
     return _info(state, name, blob, owner)
 
 
+def uploaded_content(state: State, namespace: str, user: str, pointer: bytes) -> Rejected | int:
+    """Return the version of a user's complete upload with this pointer."""
+    found = blob_tables(state).store.uploaded.get((namespace, user, parse(pointer).name))
+    return max(found) if found else upload_not_found()
+
+
 def chunk_of(state: State, version: int, number: int) -> Value | None:
     """Return a chunk of the blob with this version, or None if it has fewer."""
     return blob_tables(state).store.chunks.get((version, number))
 
 
-def input_names(state: State, task: Task, *, upstream: bool = False) -> list[str]:
-    """Return the names of the blobs that a running task gets from its workflow. With `upstream`,
-    add those in the results of nodes that it only comes after."""
+def _held_names(state: State, task: Task, held: Held) -> list[str]:
+    if not held.node:
+        return input_names(state, task, with_results=False)
+    assert task.flow is not None
+    flows = blob_tables(state).flows
+    workflow = flows.workflows[task.flow.workflow]
+    namespace, workflow_id = workflow.name
+    if not works_on(state, namespace, task.task_id, task.token, workflow_id, held.node):
+        return []
+    place = flows.graph(workflow).places[held.node]
+    return names_in(results_of(flows, workflow, place, held.position, 1))
+
+
+def input_names(state: State, task: Task, *, with_results: bool = True) -> list[str]:
+    """Return the names of the blobs that a running task gets from its workflow, optionally without
+    those in the results that it reads from other nodes."""
     tables = blob_tables(state)
     flows = tables.flows
     if task.flow is None or task.flow.workflow not in tables.store.owners:
@@ -106,10 +134,8 @@ def input_names(state: State, task: Task, *, upstream: bool = False) -> list[str
     workflow = flows.workflows[task.flow.workflow]
     if is_handler(task):
         return names_in((workflow.input, workflow.parts))
-    given, graph = input_of_task(flows, task, state.level, _if_inline), flows.graph(workflow)
-    places = {one.place for one in given.before}
-    if upstream:
-        places.update([graph.places[edge.node] for edge in graph.nodes[task.flow.node].after])
+    given = input_of_task(flows, task, state.level, _if_inline)
+    places = {one.place for one in given.before if with_results}
     results = [
         results_of(flows, workflow, place, 0, result_count(flows, workflow, place))
         for place in sorted(places)

@@ -126,11 +126,12 @@ class BlobService:
         address = (request.name, request.task_id, request.workflow_id)
         checked(validate_address(*address))
         state = await backend.read(call, answer_bytes=_CHUNK_RESPONSE_BYTES)
-        held = bool(request.task_id and request.fencing_token)
-        if held:
+        held = None
+        if request.task_id and request.fencing_token:
+            held = queries.Held(request.node, request.position)
             lease = (request.task_id, request.fencing_token)
             checked(check_held(state, *lease, call.namespace, backend.rules.caller(call)))
-        info = checked(queries.find_blob(state, call.namespace, *address, held=held))
+        info = checked(queries.find_blob(state, call.namespace, *address, held))
         if request.version and request.version != info.version:
             checked(blob_changed(request.name))
         chunk = queries.chunk_of(state, info.version, request.chunk)

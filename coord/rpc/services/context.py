@@ -32,12 +32,14 @@ from coord.core.domains import REGISTRY, cost_us
 from coord.core.state import State
 from coord.core.workflows.queries.lookahead import opened_by
 from coord.pb.cluster_pb2 import NodeDiagnosis
+from coord.pointers import MARK
 from coord.replication.port import Replicator
 from coord.rpc.access import Rules
 from coord.rpc.call import AGE_KEY, APPLIED_KEY, UNKNOWN_AGE, Call
 from coord.rpc.compressed import CompressionCheck
 from coord.rpc.forwarding import Forwarder
 from coord.rpc.services.logins import Logins
+from coord.rpc.services.stray_pointers import check_pointers
 from coord.rpc.status import etcd_refusal, refusal
 from coord.rpc.value_reads import ValueReader
 from coord.runtime import errors
@@ -145,6 +147,8 @@ class Backend:
         except CodecError as error:
             raise errors.invalid(str(error)) from error
         refused = validate(command) or validate_request_id(request_id)
+        if refused is None and MARK in call.raw:
+            refused = check_pointers(kind, command)
         if refused is not None:
             raise refuse(refused)
         return command, request_id

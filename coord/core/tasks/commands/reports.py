@@ -22,7 +22,7 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value, size_of
-from coord.core.blobs.attaching import RESULT, check_upload, take_upload
+from coord.core.blobs.attaching import RESULT, check_marks, check_upload, take_upload
 from coord.core.domain import CommandSpec, compression_trim
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
@@ -181,7 +181,9 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     if may_point and (missing := check_upload(ctx, tables.blobs, item.result)):
         return ItemOutcome(int(task.state), task.mod_revision, missing)
     if task.flow is not None:
-        refused = item.commit and tables.flows.check_commit(ctx, task, item.commit)
+        refused = check_marks(ctx, item.result, item.commit) or (
+            item.commit and tables.flows.check_commit(ctx, task, item.commit)
+        )
         if refused:
             return ItemOutcome(int(task.state), task.mod_revision, refused)
         tables.flows.commit(ctx, task, lease, item.commit)

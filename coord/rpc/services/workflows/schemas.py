@@ -15,6 +15,8 @@ from typing import Any, Final, TypeVar
 import structlog
 
 from coord import clock
+from coord.core.base.values import Read
+from coord.core.blobs.queries import chunk_of, uploaded_content
 from coord.core.workflows.definitions.model import Approval, Definition
 from coord.core.workflows.operations.approvals import Decide, answer_schema
 from coord.core.workflows.operations.definitions import PutDefinition
@@ -45,16 +47,21 @@ class WorkflowSchemas:
         self._backend = backend
         self._thread = ThreadPoolExecutor(1, "coord-schemas")
         self._waiting = 0
+        self._has_upload = False
 
     async def check(self, call: Call, command: Any) -> None:
         """Raise CallError if a schema is none, or if a value does not match the schema that the
         definition has for it."""
         if isinstance(command, PutDefinition):
             await self._check_schemas(command.definition)
-        elif isinstance(command, StartWorkflow) and not is_pointer(command.input):
-            names = (command.id, command.definition, call.namespace)
-            schema = schema_of_input(self._backend.state, *names)
-            await self._compare("input", schema, command.input)
+        elif isinstance(command, StartWorkflow):
+            is_large = is_pointer(command.input)
+            state = await self._backend.newest() if is_large else self._backend.state
+            schema = schema_of_input(state, command.id, command.definition, call.namespace)
+            if schema and is_large:
+                await self._compare_upload(call, schema, command.input)
+            else:
+                await self._compare("input", schema, command.input)
         elif isinstance(command, Decide) and (command.approve or command.answer):
             tables, caller = flow_tables(self._backend.state), self._backend.rules.caller(call)
             schema = checked(answer_schema(tables, call.namespace, command, caller))
@@ -71,9 +78,34 @@ class WorkflowSchemas:
             own = [replace(one, path=one.path[1:]) for one in found if one.path[0] == field]
             _raise(str(field), map(str, own))
 
-    async def _compare(self, field: str, schema: bytes, value: bytes) -> None:
+    async def _compare(self, field: str, schema: bytes, value: bytes | list[bytes]) -> None:
         if schema:
             _raise(field, await self._run(partial(value_problems, schema, value)))
+
+    async def _compare_upload(self, call: Call, schema: bytes, pointer: bytes) -> None:
+        """Compare a large input. Only one is in memory at a time."""
+        if self._has_upload:
+            raise errors.busy(_RETRY_AFTER_MS, "another large input is being validated")
+        self._has_upload = True
+        try:
+            await self._compare("input", schema, await self._read_upload(call, pointer))
+        finally:
+            self._has_upload = False
+
+    async def _read_upload(self, call: Call, pointer: bytes) -> list[bytes]:
+        backend, pieces = self._backend, list[bytes]()
+        caller = backend.rules.caller(call)
+        user = "" if caller is None else caller.user
+
+        def next_piece(read: Read) -> bytes | None:
+            version = checked(uploaded_content(backend.state, call.namespace, user, pointer))
+            chunk = chunk_of(backend.state, version, len(pieces))
+            return None if chunk is None else read(chunk)
+
+        while (piece := await backend.with_values(call, next_piece)) is not None:
+            pieces.append(piece)
+            await asyncio.sleep(0)
+        return pieces
 
     async def _run(self, check: Callable[[], T]) -> T:
         if self._waiting >= _MAX_WAITING:

@@ -138,7 +138,12 @@ class WorkflowService:
             # A repeat is not authorized here, and a schema would tell a stranger what it asks for.
             if not backend.is_repeat(request_id):
                 backend.authorize(call, command)
-                await self._schemas.check(call, command)
+                try:
+                    await self._schemas.check(call, command)
+                except errors.CallError:
+                    # An earlier attempt may have been applied meanwhile, and used up the upload.
+                    if not backend.is_repeat(request_id):
+                        raise
             reply = accepted(await backend.submit(kind, call, command, request_id))
             return backend.respond(call, kind, command, reply)
 
