@@ -21,6 +21,7 @@ from chaos.sim.invariants import Violation
 from chaos.sim.plan import MAX_RATE
 from chaos.sim.workloads.children import Families
 from chaos.sim.workloads.journals import Deeds
+from chaos.sim.workloads.large import LargeValues
 from chaos.sim.workloads.order import check_order
 from chaos.sim.workloads.resumes import was_resumed
 from chaos.sim.workloads.rules import Credentials
@@ -56,6 +57,7 @@ class Promises:
         self.signals = Signals()
         self.flows = Flows()
         self.families = Families()
+        self.large = LargeValues()
         self.credentials = Credentials()
         self._grants: dict[tuple[str, str], _Grant] = {}
         self._resumes = resumes
@@ -140,6 +142,7 @@ class Promises:
         check_order(state)
         self.flows.check_state(state)
         self.families.check_state(state)
+        self.large.check_state(state)
         types = [task.type for task in tasks.values() if _is_first_of_its_type(task)]
         if len(set(types)) != len(types):
             twice = next(one for one in types if types.count(one) > 1)

@@ -10,6 +10,9 @@ import pytest
 
 from chaos.sim.plan import VALUES, make_plan
 from chaos.sim.runner import run_one
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.blobs import commands as blob_commands
+from coord.core.workflows.evaluation import map_lists
 from coord.replication.raft.snapshots.values import SnapshotValues
 from coord.values import port
 from coord.values.inventory import Inventory
@@ -54,7 +57,7 @@ def installed_before_values(patch: pytest.MonkeyPatch) -> None:
 
 # By fault: the bug, the words of the check that catches it, and the seed that showed it last.
 PLANTED: dict[str, tuple[Patch, str, int]] = {
-    "lose_value": (no_peer_is_asked, "cannot read an acknowledged value", 0),
+    "lose_value": (no_peer_is_asked, "cannot read an acknowledged value", 1),
     "lose_store": (no_peer_is_asked, "cannot read an acknowledged value", 1),
     "tear_value": (no_checksum, "read other bytes", 0),
     "damage_value": (no_checksum, "read other bytes", 0),
@@ -86,6 +89,28 @@ def test_a_planted_bug_is_caught(kind: str, monkeypatch: pytest.MonkeyPatch) -> 
             print(f"found with seed {seed}")
             return
     pytest.fail("not found")
+
+
+def the_last_item_is_cut_off(patch: pytest.MonkeyPatch) -> None:
+    split = map_lists._split
+    patch.setattr(map_lists, "_split", lambda *given: split(*given)[:-1])
+
+
+def a_chunk_is_dropped(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(blob_commands, "_append", lambda *given: None)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("plant", "words"),
+    [(a_chunk_is_dropped, "the blob "), (the_last_item_is_cut_off, "other items")],
+)
+def test_a_planted_bug_in_large_values_is_caught(
+    plant: Patch, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plant(monkeypatch)
+    plan = make_plan(0, profile="values", level=HIGHEST_LEVEL)
+    assert words in (run_one(replace(plan, storm_s=0.5, calm_s=4.0, faults=())).failure or "")
 
 
 @pytest.mark.parametrize(

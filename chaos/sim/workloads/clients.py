@@ -18,6 +18,7 @@ from chaos.sim.plan import SimPlan
 from chaos.sim.promises import Promises
 from chaos.sim.workloads.children import Parenting
 from chaos.sim.workloads.journals import Journaling, journal_for
+from chaos.sim.workloads.large import Uploading
 from chaos.sim.workloads.order import Ordering
 from chaos.sim.workloads.scheduling import QUEUE, Scheduling
 from chaos.sim.workloads.sizes import BULK_KEYS, MAX_REQUEST_BYTES, Sizes
@@ -100,6 +101,7 @@ class SimClient:
         self._flows = Flowing(plan, number, promises.flows)
         self._parenting = Parenting(plan, number, promises.families)
         self._ordering = Ordering(plan, number)
+        self._uploading = Uploading(plan, number, promises.large)
         self._process = number
         self._made = 0
         self._target = self._rng.choice(plan.all_ids)
@@ -138,6 +140,8 @@ class SimClient:
             choices = [self._workflow]
         if self._parenting.acts():
             choices = [self._cancel_parent]
+        if self._uploading.acts():
+            choices = [self._large]
         rng.choice(choices)()
 
     def _open_session(self) -> None:
@@ -298,6 +302,15 @@ class SimClient:
             return not isinstance(reply, Rejected), None
 
         self._log(kind.name.lower(), getattr(raw, "id", None), None, kind, raw, finish)
+
+    def _large(self) -> None:
+        kind, raw, accepted = self._uploading.next_step(self._new_value())
+
+        def finish(reply: Any) -> tuple[bool, Any]:
+            accepted(reply)
+            return True, None
+
+        self._log(kind.name.lower(), None, None, kind, raw, finish)
 
     def _cancel_parent(self) -> None:
         raw, kind = self._parenting.next_cancellation(), TaskKind.CANCEL_TASK
