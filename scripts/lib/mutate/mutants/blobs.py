@@ -7,6 +7,7 @@ from typing import Final
 from scripts.lib.mutate.mutant import Mutant, mutant
 
 _NAMED: Final = "tests/unit/testing/test_blobs.py"
+_EDGES: Final = "tests/unit/testing/test_large_value_edges.py"
 _VALUES: Final = "tests/unit/testing/test_large_values.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -37,6 +38,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         'return "" if ctx.caller is None else ctx.caller.user',
         'return ""',
         f"{_VALUES}::test_knowing_a_pointer_grants_nothing",
+    ),
+    mutant(
+        "workflow-accepts-a-stray-pointer",
+        "coord/core/blobs/attaching.py",
+        "if _has_mark(result) and not is_pointer(result):",
+        "if False:",
+        f"{_EDGES}::test_a_workflow_refuses_bytes_that_readers_would_misread",
+    ),
+    mutant(
+        "large-input-skips-its-schema",
+        "coord/rpc/services/workflows/schemas.py",
+        "await self._compare_upload(call, schema, command.input)",
+        "pass",
+        f"{_EDGES}::test_a_large_input_is_checked_against_the_schema",
     ),
     mutant(
         "fork-loses-large-outcomes",
