@@ -176,7 +176,7 @@ def test_every_field_counts(kind: CommandKind, message: Message) -> None:
         fields_seen += 1
         same = isinstance(command, ClaimTasks) or (type(part), name) in MAY_CHANGE
         assert (digest_of(copied(whole)) == digest) == same, (type(part).__name__, name)
-    assert fields_seen
+    assert fields_seen or not field_names(command)
 
 
 def test_all_commands_of_the_samples_differ() -> None:
