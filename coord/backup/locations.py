@@ -13,7 +13,7 @@ from coord.backup.destination import Destination
 from coord.backup.directory import Directory
 from coord.backup.encryption import BackupKey
 from coord.backup.errors import BackupError
-from coord.backup.format import BackupReader
+from coord.backup.format import BackupReader, Read, read_header
 
 Location = str | os.PathLike[str]
 
@@ -43,6 +43,18 @@ def open_destination(location: Location) -> Destination:
 @contextmanager
 def open_backup(location: Location, key: BackupKey | None = None) -> Iterator[BackupReader]:
     """Open the backup file at a path or URL. Raises BackupError."""
+    with _reading(location) as (read, name):
+        yield BackupReader(read, name, key)
+
+
+def is_encrypted(location: Location) -> bool:
+    """Return whether the backup file at a path or URL needs a key. Raises BackupError."""
+    with _reading(location) as (read, name):
+        return bool(read_header(read, name).key_id)
+
+
+@contextmanager
+def _reading(location: Location) -> Iterator[tuple[Read, str]]:
     text = os.fspath(location)
     if url := _URL.fullmatch(text):
         folder, _, name = url[2].rpartition("/")
@@ -55,4 +67,4 @@ def open_backup(location: Location, key: BackupKey | None = None) -> Iterator[Ba
         path = Path(os.path.expanduser(text))
         parent, name = str(path.parent), path.name
     with closing(open_destination(parent)) as destination, destination.reading(name) as read:
-        yield BackupReader(read, destination.path(name), key)
+        yield read, destination.path(name)

@@ -13,7 +13,14 @@ from coord.rpc.dispatcher import Dispatcher
 from coord.runtime.errors import CallError, Code, ServiceReason
 from coord.runtime.state_machine import ReplicatedStateMachine
 
-_ALWAYS_SERVED: Final = frozenset({"/coord.v1.Cluster/Status", "/coord.v1.Cluster/NodeStatus"})
+_ALWAYS_SERVED: Final = frozenset(
+    {
+        "/coord.v1.Cluster/Status",
+        "/coord.v1.Cluster/NodeStatus",
+        # Each call in the stream is gated. A client would report a refused stream as a broken one.
+        "/coord.v1.Stream/Calls",
+    }
+)
 _POLL_S: Final = 0.02
 
 
@@ -43,7 +50,8 @@ class RestoreGate:
                 raise CallError(
                     Code.UNAVAILABLE,
                     ServiceReason.NO_LEADER,  # clients of every release retry this reason
-                    "the cluster is still being restored; restore and start all of its members",
+                    "the cluster is still being restored and has no quorum yet; "
+                    "restore and start all of its members",
                 )
             await asyncio.sleep(_POLL_S)
         self._dispatcher.remove_interceptor(self)

@@ -14,6 +14,7 @@ from coord.core.batch import Batch, Request
 from coord.core.kv.writes import KvPut
 from coord.replication.port import Role
 from tests.support.backup_files import restore_into, write_backup
+from tests.support.coord_command import coord_here
 from tests.support.core_machine import new_machine
 from tests.support.disk_nodes import DiskNodes
 from tests.support.waiting import eventually
@@ -34,6 +35,18 @@ async def refused(logs: list[dict[str, object]], node_id: str, words: str) -> No
         lambda: any(one.get("node_id") == node_id and words in str(one) for one in logs),
         what=f"{node_id} logs {words!r}",
     )
+
+
+async def test_resume_without_a_quorum_says_what_to_do(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async with DiskNodes(tmp_path, 3, leader_wait_ms=50) as nodes:
+        restore_into(nodes, backup_with(tmp_path / "backup", b"kept"))
+        await nodes.start("n1")
+        flags = ("--endpoints", *nodes.endpoints("n1"), "--timeout-ms", "1500")
+        done = await asyncio.to_thread(coord_here, capsys, "cluster", "resume", *flags)
+    said = " ".join(done.stderr.split())
+    assert "no quorum yet; restore and start all of its members" in said
 
 
 async def test_members_found_one_cluster_and_an_empty_node_learns_its_epoch(tmp_path: Path) -> None:

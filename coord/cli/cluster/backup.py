@@ -14,7 +14,7 @@ import typer
 
 from coord.backup.encryption import BackupKey, create_key, read_key
 from coord.backup.listing import list_backups
-from coord.backup.locations import open_backup
+from coord.backup.locations import is_encrypted, open_backup
 from coord.backup.manifest import DIRECTORY, QUORUM, BackupInfo, Manifest
 from coord.cli.cluster.restore import node_in, restored_facts, restored_lines, warn_about_owner
 from coord.cli.exits import require_posix
@@ -175,12 +175,21 @@ def restore(
     """Restore a backup into a node's empty data directory.
 
     Run this with the same file for every member in the configuration, then start them all. They
-    form a new cluster of the same name, which is on hold until `coord cluster resume`."""
+    form a new cluster of the same name, which is on hold until `coord cluster resume`. The key of
+    an encrypted backup defaults to the configuration's `backup_key_file`."""
     require_posix("coord backup restore")
     from coord.recovery.backups import restore_file
 
     take_interrupts()
     out, (settings, target) = output_of(ctx, output), node_in(config)
+    if key_file is None and settings.backup_key_file is not None:
+        if is_encrypted(file):
+            key_file = settings.backup_key_file
+        else:
+            note(
+                "warning: the backup is not encrypted, so backup_key_file cannot prove that it is "
+                "authentic"
+            )
     info = restore_file(file, key_in(key_file), target)
     manifest = info.manifest
     members = [member.node_id for member in settings.cluster_members()]

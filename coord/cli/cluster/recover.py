@@ -160,8 +160,8 @@ def _report(out: Output, facts: dict[str, Any], done: Recovered | None) -> None:
     elif done is not None:
         out.line(f"recovered {facts['node_id']}; its previous files are in {done.previous_files}")
         out.line(
-            "Start this node. Then start the other nodes with empty data directories, and add "
-            "them with `coord member add`."
+            "Start this node. Then, for each other node in turn: run `coord member add`, start the "
+            "node with an empty data directory, and run `coord member promote`."
         )
         for line in warnings:
             out.line(line)

@@ -102,6 +102,25 @@ def test_restore_of_an_encrypted_backup_as_json(world: World) -> None:
     world.assert_restored()
 
 
+@pytest.mark.parametrize("name", ["configured", "given", "none"])
+def test_restore_defaults_to_the_configured_key(world: World, name: str) -> None:
+    config, given = world.nodes.file(), world.folder / "given"
+    keys = {"configured": create_key(config.parent / "key"), "given": create_key(given)}
+    config.write_text(f'backup_destination = "b"\nbackup_key_file = "key"\n{config.read_text()}')
+    flags = ("--key-file", given) if name == "given" else ()
+    done = world.coord("backup", "restore", world.backup(key=keys.get(name)), *flags)
+    assert done.returncode == 0, done.stderr
+    assert ("is not encrypted" in said(done)) == (name == "none")
+    world.assert_restored()
+
+
+def test_recover_lists_the_next_steps_in_order(world: World) -> None:
+    restore_file(world.backup(), None, world.target)
+    shown = said(world.coord("recover", "--yes"))
+    steps = ["Start this node", "coord member add", "empty data directory", "coord member promote"]
+    assert sorted(steps, key=shown.index) == steps
+
+
 def test_verify_and_restore_report_the_values_that_a_backup_omits(
     world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
