@@ -126,12 +126,20 @@ async def test_a_journal_is_read_by_its_holder_or_by_anybody(client: Client) -> 
         await client.journal.read("t999999")
 
 
+async def test_a_journal_of_large_steps_is_read_in_bounded_pages(client: Client) -> None:
+    task, outcomes = await claim(client, "w"), [bytes([number]) * 900_000 for number in range(22)]
+    for number, outcome in enumerate(outcomes):
+        await client.journal.record(task, f"k{number}", outcome)
+    assert 1 <= len(await client.journal.read(task.task_id, limit=22)) <= 4
+    assert [one.outcome for one in await client.journal.read(task.task_id)] == outcomes
+
+
 async def test_a_full_journal_refuses_steps(client: Client) -> None:
     task = await claim(client, "w")
-    size = LIMITS.max_payload_bytes
-    for number in range(LIMITS.max_journal_bytes // size - 1):
-        await client.journal.record(task, f"k{number}", bytes(size))
     assert await client.journal.begin(task, "effect") is None
-    with pytest.raises(ResourceExhaustedError, match="bytes of one journal"):
-        await client.journal.record(task, "more", bytes(size))
-    await client.journal.end(task, "effect", bytes(size))
+    inline = bytes(LIMITS.min_referenced_bytes - 1)
+    with pytest.raises(ResourceExhaustedError, match="bytes of one journal"):  # noqa: PT012
+        for batch in range(70):
+            keys = [f"{batch}.{number}".ljust(1_000) for number in range(100)]
+            await asyncio.gather(*[client.journal.record(task, key, inline) for key in keys])
+    await client.journal.end(task, "effect", inline)

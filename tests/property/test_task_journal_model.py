@@ -14,6 +14,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.core.base.request import RequestId
+from coord.core.base.values import ref_of
 from coord.core.batch import Batch, Command, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.invariants import check_delta, check_state, mark
@@ -31,7 +32,9 @@ from tests.support.core_rows import read_rows
 from tests.support.effort import examples
 from tests.support.task_journals import STATES, Holder, JournalModel, ModelEntry
 
-FEW = replace(LIMITS, max_journal_entries=6, max_journal_bytes=8_000)
+FEW = replace(
+    LIMITS, max_journal_entries=6, max_journal_bytes=3_500, max_journal_plain_bytes=14_000
+)
 LEASE_MS = 3_600_000
 LONG_MS = 2 * LEASE_MS  # finished tasks are forgotten by then
 TASKS = 3
@@ -40,7 +43,7 @@ WRITES = st.tuples(
     PICK,
     st.sampled_from(STATES),
     st.sampled_from(["a", "b", "c", "d"]),
-    st.sampled_from([b"", b"x", b"y", b"z" * 6_000]),
+    st.sampled_from([b"", b"x", b"y" * 1_023, b"y" * 1_024, b"z" * 6_000]),
     st.booleans(),
 )
 
@@ -49,7 +52,9 @@ class JournalsOfTasks(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.machine = Machine(limits=FEW)
-        self.model = JournalModel(FEW.max_journal_entries, FEW.max_journal_bytes)
+        self.model = JournalModel(
+            FEW.max_journal_entries, FEW.max_journal_bytes, FEW.max_journal_plain_bytes
+        )
         self.now_ms = 1
         self.session_id = 0
         self.held: list[tuple[str, int]] = []  # every task with every token that it ever had
@@ -148,7 +153,11 @@ class JournalsOfTasks(RuleBasedStateMachine):
         for task_id, journal in self.model.journals.items():
             serial = int(task_id[1:])
             found = [one for at, one in entries.items() if at[0] == serial]
-            assert journal == [
+            stored = [
+                replace(one, outcome=ref_of(one.outcome)) if len(one.outcome) >= 1_024 else one
+                for one in journal
+            ]
+            assert stored == [
                 ModelEntry(
                     one.key, one.state, one.outcome, Holder(one.token, one.attempt, one.worker)
                 )

@@ -34,12 +34,20 @@ class JournalModel:
 
     most_entries: int
     most_bytes: int
+    most_plain_bytes: int
     journals: dict[str, list[ModelEntry]] = field(default_factory=dict)
 
     def size(self, task_id: str) -> int:
         return sum(
             ENTRY_BYTES + len(entry.key) + len(entry.outcome) for entry in self.journals[task_id]
         )
+
+    def fits(self, task_id: str, more: int, outcome: bytes, factor: int) -> bool:
+        """Whether an outcome and `more` bytes fit. An outcome of 1 KiB counts as a reference."""
+        outcomes = [outcome, *(entry.outcome for entry in self.journals[task_id])]
+        plain = self.size(task_id) + more + len(outcome)
+        counted = plain - sum(len(one) - 200 for one in outcomes if len(one) >= 1_024)
+        return counted <= factor * self.most_bytes and plain <= factor * self.most_plain_bytes
 
     def find(self, item: JournalItem) -> ModelEntry | None:
         for entry in self.journals[item.task_id]:
@@ -63,8 +71,8 @@ class JournalModel:
             entry.state, entry.by = BEGUN, holder
             return "written"
         journal = self.journals[item.task_id]
-        more = ENTRY_BYTES + len(item.key) + len(item.outcome)
-        if len(journal) == self.most_entries or self.size(item.task_id) + more > self.most_bytes:
+        fits = self.fits(item.task_id, ENTRY_BYTES + len(item.key), item.outcome, 1)
+        if len(journal) == self.most_entries or not fits:
             return "full"
         journal.append(ModelEntry(item.key, item.state, item.outcome, holder))
         return "written"
@@ -74,7 +82,7 @@ class JournalModel:
             return "refused"
         if entry.state != BEGUN:
             return "known"
-        if self.size(item.task_id) + len(item.outcome) > 2 * self.most_bytes:
+        if not self.fits(item.task_id, 0, item.outcome, 2):
             return "full"
         entry.state, entry.outcome = item.state, item.outcome
         return "written"

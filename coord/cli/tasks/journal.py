@@ -13,6 +13,7 @@ from coord.cli.remote import Remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.views import moment
 from coord.client import JournalEntry, JournalState
+from coord.client.journal import PAGE_ENTRIES
 from coord.client.journal_types import summary_of
 from coord.terminal.text import gist
 
@@ -49,13 +50,22 @@ async def journal(
 
     An effect that has only begun has an unknown outcome, unless its handler is still running it."""
     allowed = staleness(stale, max_stale_ms)
+    shown: list[Any] = []
+    show = _entry_json if cli.out.is_json else _entry_row
     async with cli.client() as client:
-        entries = await client.journal.read(task_id, omit_large=not cli.out.is_json, stale=allowed)
+        # Each page has its own timeout, and a table keeps only one line of each outcome.
+        while page := await client.journal.read(
+            task_id,
+            after=len(shown),
+            limit=PAGE_ENTRIES,
+            omit_large=not cli.out.is_json,
+            stale=allowed,
+        ):
+            shown += map(show, page)
     if cli.out.is_json:
-        shown = [_entry_json(entry) for entry in entries]
         cli.out.json({"task_id": task_id, "entries": shown, **age_json(allowed)})
     else:
-        cli.out.table(_ROW, [_entry_row(entry) for entry in entries], "the journal is empty")
+        cli.out.table(_ROW, shown, "the journal is empty")
     show_age(allowed)
 
 

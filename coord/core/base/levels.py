@@ -44,7 +44,8 @@ new level. The level never goes down.
               a quota for values on disk;
               the right to take backups, and the record of the last backup and of the schedule;
               restored clusters, and their hold;
-              the state holds references in place of large values
+              the state holds references in place of large values;
+              the byte limit of a journal counts references, and another limit its plain size
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.

@@ -48,6 +48,7 @@ class Limits:
     # ---- journals (level 4)
     max_journal_entries: int = 10_000  # per task
     max_journal_bytes: int = 16_777_216  # per task; effect outcomes may use the same amount again
+    max_journal_plain_bytes: int = 1_073_741_824  # with its values on disk, which a replay loads
     max_journal_key_bytes: int = 1_024
     max_unread_signals: int = 1_000  # per task
     max_waited_signals: int = 16  # signal names per wait

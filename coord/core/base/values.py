@@ -121,7 +121,7 @@ class References:
     """The references of one state: it makes them, and keeps their running totals.
 
     Each field of a record that holds a `Ref` counts once, also if others hold an equal one. The
-    domains count every value by `size_of`, so their sizes and limits do not depend on its form.
+    domains count every value by `size_of`, so their sizes and quotas do not depend on its form.
     `saved_bytes` is the part of those sizes that is not in memory."""
 
     __slots__ = ("_by_namespace", "_compressed", "_new", "count", "min_bytes", "size")

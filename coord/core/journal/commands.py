@@ -22,7 +22,7 @@ from coord.core.base.bounds import (
 )
 from coord.core.base.context import Caller, Context
 from coord.core.base.limits import LIMITS
-from coord.core.base.refusal import Rejected, limit_exceeded, stale_token
+from coord.core.base.refusal import Rejected, stale_token
 from coord.core.base.replies import ReplyKind
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.values import Value, size_of
@@ -47,10 +47,10 @@ from coord.core.journal.state import (
     Journal,
     JournalTables,
     add_entry,
+    check_end,
     check_room,
     convert,
     entries_of,
-    entry_size,
     has_left_journals,
     make_tables,
     rebuild,
@@ -205,7 +205,7 @@ def _write(ctx: Context, tables: JournalTables, item: JournalItem) -> Written:
         return Written(0, False, invalid("hedged", _HEDGED_EFFECT))
     number = (journal.steps if is_step else journal.effects).get(item.key)
     if number is None:
-        refused = check_room(ctx, tables, task, entry_size(item.key, item.outcome))
+        refused = check_room(ctx, tables, task, item.key, item.outcome)
         if refused is not None:
             return Written(0, False, refused)
         number = add_entry(ctx, tables, task, _entry_by(ctx, task, lease, item))
@@ -250,9 +250,9 @@ def _end_effect(ctx: Context, tables: JournalTables, item: JournalItem) -> Writt
         return Written(0, False, _not_begun(task, item, entry.token if caller is None else 0))
     if entry.state != _BEGUN:
         return Written(number, True)
-    limit = 2 * ctx.limits.max_journal_bytes
-    if task.journal_size + size_of(item.outcome) > limit:
-        return Written(0, False, limit_exceeded("bytes_of_one_journal", limit))
+    full = check_end(ctx, journal, task, item.outcome)
+    if full is not None:
+        return Written(0, False, full)
     entry = tables.entries.edit((serial, number))
     entry.state, entry.wall_ms = item.state, ctx.wall_ms
     journal.open.remove(number)

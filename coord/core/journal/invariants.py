@@ -14,6 +14,7 @@ from coord.core.journal.state import (
     Journal,
     JournalTables,
     Signals,
+    saved_bytes,
 )
 from coord.core.state import State
 
@@ -36,6 +37,8 @@ def check(state: State) -> None:
         sizes = [entry.outcome.size for _, entry in entries if isinstance(entry.outcome, Ref)]
         counted = task.journal_refs == (len(sizes), sum(sizes))
         invariant(counted, "references of a journal", (task.task_id, task.journal_refs))
+        saved = sum([saved_bytes(state.limits, entry.outcome) for _, entry in entries])
+        invariant(tables.journals[serial].saved == saved, "bytes that references save", serial)
         newest = max(entry.token for _, entry in entries)
         invariant(newest <= task.token, "entries are those of past holders", task.task_id)
         _check_index(tables.journals[serial], entries)

@@ -14,7 +14,7 @@ from coord.core.base.limits import Limits
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.table import GivenRow, Row, Table
-from coord.core.base.values import OWNERLESS, Ref, Value, size_of
+from coord.core.base.values import OWNERLESS, REF_BYTES, VALUES_LEVEL, Ref, Value, size_of
 from coord.core.tasks.accounting import grow_journal
 from coord.core.tasks.records import Task
 from coord.core.tasks.tables import TaskTables
@@ -81,7 +81,7 @@ class Signals:
 class Journal:
     """The index of one task's entries, which is derived from them."""
 
-    __slots__ = ("effects", "last", "open", "signals", "steps", "waits")
+    __slots__ = ("effects", "last", "open", "saved", "signals", "steps", "waits")
 
     def __init__(self) -> None:
         self.steps: dict[str, int] = {}  # numbers by key
@@ -90,6 +90,7 @@ class Journal:
         self.waits: dict[str, int] = {}  # those that have ended
         self.signals: Signals | None = None  # once there are some
         self.last = 0
+        self.saved = 0  # the sum of `saved_bytes` over the outcomes
 
     def note(self, number: int, entry: Entry) -> None:
         """Index the next entry."""
@@ -164,14 +165,52 @@ def entry_size(key: str, outcome: Value, signal: str = "") -> int:
     return size + len(signal.encode()) + 1 if signal else size
 
 
-def check_room(ctx: Context, tables: JournalTables, task: Task, size: int) -> Rejected | None:
-    """Return why the journal of a task takes no entry of this size any more, or None."""
+def saved_bytes(limits: Limits, outcome: Value) -> int:
+    """Return the bytes by which a reference is smaller than an outcome, or 0 if that stays inline.
+    The result is the same before and after the outcome's conversion."""
+    if isinstance(outcome, Ref) or len(outcome) >= limits.min_referenced_bytes:
+        return size_of(outcome) - REF_BYTES
+    return 0
+
+
+def check_room(
+    ctx: Context,
+    tables: JournalTables,
+    task: Task,
+    key: str,
+    outcome: Value,
+    signal: str = "",
+    *,
+    times: int = 1,
+) -> Rejected | None:
+    """Return why the journal of a task cannot take such an entry, or None. `times`: how often its
+    bytes must fit."""
     journal, limits = tables.journals.get(task.serial), ctx.limits
     if journal is not None and journal.last >= limits.max_journal_entries:
         return limit_exceeded("entries_of_one_journal", limits.max_journal_entries)
-    if task.journal_size + size > limits.max_journal_bytes:
-        return limit_exceeded("bytes_of_one_journal", limits.max_journal_bytes)
-    return None
+    size, saved = entry_size(key, outcome, signal), saved_bytes(limits, outcome)
+    return _check_bytes(ctx, journal, task.journal_size + times * size, times * saved, 1)
+
+
+def check_end(ctx: Context, journal: Journal, task: Task, outcome: Value) -> Rejected | None:
+    """Return why a journal cannot take the outcome of an effect, or None. The limits are doubled,
+    because the effect has already happened."""
+    size = task.journal_size + size_of(outcome)
+    return _check_bytes(ctx, journal, size, saved_bytes(ctx.limits, outcome), 2)
+
+
+def _check_bytes(
+    ctx: Context, journal: Journal | None, size: int, saved: int, factor: int
+) -> Rejected | None:
+    """Check the plain `size` that a journal would have with a new outcome, which saves `saved`.
+    One limit bounds the memory of nodes, and the other that of a worker that replays the task."""
+    if ctx.level >= VALUES_LEVEL:
+        limit = factor * ctx.limits.max_journal_plain_bytes
+        if size > limit:
+            return limit_exceeded("plain_bytes_of_one_journal", limit)
+        size -= saved if journal is None else saved + journal.saved
+    limit = factor * ctx.limits.max_journal_bytes
+    return limit_exceeded("bytes_of_one_journal", limit) if size > limit else None
 
 
 def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> int:
@@ -183,6 +222,7 @@ def add_entry(ctx: Context, tables: JournalTables, task: Task, entry: Entry) -> 
     number = journal.last + 1
     journal.note(number, entry)
     entry.outcome = ctx.refs.hold(task.queue[0], entry.outcome)
+    journal.saved += saved_bytes(ctx.limits, entry.outcome)
     _count(task, entry.outcome, 1)
     tables.entries.insert((task.serial, number), entry)
     grow_journal(tables.tasks, task, entry.size)
@@ -193,6 +233,8 @@ def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, n
     """Replace the outcome of an entry, which must come from `edit`."""
     old = entry.outcome
     entry.outcome = ctx.refs.replace(task.queue[0], old, new)
+    saved = saved_bytes(ctx.limits, new) - saved_bytes(ctx.limits, old)
+    tables.journals[task.serial].saved += saved
     _count(task, old, -1)
     _count(task, entry.outcome, 1)
     grow_journal(tables.tasks, task, size_of(new) - size_of(old))
@@ -249,6 +291,7 @@ def rebuild(ctx: Context, tables: JournalTables) -> None:
             journal = Journal()
             tables.journals.put(serial, journal)
         sizes[serial] += entry.size
+        journal.saved += saved_bytes(ctx.limits, entry.outcome)
         journal.note(number, entry)
         if isinstance(entry.outcome, Ref):
             owner = tasks.tasks.get(serial)

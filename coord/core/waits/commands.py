@@ -42,7 +42,6 @@ from coord.core.journal.state import (
     Signals,
     add_entry,
     check_room,
-    entry_size,
     set_outcome,
 )
 from coord.core.state import State
@@ -164,7 +163,7 @@ def _wait(ctx: Context, tables: WaitTables, command: WaitTask) -> Rejected | Wai
     known = journal.waits.get(command.key)
     if known is not None:
         return Waited(known)
-    refused = check_room(ctx, journals, task, entry_size(command.key, b""))
+    refused = check_room(ctx, journals, task, command.key, b"")
     if refused is not None:
         return refused
     is_over = _has_timed_out(ctx, task, command.key)
@@ -278,7 +277,7 @@ def _signal(ctx: Context, tables: WaitTables, command: SignalTask) -> Rejected |
     if task.finished:
         return task_finished(task)
     refused = _check_unread(ctx, signals) or check_room(
-        ctx, journals, task, 2 * entry_size(command.signal_id, command.value, command.name)
+        ctx, journals, task, command.signal_id, command.value, command.name, times=2
     )
     if refused is not None:
         return refused

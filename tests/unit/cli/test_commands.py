@@ -353,13 +353,14 @@ def test_the_journal_of_a_task(cli: Cli) -> None:
     def entry(number: int, state: JournalState, key: str, outcome: bytes) -> JournalEntry:
         return JournalEntry(number, state, key, outcome, len(outcome), 9, 1, "w1", 5_000)
 
-    cli.client.replies["journal.read"] = [
+    entries = [
         entry(1, JournalState.STEP, "plan", b'{"pages": 3}'),
         entry(2, JournalState.EFFECT_BEGUN, "refund", b""),
         entry(3, JournalState.EFFECT_NOT_DONE, "mail", b""),
         entry(4, JournalState(99), "new", b"\xff"),
         entry(5, JournalState.WAITED, "go#2", b"true")._replace(signal="go"),
     ]
+    cli.client.replies["journal.read"] = lambda _, after, **options: entries[after : after + 2]
     lines = cli("task", "journal", "t1").out.splitlines()
     assert [line.split()[:4] for line in lines[1:]] == [
         ["1", "step", "done", "plan"],
@@ -390,7 +391,8 @@ def test_the_journal_of_a_task(cli: Cli) -> None:
 def test_the_journal_shows_a_failure_as_its_exception(cli: Cli) -> None:
     raised = b'{"types": ["builtins:OSError"], "message": "503"}'
     entry = JournalEntry(1, JournalState.STEP, "mail (failed)", raised, 0, 9, 1, "w1", 5_000)
-    cli.client.replies["journal.read"] = [entry._replace(hint="failed;9;effect;1;1")]
+    entries = [entry._replace(hint="failed;9;effect;1;1")]
+    cli.client.replies["journal.read"] = lambda _, after, **options: entries[after:]
     row = cli("task", "journal", "t1").out.splitlines()[1].split()
     assert row[1:3] + row[-2:] == ["effect", "failed", "OSError:", "503"]
 

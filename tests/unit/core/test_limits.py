@@ -352,7 +352,7 @@ def journal_entries() -> None:
     assert full == [False] * SMALL + [True, False]
 
 
-def journal_bytes() -> None:
+def journal_bytes(limit: str = "max_journal_bytes") -> None:
     """Effects can end beyond the bound, up to as much again."""
     size = entry_size("k", b"")
     items = [
@@ -362,7 +362,7 @@ def journal_bytes() -> None:
         JournalItem("", 0, "a", EntryState.DONE, b"o" * (2 * size + 1)),
         JournalItem("", 0, "a", EntryState.DONE, b"o" * 2 * size),
     ]
-    full = written_to_a_journal("max_journal_bytes", 2 * size, items)
+    full = written_to_a_journal(limit, 2 * size, items)
     assert full == [False, False, True, True, False]
 
 
@@ -449,6 +449,7 @@ STATES: dict[str, Callable[[], None]] = {
     "max_limits": named_limits,
     "max_journal_entries": journal_entries,
     "max_journal_bytes": journal_bytes,
+    "max_journal_plain_bytes": lambda: journal_bytes("max_journal_plain_bytes"),
     "max_unread_signals": unread_signals,
     "max_limit_uses": uses_of_limits,
     "max_classes_per_queue": kinds_of_ready_tasks,

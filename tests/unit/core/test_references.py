@@ -38,6 +38,7 @@ from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
 from tests.support.core_machine import new_machine
+from tests.support.core_rows import read_rows
 
 INLINE = replace(LIMITS, min_referenced_bytes=1 << 62)
 SIZE = 20_000
@@ -151,8 +152,46 @@ def test_the_journal_of_a_purged_task_counts_until_it_is_removed() -> None:
         assert (refs.count, refs.size) == (0, 0)
 
 
-def test_the_limit_of_a_journal_counts_referenced_bytes() -> None:
-    node = Node(replace(LIMITS, max_journal_bytes=SIZE + 2_000))
+@pytest.mark.parametrize(("level", "fitting"), [(7, 1), (8, 31)])
+def test_the_limit_of_a_journal_counts_references(level: int, fitting: int) -> None:
+    node = Node(replace(LIMITS, max_journal_bytes=SIZE + 2_000), level)
+    held = node.claimed(b"")
+    items = [JournalItem(*held, f"{key:02}", STEP, large(key)) for key in range(40)]
+    written = node.do(WriteJournal(items)).items
+    assert sum(one.rejected is None for one in written) == fitting
+    assert node.machine.state.tasks[int(held[0][1:])].size > fitting * SIZE  # for quotas
+
+
+@pytest.mark.parametrize("converted", [False, True])
+@pytest.mark.parametrize("restarted", [False, True])
+def test_the_limit_of_a_journal_ignores_conversion(converted: bool, restarted: bool) -> None:
+    node = Node(replace(LIMITS, max_journal_bytes=SIZE + 2_000), level=7)
+    held = node.claimed(b"")
+    node.do(WriteJournal([JournalItem(*held, "old", STEP, large("old"))]))
+    if restarted:
+        node.machine = Machine.from_rows(read_rows(node.machine), node.limits)
+    first = [Request(RaiseLevel(8))]
+    if converted:
+        node.apply(first.pop())
+        while node.machine.has_chores:
+            node.apply()
+    assert node.machine.state.ctx.refs.count == converted
+    items = [JournalItem(*held, f"{key:02}", STEP, large(key)) for key in range(40)]
+    write = Request(WriteJournal(items), RequestId(node.session_id, 0, 0), namespace="team")
+    written = node.apply(*first, write).replies[-1].items
+    assert sum(one.rejected is None for one in written) == 30
+
+
+def test_signals_and_effects_count_as_references_too() -> None:
+    node = Node(replace(LIMITS, max_journal_bytes=3_000))
+    held = node.claimed(b"")
+    assert not node.do(SignalTask(held[0], "go", large(1), "s")).known
+    items = [JournalItem(*held, "e", BEGUN), JournalItem(*held, "e", DONE, large(2))]
+    assert [one.rejected for one in node.do(WriteJournal(items)).items] == [None, None]
+
+
+def test_the_plain_size_of_a_journal_is_limited() -> None:
+    node = Node(replace(LIMITS, max_journal_plain_bytes=SIZE + 2_000))
     held = node.claimed(b"")
     items = [JournalItem(*held, key, STEP, large(key)) for key in "ab"]
     first, second = node.do(WriteJournal(items)).items

@@ -49,6 +49,20 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         _SCENARIOS,
     ),
     mutant(
+        "journal-limit-depends-on-conversion",
+        "coord/core/journal/state.py",
+        "if isinstance(outcome, Ref) or len(outcome) >= limits.min_referenced_bytes:",
+        "if isinstance(outcome, Ref):",
+        "tests/unit/core/test_references.py::test_the_limit_of_a_journal_ignores_conversion",
+    ),
+    mutant(
+        "journal-limit-counts-references-in-old-logs",
+        "coord/core/journal/state.py",
+        "if ctx.level >= VALUES_LEVEL:",
+        "if True:",
+        "tests/unit/core/test_references.py::test_the_limit_of_a_journal_counts_references",
+    ),
+    mutant(
         "any-token-ends-an-effect",
         "coord/core/journal/commands.py",
         "if entry.token != item.fencing_token:",
