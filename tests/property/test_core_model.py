@@ -26,6 +26,7 @@ from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
+from coord.core.base.values import ref_of
 from coord.core.batch import Batch, Command, Reply, Request
 from coord.core.invariants import check_delta, check_state, mark
 from coord.core.locks.commands import (
@@ -113,6 +114,12 @@ SPECS = st.fixed_dictionaries(
         "retention": st.sampled_from([200, 3_000]),
     }
 )
+
+
+def stored(field, level):
+    """Return a field of the model as the state holds it: a large value as its reference."""
+    large = isinstance(field, bytes) and len(field) >= 1_024
+    return ref_of(field) if large and level >= 8 else field
 
 
 def to_spec(spec: dict[str, Any]) -> TaskSpec:
@@ -296,7 +303,8 @@ class AgainstTheModel(RuleBasedStateMachine):
         }
         fields = ("state", "mod", "attempt", "token", "lost", "checkpoint", "result", "since")
         assert tasks == {
-            serial: tuple(task[field] for field in fields) for serial, task in model.tasks.items()
+            serial: tuple(stored(task[field], state.level) for field in fields)
+            for serial, task in model.tasks.items()
         }
         assert {k.name[1]: (k.session_id, k.holder, k.token) for k in state.locks.values()} == {
             name: (lock["session"], lock["holder"], lock["token"])

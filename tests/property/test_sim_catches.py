@@ -172,8 +172,8 @@ def no_deduplication(patch: pytest.MonkeyPatch) -> None:
 def snapshot_loses_rows(patch: pytest.MonkeyPatch) -> None:
     load = ReplicatedStateMachine.load
 
-    def lossy(self: ReplicatedStateMachine, chunks: Any) -> Callable[[], None]:
-        put_in_place = load(self, chunks)
+    def lossy(self: ReplicatedStateMachine, *arguments: Any) -> Callable[[], None]:
+        put_in_place = load(self, *arguments)
 
         def placed() -> None:
             put_in_place()
@@ -443,7 +443,7 @@ def ends_do_not_wait(patch: pytest.MonkeyPatch) -> None:
 def signals_stay_in_the_mailbox(patch: pytest.MonkeyPatch) -> None:
     """What one node of a workflow has taken is there for the next one."""
 
-    def look(tables: FlowTables, serial: int, number: int) -> tuple[str, bytes]:
+    def look(ctx: Any, tables: FlowTables, serial: int, number: int) -> tuple[str, Any]:
         signal = tables.signals[serial, number]
         return signal.name, signal.value
 

@@ -208,7 +208,10 @@ async def test_every_case_works_for_the_owner() -> None:
             while left and state.revision == revision:
                 method, fields = all_cases(known)[left.pop()]
                 outcome = await attempt(node.admin, method, known.session, **fields)
-                failed += [(method, outcome)] if outcome.reason else []
+                # The blob `x` does not exist. Only a caller with access may learn that.
+                absent = method.startswith("Blobs/") and fields.get("name") == "x"
+                if outcome.reason in REFUSALS or (outcome.reason and not absent):
+                    failed.append((method, outcome))
     assert failed == []
 
 

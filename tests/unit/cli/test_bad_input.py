@@ -46,6 +46,7 @@ GIVEN = {
     "command": "true",
     "allow": "read queue",
     "definition_file": str(Path(__file__).parents[3] / "examples" / "workflows" / "order.yaml"),
+    "file": __file__,
     "serial": "7f",
     "after": "1",
 }

@@ -121,10 +121,10 @@ def test_every_option_reaches_the_state_machine_and_comes_back() -> None:
     )
     needs = Needs(demands, "ada", 3, "acme", 2, "ada", 16)
     assert kept == core.TaskSpec("q", b"p", **others, needs=needs)
-    shown = task_wire._spec(kept, omit_payload=False)
+    shown = task_wire._spec(kept, b"p")
     assert shown == message
     assert spec_from(shown) == spec
-    assert task_wire._spec(kept, omit_payload=True).payload == b""
+    assert task_wire._spec(kept, b"").payload == b""
 
 
 def test_no_labels_can_also_be_said() -> None:

@@ -131,7 +131,14 @@ def test_a_check_takes_less_than_five_microseconds(machine: Machine) -> None:
 
 def test_every_action_is_a_method() -> None:
     methods = {path.removeprefix("/") for path in PROTO_METHODS}
-    internal = {"bootstrap", "record", "match", "leave the queue of a lock"}
+    internal = {
+        "bootstrap",
+        "record",
+        "match",
+        "leave the queue of a lock",
+        "backup schedule",
+        "supply",
+    }
     assert {spec.access.action for spec in REGISTRY.commands.values()} - methods == internal
 
 

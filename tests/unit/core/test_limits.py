@@ -17,6 +17,7 @@ from coord.core.base.limits import LIMITS, Limits
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
+from coord.core.blobs.commands import WriteBlob
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import validate
 from coord.core.journal.commands import JournalItem, WriteJournal
@@ -36,6 +37,7 @@ from coord.core.tasks.commands.submit import CancelTask, SubmitTasks
 from coord.core.tasks.queries import TaskPage, list_tasks
 from coord.core.tasks.spec import TaskSpec
 from coord.core.waits.commands import SignalTask, WaitTask
+from coord.pointers import CHUNK_BYTES
 from tests.support.core_machine import new_machine
 from tests.support.identity_limits import IDENTITY_STATES
 from tests.support.sized_requests import CLAIM, LOCK, REFUSALS, SMALL, SPEC, Ask, txn
@@ -373,6 +375,16 @@ def referenced_bytes() -> None:
     assert [new.ref.size for new in applied.values] == [size]
 
 
+def abandoned_upload() -> None:
+    world = World("upload_ttl_ms", 1_000)
+    world.do(WriteBlob(0, 0, bytes(CHUNK_BYTES), last=False, name="blob"))
+    held = []
+    for world.now_ms in (1_000, 1_001, 1_001):
+        world.do()
+        held.append(world.state.ctx.refs.size)
+    assert (held[0], held[-1]) == (CHUNK_BYTES, 0)
+
+
 def unread_signals() -> None:
     """One that was taken makes room for another."""
     world = World("max_unread_signals")
@@ -461,6 +473,7 @@ STATES: dict[str, Callable[[], None]] = {
     "max_keys": keys,
     "max_reply_bytes_per_session": reply_bytes,
     "min_referenced_bytes": referenced_bytes,
+    "upload_ttl_ms": abandoned_upload,
     "min_quota_bytes": smallest_quota,
     "max_sessions": sessions,
     "max_replies_per_session": replies,

@@ -89,7 +89,9 @@ async def test_a_repeated_request_returns_the_same_run(project):
     assert (first[0], again) == (201, (200, first[1]))
     assert (await request(project, "POST", "/runs", "Another?", idempotency_key="k"))[0] == 409
     assert (await request(project, "POST", "/runs", QUESTION))[0] == 400
-    assert (await request(project, "POST", "/runs", "?" * 2**20, idempotency_key="big"))[0] == 400
+    assert (await request(project, "POST", "/runs", QUESTION, idempotency_key="k" * 2_000))[
+        0
+    ] == 400
     assert await events_of(project, json.loads(first[1])["id"]) == [
         {"event": "end", "data": json.dumps(ANSWER)}
     ]

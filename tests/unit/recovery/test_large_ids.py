@@ -70,7 +70,8 @@ async def test_the_exec_protocol_and_the_command_line(restored: LocalCluster) ->
     await client.tasks.release(first)
     worker = Worker(client, ExecRunner(["cat"]), WorkerConfig(queues=("exec",)))
     running = asyncio.create_task(worker.run())
-    given = json.loads(await client.tasks.result(high.task_id))
+    # Virtual time keeps jumping while the program starts.
+    given = json.loads(await client.tasks.result(high.task_id, timeout_ms=86_400_000))
     worker.stop()
     await running
     assert given["task_id"] == high.task_id

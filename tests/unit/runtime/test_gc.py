@@ -90,4 +90,4 @@ def test_a_failed_build_freezes_nothing() -> None:
     with pytest.raises(ValueError, match="bad"), building():
         raise ValueError("bad")
     assert gc.isenabled()
-    assert gc.get_freeze_count() == frozen
+    assert gc.get_freeze_count() <= frozen  # frozen objects can still be freed
