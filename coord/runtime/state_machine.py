@@ -135,6 +135,7 @@ class ReplicatedStateMachine:
 
         def put_in_place() -> None:
             self.machine = machine
+            self.values.note_referenced(machine.state.ctx.refs.size)
             ctx = machine.state.ctx
             self._clock.restored(ctx.session_ms)
             self._clock.follow_hold(ctx.now_ms, ctx.held_ms, on_hold=ctx.on_hold)
