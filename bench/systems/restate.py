@@ -50,7 +50,7 @@ advertised-address = "http://127.0.0.1:{ingress}"
 
 class RestateSystem(System):
     """Restate with two copies of each log record, and one partition for each node. The handler runs
-    in Granian, which was the fastest ASGI server for it."""
+    in Granian, which has more throughput than Hypercorn."""
 
     name = "restate"
     operations = frozenset({"agent_run"})

@@ -64,7 +64,7 @@ class Blobs:
     async def stream(
         self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
     ) -> AsyncGenerator[bytes]:
-        """Yield a blob in chunks. If it is replaced meanwhile, the stream raises
+        """Yield a blob in chunks. If it is replaced during the read, the stream raises
         FailedPreconditionError (BLOB_CHANGED), and if it is deleted, NotFoundError."""
         owner = Owner(task_id, workflow_id)
         async with aclosing(download(self._core, name, owner, timeout_ms)) as chunks:

@@ -47,7 +47,7 @@ class Blobs:
     def stream(
         self, name: str, *, task_id: str = "", workflow_id: str = "", timeout_ms: int | None = None
     ) -> Iterator[bytes]:
-        """Yield a blob in chunks. If it is replaced meanwhile, the stream raises
+        """Yield a blob in chunks. If it is replaced during the read, the stream raises
         FailedPreconditionError (BLOB_CHANGED), and if it is deleted, NotFoundError."""
         yield from self._loop.iterate(
             self._inner.stream(

@@ -1,5 +1,5 @@
 """Fetches the large values of claimed tasks before their caller sees them, and renews the leases
-meanwhile."""
+during the download."""
 
 from __future__ import annotations
 
