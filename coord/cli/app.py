@@ -43,6 +43,7 @@ MODULES: Final = {
     "local": "cluster.local",
     "serve": "cluster.node",
     "dev": "cluster.node",
+    "web": "cluster.web",
     "init": "cluster.init",
     "recover": "cluster.recover",
     "task": "tasks.task",

@@ -116,6 +116,15 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
         "coord.terminal",
     ),
+    "coord.web": ("coord.client", "coord.clock", "coord.security", "coord.workflow"),
+    "coord.web.serve": (
+        "coord.client",
+        "coord.localcluster",
+        "coord.node",
+        "coord.runtime",
+        "coord.security",
+        "coord.web",
+    ),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
         "coord.backup",
@@ -134,6 +143,8 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.provision",
         "coord.security",
         "coord.terminal",
+        "coord.web",
+        "coord.web.serve",
         "coord.workflow",
     ),
     "agentnode": (

@@ -1,0 +1,24 @@
+"""What all routes of a web process share."""
+
+from __future__ import annotations
+
+from starlette.requests import Request
+
+from coord.web.clients import ClientPool
+from coord.web.events import Streams
+from coord.web.settings import WebSettings
+
+
+class Web:
+    """The settings, the clients and the open streams of one application."""
+
+    def __init__(self, settings: WebSettings) -> None:
+        self.settings = settings
+        self.clients = ClientPool(settings)
+        self.streams = Streams(settings.max_streams)
+
+
+def web_of(request: Request) -> Web:
+    """Return the shared parts of the application that serves a request."""
+    web: Web = request.app.state.web
+    return web

@@ -1,0 +1,90 @@
+"""The process of `coord web`."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from coord.client.transport.errors import CoordError, UnavailableError
+from coord.client.transport.roots import Speaks, greet, roots_of
+from coord.localcluster.web import CONTROL_VARIABLE
+from coord.node.connections import allow_many_files, max_client_connections
+from coord.runtime.logs import Format, set_up_logs
+from coord.security.tokens import fingerprint_in
+from coord.web.server import serving
+from coord.web.settings import WebSettings
+from coord.web.tls import ClusterTrust, ServerCertificate
+
+_REFRESH_S: Final = 2.0
+_GREETING_S: Final = 1.0
+
+
+async def find_roots(trust: ClusterTrust, endpoints: Sequence[str], token: str) -> None:
+    """Learn the cluster's CA certificates through a token, if only that was given. Raises
+    CoordError, and ValueError if the cluster uses TLS and there is no way to trust it."""
+    if trust().roots:
+        return
+    if fingerprint := fingerprint_in(token):
+        for address in endpoints[:-1]:
+            with suppress(CoordError):
+                trust.learn(await roots_of(address, fingerprint))
+                return
+        trust.learn(await roots_of(endpoints[-1], fingerprint))
+        return
+    greetings = await asyncio.gather(*(greet(address, _GREETING_S) for address in endpoints))
+    if any(greeting.speaks is Speaks.TLS for greeting in greetings):
+        raise ValueError(
+            "the cluster is secured: pass its CA certificate with --ca FILE, or a credentials "
+            "file with --credentials FILE"
+        )
+
+
+async def serve(
+    settings: WebSettings,
+    listener: socket.socket,
+    trust: ClusterTrust,
+    certificate: ServerCertificate | None,
+    log_format: Format,
+    on_ready: Callable[[], None],
+) -> None:
+    """Serve until SIGTERM or SIGINT."""
+    set_up_logs("info", log_format)
+    allow_many_files()
+    settings = replace(
+        settings,
+        max_connections=min(settings.max_connections, max_client_connections()),
+        kill_node=_dev_killer(),
+    )
+    stop, loop = asyncio.Event(), asyncio.get_running_loop()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        loop.add_signal_handler(number, stop.set)
+    async with serving(settings, listener, certificate.context if certificate else None):
+        on_ready()
+        while not stop.is_set():
+            with suppress(TimeoutError):
+                await asyncio.wait_for(stop.wait(), _REFRESH_S)
+            trust.refresh()
+            if certificate is not None:
+                certificate.refresh()
+
+
+def _dev_killer() -> Callable[[str], None] | None:
+    """Return the function that asks `coord dev` to kill a node, if it has started this process."""
+    number = os.environ.get(CONTROL_VARIABLE, "")
+    if not number.isdecimal():
+        return None
+    os.set_blocking(int(number), False)
+
+    def kill_node(node_id: str) -> None:
+        try:
+            os.write(int(number), node_id[:64].encode("unicode_escape") + b"\n")
+        except OSError:
+            raise UnavailableError("coord dev does not respond", "UNREACHABLE") from None
+
+    return kill_node
