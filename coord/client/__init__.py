@@ -30,6 +30,14 @@ from coord.client.auth_types import (
     User,
 )
 from coord.client.blob_types import BlobInfo
+from coord.client.bulk.types import (
+    BulkAction,
+    BulkFailure,
+    BulkPlan,
+    BulkProgress,
+    TaskFilter,
+    WorkflowFilter,
+)
 from coord.client.client import Client
 from coord.client.cluster_types import (
     BackupStatus,
@@ -171,6 +179,10 @@ __all__ = [
     "Blocker",
     "Breaker",
     "Budget",
+    "BulkAction",
+    "BulkFailure",
+    "BulkPlan",
+    "BulkProgress",
     "BusyError",
     "CallerIdentity",
     "Charges",
@@ -266,6 +278,7 @@ __all__ = [
     "Task",
     "TaskExplanation",
     "TaskFailedError",
+    "TaskFilter",
     "TaskHandle",
     "TaskOptions",
     "TaskSpec",
@@ -288,6 +301,7 @@ __all__ = [
     "WorkflowEvent",
     "WorkflowExplanation",
     "WorkflowFailedError",
+    "WorkflowFilter",
     "WorkflowNode",
     "WorkflowState",
     "prefix_end",

@@ -12,6 +12,7 @@ from typing import Final
 from coord.client.auth import Auth
 from coord.client.backups import Backups
 from coord.client.blobs.blobs import Blobs
+from coord.client.bulk.bulk import Bulk
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.deployments import Deployments
@@ -107,6 +108,7 @@ class Client:
         self.tasks = Tasks(self._core)
         self.queues = Queues(self._core)
         self.workflows = Workflows(self._core)
+        self.bulk = Bulk(self._core)
         self.journal = Journal(self._core)
         self.limits = Limits(self._core)
         self.workers = Workers(self._core)

@@ -12,8 +12,8 @@ from google.protobuf.message import Message
 
 from coord.codec import auth, backups, blobs, cluster, deployments, kv, locks, scheduling, sessions
 from coord.codec.row import Kind, KindError, KindRow
+from coord.codec.tasks import bulk, journal, waits
 from coord.codec.tasks import commands as tasks
-from coord.codec.tasks import journal, waits
 from coord.codec.workflows import commands as workflows
 from coord.core.base.digests import DERIVED_LEVEL
 from coord.core.domain import Domain
@@ -28,6 +28,7 @@ DOMAIN_ROWS: Final = (
     scheduling.ROWS,
     journal.ROWS,
     waits.ROWS,
+    bulk.ROWS,
     auth.ROWS,
     workflows.ROWS,
     deployments.ROWS,

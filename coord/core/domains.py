@@ -14,6 +14,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Command
 from coord.core.blobs.commands import BLOBS
+from coord.core.bulk.commands import BULK
 from coord.core.children.jobs import CHILDREN
 from coord.core.cluster.commands import CLUSTER
 from coord.core.conversion.domain import conversion_of
@@ -42,6 +43,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     AUTH,
     WORKFLOWS,
     CHILDREN,
+    BULK,
     DEPLOYMENTS,
     BACKUPS,
     BLOBS,

@@ -49,6 +49,7 @@ from coord.rpc.services.diagnosis import DiagnosisService
 from coord.rpc.services.locks import LockService
 from coord.rpc.services.scheduling import SchedulingService
 from coord.rpc.services.sessions import SessionService
+from coord.rpc.services.tasks.bulk import BulkService
 from coord.rpc.services.tasks.journal import JournalService
 from coord.rpc.services.tasks.output import OutputService
 from coord.rpc.services.tasks.service import TaskService
@@ -85,6 +86,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     JournalService,
     SchedulingService,
     WorkflowService,
+    BulkService,
     DeploymentService,
     BlobService,
     AuthService,

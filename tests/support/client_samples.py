@@ -25,6 +25,7 @@ from coord.client import (
     Put,
     Rate,
     SessionExpiredError,
+    TaskFilter,
     TaskSpec,
     TaskState,
 )
@@ -407,6 +408,17 @@ async def _(face: Face, cluster: Cluster) -> None:
     await face.call("workers.resume", worker)
     with pytest.raises(SessionExpiredError):
         await face.call("workers.drain", 1 << 40)
+
+
+@sample("bulk.count")
+@sample("bulk.run")
+@sample("bulk.run_batches")
+async def _(face: Face, cluster: Cluster) -> None:
+    await face.call("tasks.submit", "bulk")
+    plan = await face.call("bulk.count", "cancel", TaskFilter(queue="bulk"))
+    assert (await face.call("bulk.run", plan)).changed == plan.count == 1
+    plan = await face.call("bulk.count", "delete", TaskFilter(queue="bulk"))
+    assert (await face.call("bulk.run_batches", plan))[-1].changed == 1
 
 
 @sample("deployments.list")

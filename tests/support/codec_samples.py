@@ -20,6 +20,7 @@ from coord.core.base.request import RequestId
 from coord.core.base.values import ZSTD, Compressed
 from coord.core.batch import Command
 from coord.core.blobs.commands import DeleteBlob, WriteBlob
+from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.journal.commands import JournalItem, WriteJournal
@@ -65,6 +66,7 @@ from coord.pb import (
     auth_pb2,
     backup_pb2,
     blob_pb2,
+    bulk_pb2,
     cluster_pb2,
     common_pb2,
     deployment_pb2,
@@ -358,6 +360,25 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.ADVANCE_BACKUP_SCHEDULE: (
         backup_pb2.AdvanceBackupScheduleRequest(header=HEADER, series="s", slot_unix_ms=3),
         AdvanceBackupSchedule("s", 3),
+    ),
+    K.BULK_TASKS: (
+        bulk_pb2.BulkTasksRequest(
+            header=HEADER,
+            action=1,
+            ids=["t1"],
+            revision=3,
+            queue="q",
+            states=[2],
+            reason="r",
+            unchanged_since=4,
+        ),
+        BulkTasks(1, ("t1",), 3, "q", (2,), "r", 4),
+    ),
+    K.BULK_WORKFLOWS: (
+        bulk_pb2.BulkWorkflowsRequest(
+            header=HEADER, action=1, ids=["w"], revision=3, name="n", states=[2], reason="r"
+        ),
+        BulkWorkflows(1, ("w",), 3, "n", (2,), "r"),
     ),
     K.SET_DEPLOYMENT: (
         deployment_pb2.SetDeploymentRequest(header=HEADER, version="2", share=10),

@@ -16,6 +16,7 @@ from coord.pb import (
     auth_pb2,
     backup_pb2,
     blob_pb2,
+    bulk_pb2,
     cluster_pb2,
     deployment_pb2,
     etcd_rpc_pb2,
@@ -36,6 +37,7 @@ _FILES = (
     backup_pb2,
     *(auth_pb2, cluster_pb2, deployment_pb2, etcd_rpc_pb2, journal_pb2, lock_pb2, output_pb2),
     blob_pb2,
+    bulk_pb2,
     *(scheduling_pb2, session_pb2, stream_pb2, task_pb2, wait_pb2, work_pb2, workflow_pb2),
 )
 F = FieldDescriptor

@@ -11,6 +11,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
 from coord.cli.tasks.journal import journal
 from coord.cli.tasks.submit import submit
@@ -245,6 +246,7 @@ async def explain(cli: Remote, task_id: TaskId) -> None:
 
 
 remote(app, "journal")(journal)
+app.add_typer(task_app)
 
 
 def report_state(cli: Remote, task_id: str, state: str) -> None:

@@ -12,6 +12,7 @@ from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import bytes_cell, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.bulk_actions import workflow_app
 from coord.cli.tasks.wait import LONGEST_WAIT_MS
 from coord.cli.values import json_argument
 from coord.cli.workflows.control import COMMANDS
@@ -306,6 +307,7 @@ async def explain(cli: Remote, workflow_id: WorkflowId) -> None:
 
 
 app.add_typer(definitions)
+app.add_typer(workflow_app)
 remote(app, "validate")(validate)
 remote(app, "watch")(watch)
 remote(app, "graph")(graph)

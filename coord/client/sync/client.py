@@ -11,6 +11,7 @@ from coord.client import client as _async
 from coord.client.sync.auth import Auth
 from coord.client.sync.backups import Backups
 from coord.client.sync.blobs import Blobs
+from coord.client.sync.bulk import Bulk
 from coord.client.sync.by_hand.client import BlockingClient
 from coord.client.sync.by_hand.locks import LockGrant, LostSignal
 from coord.client.sync.cluster import Cluster
@@ -99,6 +100,7 @@ class Client(BlockingClient):
         self.tasks = Tasks(self._loop, self._inner.tasks)
         self.queues = Queues(self._loop, self._inner.queues)
         self.workflows = Workflows(self._loop, self._inner.workflows)
+        self.bulk = Bulk(self._loop, self._inner.bulk)
         self.journal = Journal(self._loop, self._inner.journal)
         self.limits = Limits(self._loop, self._inner.limits)
         self.workers = Workers(self._loop, self._inner.workers)

@@ -38,6 +38,7 @@ new level. The level never goes down.
               failed workflows are resumed, and workflows and tasks forked; a completed task with a
               journal keeps its payload; signals reach child workflows; histories record retries;
               a waiting claim is refused for its caller before its session;
+              bulk cancellation, retry and deletion; tasks and workflows keep a trace context;
               blobs, and pointers to them as payloads, results, outcomes and inputs;
               the verbs start and use; only workers of its queue end an effect; operators cannot
               get around an approval that names roles; digests of requests follow from their fields;

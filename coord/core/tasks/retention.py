@@ -119,7 +119,7 @@ def arm_line(ctx: Context, tables: TaskTables, queue: Queue, retention_ms: int) 
     line = queue.retained[retention_ms]
     ends = []
     if line.rows:
-        first = tables.tasks[line.rows[0]]
+        first = tables.tasks[line.rows.first()]
         ends.append(first.since_ms + kept_ms(first))
     if line.stones:
         ends.append(stone_ends_ms(tables.tombstones[line.stones[0]]))
@@ -159,7 +159,7 @@ def _forget_due_of(
         drop_first_stone(tables, queue, line)
         done += 1
     while done < at_most and line.rows:
-        task = tables.tasks[line.rows[0]]
+        task = tables.tasks[line.rows.first()]
         if task.since_ms + kept_ms(task) > now_ms:
             break
         # Only the default keeps keys for longer than results.
@@ -180,7 +180,28 @@ def forget_first(
     """Purge the first completed task of a line. With `leave_stone`, its idempotency key gets a
     tombstone. This takes no revision, because no client can wait for it. The caller arms the
     line."""
-    serial = line.rows.popleft()
+    task = _remove(ctx, tables, queue, line.rows.popleft())
+    if early:
+        queue.forgotten_early_total += 1
+    if not task.idempotency_key:
+        return
+    if leave_stone:
+        _leave_stone(tables, queue, line, task, early)
+    else:
+        queue.known_keys.pop(task.idempotency_key)
+
+
+def forget_completed(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """Purge a task from anywhere in its line, together with its idempotency key."""
+    retention_ms = task.options.retention_ms
+    queue.retained[retention_ms].rows.remove(task, tables.tasks)
+    _remove(ctx, tables, queue, task.serial)
+    if task.idempotency_key:
+        queue.known_keys.pop(task.idempotency_key)
+    arm_line(ctx, tables, queue, retention_ms)
+
+
+def _remove(ctx: Context, tables: TaskTables, queue: Queue, serial: int) -> Task:
     task = tables.tasks.remove(serial)
     invariant(task.state is COMPLETED, "what is retained is completed", serial)
     queue.completed.remove(serial)
@@ -190,14 +211,7 @@ def forget_first(
     tables.family.remove(serial)
     if serial in tables.blobs.owners:
         tables.blobs.left_owners.add(serial)
-    if early:
-        queue.forgotten_early_total += 1
-    if not task.idempotency_key:
-        return
-    if leave_stone:
-        _leave_stone(tables, queue, line, task, early)
-    else:
-        queue.known_keys.pop(task.idempotency_key)
+    return task
 
 
 def _leave_stone(tables: TaskTables, queue: Queue, line: Retained, task: Task, early: bool) -> None:
@@ -231,7 +245,7 @@ def drop_early(ctx: Context, tables: TaskTables, queue: Queue) -> bool:
     oldest, oldest_end = -1, 0
     for retention_ms, line in queue.retained.items():
         if line.rows:
-            ended = tables.tasks[line.rows[0]].mod_revision
+            ended = tables.tasks[line.rows.first()].mod_revision
             if oldest < 0 or ended < oldest_end:
                 oldest, oldest_end = retention_ms, ended
     if oldest < 0:

@@ -131,6 +131,8 @@ def test_numbers_are_for_ever() -> None:
         "ADVANCE_BACKUP_SCHEDULE": 206,
         "SET_DEPLOYMENT": 175,
         "MOVE_RUNS": 176,
+        "BULK_TASKS": 280,
+        "BULK_WORKFLOWS": 281,
         "WRITE_BLOB": 235,
         "DELETE_BLOB": 236,
         "REDRIVE_WORKFLOW": 170,

@@ -15,6 +15,7 @@ from coord.core.scheduling.backlog import Backlog
 from coord.core.scheduling.limits.rates import Rate, rate_in, rate_row
 from coord.core.scheduling.policies import FIRST_COME, PLAIN, Order, Placement, order_in, order_row
 from coord.core.scheduling.tenants import BY_COUNT
+from coord.core.tasks.queues.completions import Completions
 from coord.core.tasks.queues.indexes import KeyedTasks, StartTimes
 
 MAX_RETRIES_PER_MINUTE: Final = 1_000_000
@@ -49,7 +50,7 @@ class Retained:
     __slots__ = ("rows", "stones")
 
     def __init__(self) -> None:
-        self.rows: deque[int] = deque()  # serials
+        self.rows = Completions()
         self.stones: deque[int] = deque()
 
 

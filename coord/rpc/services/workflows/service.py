@@ -28,6 +28,7 @@ from coord.core.workflows.queries.explain import Cursor, Pending, explain_workfl
 from coord.core.workflows.state.records import Facts, WorkflowState
 from coord.core.workflows.state.search_index import Between, Ranges
 from coord.pb import workflow_pb2 as pb
+from coord.pb.bulk_pb2 import WorkflowFilter
 from coord.rpc.call import Call, Handler, Method, read_method
 from coord.rpc.needs import named, reads
 from coord.rpc.services.context import Backend, accepted, checked
@@ -208,7 +209,7 @@ class WorkflowService:
         """Return workflows, newest first, a page at a time."""
         request, backend = call.parse(pb.ListWorkflowsRequest), self._backend
         wanted = _state_wanted(request.state)
-        attributes, ranges = _attributes_wanted(request), _ranges_wanted(request)
+        attributes, ranges = attributes_wanted(request), ranges_wanted(request)
         state = await backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES)
         limit, before = _page(state, request.limit), request.before_revision
         found: list[views.WorkflowInfo] = []
@@ -307,7 +308,7 @@ def _state_wanted(number: int) -> int:
     return number
 
 
-def _ranges_wanted(request: pb.ListWorkflowsRequest) -> Ranges:
+def ranges_wanted(request: pb.ListWorkflowsRequest | WorkflowFilter) -> Ranges:
     """Return the ranges to look in. Raises CallError for one that is none."""
     if len(request.ranges) > LIMITS.max_facts:
         raise errors.invalid(f"ranges has more than {LIMITS.max_facts} items", "ranges")
@@ -327,7 +328,7 @@ def _range(name: str, wanted: pb.FactRange) -> Between:
     raise errors.invalid(f"ranges[{name!a}]: {why}", "ranges")
 
 
-def _attributes_wanted(request: pb.ListWorkflowsRequest) -> Facts:
+def attributes_wanted(request: pb.ListWorkflowsRequest | WorkflowFilter) -> Facts:
     """Return the attributes to look for. Raises CallError if no workflow could have them."""
     try:
         attributes = facts_in(request.attributes)

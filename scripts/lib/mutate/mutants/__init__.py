@@ -8,6 +8,7 @@ from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
     backups,
     blobs,
+    bulk,
     calls,
     capacity,
     charges,
@@ -44,6 +45,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *identity.MUTANTS,
     *replication.MUTANTS,
     *blobs.MUTANTS,
+    *bulk.MUTANTS,
     *restore.MUTANTS,
     *calls.MUTANTS,
     *capacity.MUTANTS,

@@ -1,0 +1,304 @@
+"""`coord task bulk` and `coord workflow bulk`: cancel, retry or delete by filter."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import asdict
+from typing import Annotated, Any, Final, TypeVar
+
+import typer
+
+from coord.cli.amounts import AMOUNT, period_ms, unix_ms
+from coord.cli.exits import USAGE, CommandError, explain
+from coord.cli.output import note, pairs
+from coord.cli.remote import Remote, group, remote
+from coord.cli.workflows.facts import search_argument
+from coord.cli.workflows.options import WhereOption
+from coord.client import (
+    BulkAction,
+    BulkPlan,
+    BulkProgress,
+    CoordError,
+    TaskFilter,
+    TaskState,
+    WorkflowFilter,
+    WorkflowState,
+)
+from coord.terminal.options import whole
+from coord.terminal.progress import progress_bar
+from coord.terminal.text import counted
+from coord.textfiles import read_lines, standard_input
+
+task_app = group("bulk", "Cancel, retry or delete all tasks that match a filter.")
+workflow_app = group("bulk", "Cancel, retry or delete all workflows that match a filter.")
+
+_State = TypeVar("_State", TaskState, WorkflowState)
+
+_PAST: Final = {"cancel": "cancelled", "retry": "retried", "delete": "deleted"}
+_TASK_HELP: Final = {
+    BulkAction.CANCEL: "Cancel the unfinished tasks that match.",
+    BulkAction.RETRY: "Requeue the dead and cancelled tasks that match, with fresh attempts.",
+    BulkAction.DELETE: "Delete the finished tasks that match, and free their idempotency keys.",
+}
+_WORKFLOW_HELP: Final = {
+    BulkAction.CANCEL: "Cancel the running and paused workflows that match.",
+    BulkAction.RETRY: "Resume the failed and timed-out workflows that match.",
+    BulkAction.DELETE: "Delete the finished workflows that match, with their tasks.",
+}
+_DETAILS: Final = (
+    "The command counts the matches and asks for confirmation. It changes only what existed at the "
+    "count and still matches."
+)
+
+
+def _text(flag: str, metavar: str, summary: str) -> Any:
+    return typer.Option(flag, metavar=metavar, help=summary, show_default=False)
+
+
+States = Annotated[list[str] | None, _text("--state", "STATE", "Filter by state; repeatable.")]
+Error = Annotated[
+    str | None, _text("--error", "TEXT", "Filter by part of the error, ignoring case.")
+]
+Since = Annotated[
+    str | None,
+    _text("--since", "TIME", "Created at or after this time: 2h (ago) or 2026-01-31T18:00Z."),
+]
+Until = Annotated[str | None, _text("--until", "TIME", "Created before this time.")]
+Reason = Annotated[
+    str, _text("--reason", "TEXT", "Reason to record with a cancellation or a workflow's retry.")
+]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the matches and change nothing.")]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation.")]
+Revision = Annotated[
+    int | None,
+    whole(
+        "--revision",
+        low=1,
+        high=AMOUNT,
+        help="Cover only what existed at this revision, from a dry run or an interrupted command.",
+        show_default="now",
+    ),
+]
+
+
+def _add_task_command(action: BulkAction) -> None:
+    async def command(
+        cli: Remote,
+        queue: Annotated[
+            str | None, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")
+        ] = None,
+        everywhere: Annotated[bool, typer.Option("--all", help="Include every queue.")] = False,
+        state: States = None,
+        kind: Annotated[str | None, _text("--type", "TYPE", "Filter by task type.")] = None,
+        label: Annotated[
+            list[str] | None, _text("--label", "KEY=VALUE", "Filter by label; repeatable.")
+        ] = None,
+        error: Error = None,
+        since: Since = None,
+        until: Until = None,
+        reason: Reason = "",
+        revision: Revision = None,
+        dry_run: DryRun = False,
+        yes: Yes = False,
+    ) -> None:
+        where = TaskFilter(
+            queue=_scope(queue, everywhere, "--queue"),
+            states=_states(state or (), TaskState),
+            type=_given(kind, "--type"),
+            labels=pairs(label or (), "--label"),
+            error=_given(error, "--error"),
+            since_unix_ms=_time(since, "--since"),
+            until_unix_ms=_time(until, "--until"),
+        )
+        await _execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
+
+    _register(task_app, action, command, _TASK_HELP[action])
+
+
+def _add_workflow_command(action: BulkAction) -> None:
+    async def command(
+        cli: Remote,
+        name: Annotated[str | None, _text("--name", "NAME", "Filter by definition name.")] = None,
+        everywhere: Annotated[
+            bool, typer.Option("--all", help="Include every definition.")
+        ] = False,
+        state: States = None,
+        conditions: WhereOption = None,
+        error: Error = None,
+        since: Since = None,
+        until: Until = None,
+        reason: Reason = "",
+        revision: Revision = None,
+        dry_run: DryRun = False,
+        yes: Yes = False,
+    ) -> None:
+        where = WorkflowFilter(
+            name=_scope(name, everywhere, "--name"),
+            states=_states(state or (), WorkflowState),
+            attributes=search_argument(conditions or (), "--where"),
+            error=_given(error, "--error"),
+            since_unix_ms=_time(since, "--since"),
+            until_unix_ms=_time(until, "--until"),
+        )
+        await _execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
+
+    _register(workflow_app, action, command, _WORKFLOW_HELP[action])
+
+
+def _register(app: typer.Typer, action: str, command: Callable[..., Any], summary: str) -> None:
+    command.__doc__ = f"{summary}\n\n{_DETAILS}"
+    remote(app, str(action))(command)
+
+
+def _given(value: str | None, flag: str) -> str:
+    """An unset shell variable must not widen the filter to everything."""
+    if value == "":
+        raise CommandError(f"{flag} must not be empty", USAGE)
+    return value or ""
+
+
+def _scope(name: str | None, everywhere: bool, flag: str) -> str:
+    if (name is not None) == everywhere:
+        raise CommandError(f"pass either {flag} or --all", USAGE)
+    return _given(name, flag)
+
+
+def _states(names: Iterable[str], kind: type[_State]) -> list[_State]:
+    known = {str(state): state for state in kind if state}
+    for name in names:
+        if name not in known:
+            raise CommandError(f"--state must be one of {', '.join(known)}, not {name!r}", USAGE)
+    return [known[name] for name in names]
+
+
+def _time(text: str | None, flag: str) -> int:
+    """Return a time that is given as a date or an age. It is never 0, which means no bound."""
+    if text is None:
+        return 0
+    if text.isdecimal():  # as Unix time, a forgotten unit would match everything or nothing
+        raise CommandError(f"{flag} {text} needs a unit, such as {text}min or {text}d", USAGE)
+    if "-" in text:
+        return max(1, unix_ms(text, flag))
+    return max(1, time.time_ns() // 1_000_000 - period_ms(text, flag))
+
+
+async def _execute(
+    cli: Remote,
+    action: BulkAction,
+    where: TaskFilter | WorkflowFilter,
+    revision: int,
+    reason: str,
+    *,
+    dry_run: bool,
+    yes: bool,
+) -> None:
+    if 0 < where.until_unix_ms <= where.since_unix_ms:
+        raise CommandError("--since must be earlier than --until", USAGE)
+    async with cli.client() as client:
+        with progress_bar("counting", None):
+            plan = await client.bulk.count(action, where, revision=revision)
+    if not cli.out.is_json:
+        for line in _plan_lines(plan):
+            cli.out.line(line)
+    result = BulkProgress(plan.count)
+    if plan.count and not dry_run:
+        if not yes:
+            _confirm(cli, plan)
+        result = await _run(cli, plan, reason)
+    _report(cli, plan, result, dry_run=dry_run)
+
+
+def _runs(plan: BulkPlan, count: int) -> str:
+    return counted(count, "task" if isinstance(plan.filter, TaskFilter) else "workflow")
+
+
+def _plan_lines(plan: BulkPlan) -> list[str]:
+    more = ", ..." if plan.count > len(plan.sample) else ""
+    sample = f": {', '.join(plan.sample)}{more}" if plan.sample else ""
+    lines = [f"{_runs(plan, plan.count)} to {plan.action}{sample}"]
+    return lines + [f"{_runs(plan, n)} excluded: {why}" for why, n in sorted(plan.excluded.items())]
+
+
+def _confirm(cli: Remote, plan: BulkPlan) -> None:
+    cli.out.flush()
+    sys.stderr.write(f"{plan.action.capitalize()} {_runs(plan, plan.count)}? [y/N] ")
+    sys.stderr.flush()
+    # The event loop's handler of Ctrl-C would not interrupt the read.
+    previous = signal.signal(signal.SIGINT, signal.default_int_handler) if _is_main() else None
+    try:
+        _, answer = next(read_lines(standard_input()), (0, None))
+    finally:
+        if previous is not None:
+            signal.signal(signal.SIGINT, previous)
+    if answer is None:
+        note("")
+        raise CommandError("no answer, so nothing was changed; pass --yes to confirm", USAGE)
+    if answer.strip().lower() not in {"y", "yes"}:
+        raise CommandError("not confirmed, so nothing was changed")
+
+
+def _is_main() -> bool:
+    return threading.current_thread() is threading.main_thread()
+
+
+async def _run(cli: Remote, plan: BulkPlan, reason: str) -> BulkProgress:
+    last, past = BulkProgress(plan.count), _PAST[plan.action]
+
+    def remedy() -> str:
+        return (
+            f"at least {_runs(plan, last.changed)} {past} so far; "
+            f"to continue, repeat the command with --revision {plan.revision}"
+        )
+
+    try:
+        async with cli.client() as client:
+            with progress_bar(f"0 of {plan.count:,} {past}", plan.count) as show:
+                async for last in client.bulk.run_batches(plan, reason=reason):
+                    text = f"{last.changed:,} of {last.total:,} {past}"
+                    show(last.changed + last.failed, text, last.total)
+    except CoordError as error:
+        if error.definite and not error.retryable and not last.changed:
+            raise
+        explained = explain(error)
+        raise CommandError(f"{explained}; {remedy()}", explained.code) from error
+    except asyncio.CancelledError:
+        note(f"interrupted; {remedy()}")
+        raise
+    return last
+
+
+def _report(cli: Remote, plan: BulkPlan, result: BulkProgress, *, dry_run: bool) -> None:
+    if cli.out.is_json:
+        cli.out.json(
+            {
+                "action": str(plan.action),
+                "dry_run": dry_run,
+                "revision": plan.revision,
+                "count": plan.count,
+                "sample": list(plan.sample),
+                "excluded": dict(plan.excluded),
+                "changed": result.changed,
+                "skipped": result.skipped,
+                "failed": result.failed,
+                "failures": [asdict(one) for one in result.failures],
+            }
+        )
+    elif dry_run:
+        cli.out.line(f"dry run at revision {plan.revision}: nothing was changed")
+    elif plan.count:
+        for failure in result.failures:
+            cli.out.line(f"{failure.id}: {failure.message}")
+        skipped = f", {result.skipped:,} no longer matched" if result.skipped else ""
+        cli.out.line(f"{_runs(plan, result.changed)} {_PAST[plan.action]}{skipped}")
+    if result.failed:
+        raise CommandError(f"{_runs(plan, result.failed)} could not be {_PAST[plan.action]}")
+
+
+for _action in BulkAction:
+    _add_task_command(_action)
+    _add_workflow_command(_action)

@@ -1,0 +1,1 @@
+"""Bulk actions on the tasks or workflows that match a filter."""

@@ -1,0 +1,1 @@
+"""Bulk actions: cancel, retry or delete many tasks or workflows."""

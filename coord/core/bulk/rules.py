@@ -1,0 +1,106 @@
+"""Which tasks and workflows a bulk action may change. The search and the commands share these
+rules, so whatever has changed between the two is skipped.
+
+An action is bound to the revision at which it was counted. It ignores everything that was created
+later. A retry or a deletion also ignores what has changed since, so repeating it does not retry a
+second failure, and it never deletes a result that did not exist when the user confirmed it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from enum import IntEnum
+from typing import Final
+
+from coord.core.base.bounds import invalid
+from coord.core.base.refusal import Rejected
+from coord.core.tasks.records import Task
+from coord.core.tasks.states import CANCELLED, DEAD, FINISHED, TaskState
+from coord.core.tasks.tables import TaskTables
+from coord.core.workflows.evaluation.rerun import kept_child
+from coord.core.workflows.lifecycle.keys import blocks_key
+from coord.core.workflows.lifecycle.transitions import due_of, has_pending_handlers
+from coord.core.workflows.state.records import GOES_ON, TERMINAL, Undo, Workflow, WorkflowState
+from coord.core.workflows.state.tables import FlowTables
+
+BULK_LEVEL: Final = 8
+
+
+class Action(IntEnum):
+    """Numbers are those of coord.v1.BulkAction."""
+
+    CANCEL = 1
+    RETRY = 2
+    DELETE = 3
+
+
+States = Mapping[int, frozenset[int]]
+"""The states that each action applies to."""
+
+TASK_STATES: Final[States] = {
+    Action.CANCEL: frozenset(TaskState) - FINISHED,
+    Action.RETRY: frozenset({DEAD, CANCELLED}),
+    Action.DELETE: FINISHED,
+}
+WORKFLOW_STATES: Final[States] = {
+    Action.CANCEL: GOES_ON,
+    Action.RETRY: frozenset({WorkflowState.FAILED, WorkflowState.TIMED_OUT}),
+    Action.DELETE: TERMINAL,
+}
+
+_IN_WORKFLOW: Final = "part of a workflow"
+_KEPT_FOR_PARENT: Final = "needed by a parent that has not completed"
+_CLEANING_UP: Final = "running exit handlers"
+_BLOCKS_KEY: Final = "blocking an ordered concurrency key"
+
+
+def check_states(action: int, states: Sequence[int], of: States) -> Rejected | None:
+    """Refuse an unknown action or state, and states of which none fits the action."""
+    if action not in of:
+        return invalid("action", "action must be one of CANCEL, RETRY, DELETE")
+    kind = TaskState if of is TASK_STATES else WorkflowState
+    known = {int(one): one.name.lower() for one in kind}
+    for state in states:
+        if state not in known:
+            return invalid("states", f"states: {state} is not a valid {kind.__name__}")
+    if wanted_states(action, states, of):
+        return None
+    allowed = ", ".join([known[one] for one in sorted(of[action])])
+    verb = Action(action).name.lower()
+    return invalid("states", f"{verb} applies only to these states: {allowed}")
+
+
+def wanted_states(action: int, states: Sequence[int], of: States) -> frozenset[int]:
+    """Return the states of a filter that an action applies to."""
+    return of[action].intersection(states) if states else of[action]
+
+
+def is_covered(action: int, revision: int, run: Task | Workflow) -> bool:
+    """Return whether an action that was counted at `revision` covers a task or workflow."""
+    return (run.serial if action == Action.CANCEL else run.mod_revision) <= revision
+
+
+def task_exclusion(tables: TaskTables, action: int, task: Task) -> str:
+    """Return why an action leaves a task alone although its state fits; "" if it does not."""
+    if action == Action.CANCEL:
+        return ""
+    if task.flow is not None:
+        can_retry = action == Action.RETRY and tables.flows.check_retry(task) is None
+        return "" if can_retry else _IN_WORKFLOW
+    return _KEPT_FOR_PARENT if action == Action.DELETE and task.kept else ""
+
+
+def workflow_exclusion(tables: FlowTables, action: int, workflow: Workflow) -> str:
+    """Return why an action leaves a workflow alone although its state fits; "" if it does not."""
+    if action == Action.CANCEL:
+        return ""
+    parent = None if workflow.abandoned else kept_child(tables, workflow.parent[0])
+    if action == Action.RETRY:  # resuming a child would resume a parent that may not match
+        return "" if parent is None else _IN_WORKFLOW
+    may_be_undone = workflow.undo_state in {Undo.POSSIBLE, Undo.RUNNING}
+    if may_be_undone or (parent is not None and parent.state not in TERMINAL):
+        return _IN_WORKFLOW
+    if blocks_key(workflow):
+        return _BLOCKS_KEY
+    if has_pending_handlers(workflow):
+        return _CLEANING_UP
+    return "" if due_of(workflow) else _KEPT_FOR_PARENT
