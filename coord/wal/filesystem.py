@@ -11,9 +11,12 @@ from __future__ import annotations
 
 import errno
 import os
+from concurrent.futures import ThreadPoolExecutor
 from typing import Final, Protocol
 
 _UNSUPPORTED: Final = frozenset({errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL})
+_LARGE_FILE_BYTES: Final = 8 * 1024 * 1024
+_CLOSER: Final = ThreadPoolExecutor(1, "coord-remove")  # its thread starts on first use
 
 
 class AppendFile(Protocol):
@@ -93,7 +96,9 @@ class FileSystem(Protocol):
         """Rename a file, and atomically replace `target`."""
         ...
 
-    def remove(self, path: str) -> None: ...
+    def remove(self, path: str) -> None:
+        """Remove a file. The space of a large one may become free a little later."""
+        ...
 
     def fsync_dir(self, path: str) -> None:
         """Make the names in a directory durable."""
@@ -177,6 +182,19 @@ class _OsFileLock:
             os.close(descriptor)
 
 
+def _open_if_large(path: str) -> int | None:
+    """Return a descriptor that keeps a large file alive after its removal.
+
+    Freeing the blocks and cached pages of a log segment takes up to half a second, and appends
+    would wait behind it. The system does that work when the last descriptor is closed."""
+    try:
+        if os.lstat(path).st_size >= _LARGE_FILE_BYTES:
+            return os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError:
+        pass  # the removal reports what matters
+    return None
+
+
 class OsFileSystem:
     """The file system of the machine (POSIX)."""
 
@@ -228,7 +246,12 @@ class OsFileSystem:
         os.replace(source, target)
 
     def remove(self, path: str) -> None:
-        os.remove(path)
+        held = _open_if_large(path)
+        try:
+            os.remove(path)
+        finally:
+            if held is not None:
+                _CLOSER.submit(os.close, held)
 
     def fsync_dir(self, path: str) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

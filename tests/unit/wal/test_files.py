@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import errno
+import os
 import random
 from pathlib import Path
+from threading import Event
 
 import pytest
 
@@ -210,3 +212,27 @@ def test_a_full_simulated_disk_takes_what_there_is_room_reserved_for() -> None:
     assert file.write(b"hello") == 5
     assert file.write(b"lo") == 1
     assert disk.get("/f") == b"hellol"
+
+
+def test_removing_a_large_file_does_not_wait_for_its_space(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / "segment"
+    with path.open("wb") as file:
+        file.truncate(64 * 1024 * 1024)
+    removed, close = path.stat(), os.close
+    may_close, closed = Event(), Event()
+
+    def slow_close(descriptor: int) -> None:
+        is_removed = os.path.samestat(os.fstat(descriptor), removed)
+        assert not is_removed or may_close.wait(30)
+        close(descriptor)
+        if is_removed:
+            closed.set()
+
+    monkeypatch.setattr(os, "close", slow_close)
+    OsFileSystem().remove(str(path))
+    assert not path.exists()
+    assert not closed.is_set()
+    may_close.set()
+    assert closed.wait(30)
