@@ -6,6 +6,7 @@ applied. Rows come table by table in canonical order, so equal states give equal
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from itertools import groupby
 from operator import itemgetter
 from typing import Any, Final
@@ -79,7 +80,9 @@ def restore(
     seen_meta = False
     sharing, reply_kinds = _Sharing(), state.session_tables.reply_kinds
     for name, named in groupby(rows, key=itemgetter(0)):
-        of_table = map(sharing.row, map(itemgetter(1), named))
+        columns = tables[name].value_columns if name in tables else None
+        share = sharing.row if columns is None else partial(sharing.row_with, columns)
+        of_table = map(share, map(itemgetter(1), named))
         if name == META:
             _load_meta(state, *of_table)
             seen_meta = True
@@ -139,6 +142,14 @@ class _Sharing:
             return row
         shared: GivenRow = self._shared(row)
         return shared
+
+    def row_with(self, value_columns: tuple[int, ...], row: GivenRow) -> GivenRow:
+        """Do the same as `row`, for a row that can hold large values only in these columns."""
+        for column in value_columns:
+            value = row[column]
+            if type(value) is bytes and len(value) >= _LARGE_BYTES:
+                return self.row(row)
+        return row
 
     def part(self, part: Any) -> Any:
         """Return an equal part of a reply of the same class that was read earlier, if there is one;

@@ -67,9 +67,21 @@ class Table(Generic[K, V]):
 
     `encode(key, record)` returns the row of a record for snapshots and digests: a flat tuple of
     integers, text, bytes, references, None, booleans, lists and tuples. `decode(row)` returns the
-    key and the record. In snapshots and digests, tables are sorted by `place`."""
+    key and the record. In snapshots and digests, tables are sorted by `place`. A table loads faster
+    if it names its `value_columns`, the only places in a row that can hold large bytes."""
 
-    __slots__ = ("_decode", "_encode", "_keys", "_rows", "_views", "get", "name", "place", "size")
+    __slots__ = (
+        "_decode",
+        "_encode",
+        "_keys",
+        "_rows",
+        "_views",
+        "get",
+        "name",
+        "place",
+        "size",
+        "value_columns",
+    )
 
     get: Callable[[K], V | None]
     """Return the record of a key, for reading only, or None if there is none."""
@@ -80,8 +92,10 @@ class Table(Generic[K, V]):
         encode: Callable[[K, V], Row],
         decode: Callable[[GivenRow], tuple[K, V]],
         place: int = 0,
+        value_columns: tuple[int, ...] | None = None,
     ) -> None:
         self.name = name
+        self.value_columns = value_columns
         self.place = place
         self._encode = encode
         self._decode = decode

@@ -9,6 +9,7 @@ from coord.core.base.names import Name
 from coord.core.base.values import Ref
 from coord.core.scheduling import admission
 from coord.core.scheduling.admission import pins_of, tenants_of
+from coord.core.scheduling.backlog import NO_GATES
 from coord.core.scheduling.lanes import Gate
 from coord.core.scheduling.limits.keys import hold_restored
 from coord.core.scheduling.needs import Needs, with_costs
@@ -21,7 +22,7 @@ from coord.core.tasks.queues.records import Queue
 from coord.core.tasks.queues.turns import is_in_line, line_name
 from coord.core.tasks.records import TASK, Task
 from coord.core.tasks.retention import arm_line, line_of
-from coord.core.tasks.states import CLAIMED, READY, TaskState
+from coord.core.tasks.states import CLAIMED, FINISHED, READY, TaskState
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, enter_keyed, pinned_until_ms, sorted_index
 
@@ -36,11 +37,14 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
     tasks = sorted(tables.tasks.values(), key=lambda task: (task.since_ms, task.mod_revision))
     count_namespaces(tables)
     _mark_kept(tables)
+    queues = dict(tables.queues.items())  # a plain dict is several times as fast
     for task in tasks:
-        queue = tables.queues[task.queue]
+        queue = queues[task.queue]
         task.queue = queue.name
-        task.type = tables.share(task.type)
-        _count_references(ctx, task)
+        if task.type:
+            task.type = tables.share(task.type)
+        if type(task.payload) is Ref or type(task.checkpoint) is Ref or type(task.result) is Ref:
+            _count_references(ctx, task)
         if task.labels:
             task.labels = tables.share(task.labels)
         if task.needs is not None:
@@ -49,11 +53,15 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
             queue.known_keys.put(task.idempotency_key, task.serial)
     _load_orders(tables)
     _load_accounts(tables)
-    _enter_all(ctx, tables, tasks)
+    _enter_all(ctx, tables, queues, tasks)
     for queue in tables.queues.values():
         queue.ready.restored()
     _rebuild_stones(ctx, tables)
-    for task in sorted((task for task in tasks if task.lease), key=lambda task: task.token):
+    _restore_leases(tables, [task for task in tasks if task.lease])
+
+
+def _restore_leases(tables: TaskTables, claimed: list[Task]) -> None:
+    for task in sorted(claimed, key=lambda task: task.token):
         if task.lease is not None:
             known_session(tables.sessions, task.lease.session_id)
             tables.sessions.hold(task.lease.session_id, TASK, task.serial)
@@ -70,9 +78,8 @@ def rebuild(ctx: Context, tables: TaskTables) -> None:
 
 
 def _count_references(ctx: Context, task: Task) -> None:
-    if type(task.payload) is Ref or type(task.checkpoint) is Ref or type(task.result) is Ref:
-        for value in (task.payload, task.checkpoint, task.result):
-            ctx.refs.restored(task.queue[0], value)
+    for value in (task.payload, task.checkpoint, task.result):
+        ctx.refs.restored(task.queue[0], value)
 
 
 def _load_orders(tables: TaskTables) -> None:
@@ -98,17 +105,19 @@ def _mark_kept(tables: TaskTables) -> None:
             tables.tasks[serial].kept = link.kept
 
 
-def _enter_all(ctx: Context, tables: TaskTables, tasks: Iterable[Task]) -> None:
+def _enter_all(
+    ctx: Context, tables: TaskTables, queues: dict[Name, Queue], tasks: Iterable[Task]
+) -> None:
     """`enter` and `arm` for the tasks of a restored state, the one that is longest in its state
     first. Sorted indexes are built at once, which is quicker than one task after the other."""
     entering: dict[tuple[Name, TaskState], list[int]] = {}
     ready: _ReadyRanks = {}
     for task in tasks:
         now_in = task.state
-        queue = tables.queues[task.queue]
+        queue = queues[task.queue]
         if task.needs is not None and is_in_line(task):
             queue.keyed.lines.add(line_name(task.needs), task.serial, waits=task.needs.waits_turn)
-        if task.finished:
+        if now_in in FINISHED:
             _enter_ended(ctx, tables, queue, task)
             entering.setdefault((task.queue, now_in), []).append(task.serial)
             continue
@@ -123,7 +132,7 @@ def _enter_all(ctx: Context, tables: TaskTables, tasks: Iterable[Task]) -> None:
             now_in is not READY
             or task.dies_at_ms
             or task.options.schedule_to_start_timeout_ms
-            or pinned_until_ms(task)
+            or (task.needs is not None and pinned_until_ms(task))
         ):  # only then is there something to wait for
             arm(ctx, task)
     for (name, now_in), keys in entering.items():
@@ -138,13 +147,16 @@ def _enter_all(ctx: Context, tables: TaskTables, tasks: Iterable[Task]) -> None:
 
 
 def _note_ready(tables: TaskTables, queue: Queue, task: Task, ready: _ReadyRanks) -> None:
+    queue.arrivals.extend((task.since_ms, task.serial))
+    if task.needs is None and queue.plain and not task.priority:  # its rank is its serial
+        ready.setdefault((task.queue, task.type, None, 0, NO_GATES), []).append(task.serial)
+        return
     gates = gates_for(tables.scheduling, task)
     if pinned_until_ms(task):
         pins_of(tables.scheduling, queue.name, queue.ready)
     for place, rank in enumerate(ranks.ranks_of(queue, task)):
         ready.setdefault((task.queue, task.type, task.needs, place, gates), []).append(rank)
         queue.ready_uneven += not place and rank != task.serial
-    queue.arrivals.extend((task.since_ms, task.serial))
 
 
 def _enter_ended(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:

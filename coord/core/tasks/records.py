@@ -22,6 +22,8 @@ TASK_TIMER: Final = 4  # ident: serial
 RETENTION_TIMER: Final = 5  # ident: (queue name, retention_ms); among `TaskTables.retention_timers`
 TASK: Final = 3  # the kind of key that a session holds; key: serial
 
+VALUE_COLUMNS: Final[tuple[int, ...]] = (2, 19, 21)  # of a row: payload, checkpoint and result
+
 _SERIAL_MASK: Final = (1 << 64) - 1
 _LEVEL_1_OPTIONS: Final = 11  # how many fields of `StoredOptions` there are up to level 2
 _LEVEL_3_OPTIONS: Final = 14  # and up to level 7
@@ -292,21 +294,40 @@ def _task_row(t: Task) -> Row:
 
 def decode_task(row: GivenRow) -> tuple[int, Task]:
     lease = row[17]
-    values: tuple[Any, ...] = (
+    task = Task(  # slices and unpacking would take twice as long
         row[0],
         name_in_row(row[1]),
-        *row[2:6],
+        row[2],
+        row[3],
+        row[4],
+        row[5],
         labels_in_row(row[6]),
         _shared_options(tuple(row[7])),  # one object for equal options: there may be a million
         row[8],
         row[9],
         _STATES[row[10]],
-        *row[11:17],
+        row[11],
+        row[12],
+        row[13],
+        row[14],
+        row[15],
+        row[16],
         lease and _lease_in(lease),
-        *row[18:24],
+        row[18],
+        row[19],
+        row[20],
+        row[21],
+        row[22],
+        row[23],
     )
-    task = Task(*values)
-    if len(row) > 24 and row[24] is not None:
+    if len(row) > 24:
+        _decode_later_fields(task, row)
+    return task.serial, task
+
+
+def _decode_later_fields(task: Task, row: GivenRow) -> None:
+    """Set the fields that came after level 0."""
+    if row[24] is not None:
         worker, reason, at_wall_ms = row[24]
         task.given_back = (worker, reason, at_wall_ms)
     if len(row) > 25:
@@ -329,7 +350,6 @@ def decode_task(row: GivenRow) -> tuple[int, Task]:
         task.flow, task.parked = row[32] and FlowPlace(*row[32]), row[33]
     if len(row) > 34:
         task.spending = spending_in(row[34])
-    return task.serial, task
 
 
 @lru_cache(4_096)

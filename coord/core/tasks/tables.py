@@ -39,7 +39,7 @@ from coord.core.tasks.queues.records import (
     encode_retries,
     encode_tombstone,
 )
-from coord.core.tasks.records import Task, decode_task, encode_task, serial_of
+from coord.core.tasks.records import VALUE_COLUMNS, Task, decode_task, encode_task, serial_of
 
 T = TypeVar("T")
 
@@ -84,7 +84,9 @@ class TaskTables:
         self.scheduling = scheduling
         self.settings = settings  # of the cluster
         self.queues: Table[Name, Queue] = Table("queues", encode_queue, decode_queue, place=30)
-        self.tasks: Table[int, Task] = Table("tasks", encode_task, decode_task, place=40)
+        self.tasks: Table[int, Task] = Table(
+            "tasks", encode_task, decode_task, place=40, value_columns=VALUE_COLUMNS
+        )
         # Redrives that go on in the next entries, by queue.
         self.redrives: Table[Name, Redrive] = Table(
             "redrives", encode_redrive, decode_redrive, place=70

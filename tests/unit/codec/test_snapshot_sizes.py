@@ -26,8 +26,11 @@ from coord.core.kv.writes import KvPut
 from coord.core.machine import Machine
 from coord.core.sessions.commands import OpenSession
 from coord.core.snapshot import StateView
+from coord.core.tasks.commands.submit import SubmitTasks
+from coord.core.tasks.spec import TaskSpec
 from coord.wal.snapshot_format import MAX_CHUNK_BYTES
 from tests.support import first_snapshot_reader
+from tests.support.core_machine import new_machine
 from tests.support.core_rows import read_rows
 from tests.support.row_source import ListSource, NamedRow, chunks_of
 
@@ -262,3 +265,15 @@ def test_many_keys_that_come_in_one_place_while_it_is_written() -> None:
     encoder.close()
     assert list(decode_snapshot(chunks)) == first_snapshot_reader.read(chunks) == before
     assert sum(chunk[10:14] == bytes(4) for chunk in chunks[:-1]) > 3
+
+
+@pytest.mark.parametrize("field", ["payload", "checkpoint", "result"])
+def test_restored_tasks_share_equal_large_values(field: str) -> None:
+    machine = new_machine()
+    machine.apply(Batch(1, 1, [Request(SubmitTasks([TaskSpec("q", b"")] * 2))]))
+    for task in machine.state.tasks.values():
+        setattr(task, field, bytes(2_000))
+    chunks = iter(SnapshotEncoder(machine.freeze()).next_chunk, None)
+    first, second = Machine.from_rows(decode_snapshot(chunks)).state.tasks.values()
+    assert getattr(first, field) == bytes(2_000)
+    assert getattr(first, field) is getattr(second, field)

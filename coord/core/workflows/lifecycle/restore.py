@@ -69,7 +69,7 @@ def _enter_nodes(ctx: Context, tables: FlowTables) -> None:
         found = tables.nodes.get((serial, place))
         if found is not None and found.tasks is not None:
             found.tasks[unit] = child.serial
-    for task in tables.tasks.tasks.values():
+    for task in tables.tasks.tasks.values() if tables.workflows.size else ():
         if task.flow is not None:
             tables.workflows[task.flow.workflow].made.append(task.serial)
             found = tables.nodes.get((task.flow.workflow, task.flow.node))
