@@ -98,9 +98,10 @@ def _under_load(bench: Bench, system: ProbedSystem, directory: Path) -> Metrics:
             Path(_create(cluster, directory)["path"]).unlink()
             times.append(time.monotonic() - began)
 
-    without, during = [window() for _ in range(WINDOWS)], list[float]()
     leader = cluster.leader()
     leader.take()
+    without, during = [window() for _ in range(WINDOWS)], list[float]()
+    before = leader.take()
     with ThreadPoolExecutor(1) as pool:
         backups = pool.submit(back_up_repeatedly)
         try:
@@ -115,6 +116,7 @@ def _under_load(bench: Bench, system: ProbedSystem, directory: Path) -> Metrics:
         "seconds": times[0],
         "pause_ms": probe["cpu_ms"],
         "pause_wall_ms": probe["wall_ms"],
+        "pause_without_ms": max(before["cpu_ms"], leader.take()["cpu_ms"]),
         "of_throughput": statistics.mean(during) / statistics.mean(without),
     }
 
@@ -135,7 +137,7 @@ async def _restore(cluster: ProbedCluster, path: str, tasks: int) -> Metrics:
         found = (await calls.queue(state.PENDING)).ready
     if found != tasks:
         raise BenchError(f"the restored cluster has {found:,} of {tasks:,} tasks")
-    return {"seconds": max(commands) + time.monotonic() - began}
+    return {"seconds": max(commands) + time.monotonic() - began, "command_s": max(commands)}
 
 
 async def _fill(cluster: ProbedCluster, tasks: int) -> None:
@@ -164,7 +166,10 @@ SCENARIO = Scenario(
     "Backup and restore of a large state",
     "seconds",
     "s",
-    ("pause_ms", "pause_wall_ms", "of_throughput", "file_mb", "node_growth_mb", "command_mb"),
+    (
+        *("pause_ms", "pause_wall_ms", "pause_without_ms", "of_throughput"),
+        *("file_mb", "node_growth_mb", "command_mb", "command_s"),
+    ),
     (Point(NAME, _measure, frozenset({"fill"}), own=True, only=frozenset({"coord"}), once=True),),
     higher_is_better=False,
 )

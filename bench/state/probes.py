@@ -48,10 +48,10 @@ def ask_probe(pid: int, folder: Path, what: signal.Signals) -> dict[str, Any]:
 
 def wait_for(what: str, look: Callable[[], T | None], timeout_s: float) -> T:
     """Poll until `look` returns a value. TimeoutError names what did not appear."""
-    until = time.monotonic() + timeout_s
-    while time.monotonic() < until:
+    began = time.monotonic()
+    while (waited_s := time.monotonic() - began) < timeout_s:
         found = look()
         if found is not None:
             return found
-        time.sleep(0.02)
+        time.sleep(max(0.02, waited_s / 100))  # frequent polls would slow what they wait for
     raise TimeoutError(f"waited {timeout_s:.0f} s for {what}")
