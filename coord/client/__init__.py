@@ -72,6 +72,7 @@ from coord.client.output_types import (
     OutputReset,
 )
 from coord.client.scheduling_types import (
+    ActivityPoint,
     Blocker,
     Breaker,
     Budget,
@@ -128,6 +129,7 @@ from coord.client.types import (
     HeartbeatItem,
     ItemResult,
     KeyValue,
+    KeyVersion,
     LockInfo,
     LockWaiter,
     LostTask,
@@ -167,6 +169,7 @@ from coord.security.credentials import Credentials
 
 __all__ = [
     "DEFAULT_ENDPOINTS",
+    "ActivityPoint",
     "AppVersion",
     "AuditPage",
     "AuditRecord",
@@ -219,6 +222,7 @@ __all__ = [
     "JournalState",
     "JournalWrite",
     "KeyValue",
+    "KeyVersion",
     "LeaderTransfer",
     "LimitInfo",
     "LimitKey",

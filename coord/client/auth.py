@@ -320,7 +320,7 @@ class Auth:
             )
             for one in reply.records
         )
-        return AuditPage(records, reply.previous_hash, reply.more)
+        return AuditPage(records, reply.previous_hash, reply.more, reply.last_number)
 
     async def _create(
         self,

@@ -187,6 +187,8 @@ class AuditPage:
     records: tuple[AuditRecord, ...]
     previous_hash: bytes = b""
     more: bool = False
+    last_number: int = 0
+    """The number of the newest record in the log."""
 
 
 def rule_texts(rules: Iterable[Rule]) -> list[str]:

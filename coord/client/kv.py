@@ -15,8 +15,8 @@ from coord.client.kv_pages import can_be_paged, delete_in_pages, is_too_large, r
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import InvalidArgumentError
 from coord.client.transport.stale import Stale
-from coord.client.types import DeleteResult, KeyValue, PutResult, RangeResult, TxnResult
-from coord.pb import etcd_kv_pb2
+from coord.client.types import DeleteResult, KeyValue, KeyVersion, PutResult, RangeResult, TxnResult
+from coord.pb import etcd_kv_pb2, key_history_pb2
 from coord.pb import etcd_rpc_pb2 as pb
 
 _SERVICE = "/etcdserverpb.KV/"
@@ -26,6 +26,12 @@ PUT = ClientMethod(_SERVICE + "Put", pb.PutRequest, pb.PutResponse)
 DELETE_RANGE = ClientMethod(_SERVICE + "DeleteRange", pb.DeleteRangeRequest, pb.DeleteRangeResponse)
 TXN = ClientMethod(_SERVICE + "Txn", pb.TxnRequest, pb.TxnResponse)
 COMPACT = ClientMethod(_SERVICE + "Compact", pb.CompactionRequest, pb.CompactionResponse)
+HISTORY = ClientMethod(
+    "/coord.v1.Keys/History",
+    key_history_pb2.KeyHistoryRequest,
+    key_history_pb2.KeyHistoryResponse,
+    alone=True,
+)
 
 Key = str | bytes
 Relation = Literal["=", "!=", "<", ">"]
@@ -225,6 +231,32 @@ class Kv:
             if not (is_too_large(error) and can_be_paged(request)):
                 raise
         return _range(await read_in_pages(ask, request))
+
+    async def history(
+        self,
+        key: Key,
+        *,
+        limit: int = 100,
+        before_revision: int = 0,
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> list[KeyVersion]:
+        """Return up to `limit` writes and deletions of a key, newest first, optionally only those
+        before a revision. Versions that were replaced before the last compaction are gone."""
+        deadline = self._core.deadline(timeout_ms)
+        if stale is not None:
+            stale.begin()
+        found: list[KeyVersion] = []
+        request = key_history_pb2.KeyHistoryRequest(key=to_bytes(key))
+        while len(found) < limit:
+            request.limit = limit - len(found)
+            request.before_revision = found[-1].revision if found else before_revision
+            reply = await self._core.ask(HISTORY, request, deadline, stale)
+            for one in reply.versions:
+                found += [KeyVersion(one.revision, None if one.deleted else one.value, one.version)]
+            if not reply.more:
+                break
+        return found
 
     async def put(
         self, key: Key, value: Key, *, lease: int = 0, timeout_ms: int | None = None

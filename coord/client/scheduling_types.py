@@ -173,8 +173,23 @@ class QueueStats:
 
 
 @dataclass(frozen=True, slots=True)
+class ActivityPoint:
+    """An interval of `length_ms` that ended at `unix_ms`. `submitted`, `completed` and `dead` count
+    tasks during the interval; `ready` and `running` count them at its end."""
+
+    unix_ms: int
+    length_ms: int
+    submitted: int
+    completed: int
+    dead: int
+    ready: int
+    running: int
+
+
+@dataclass(frozen=True, slots=True)
 class WorkerExplanation:
     """Why a worker receives no tasks: a one-sentence summary, and details for each queue."""
 
     summary: str
     queues: tuple[QueueForWorker, ...]
+    task_ids: tuple[str, ...] = ()  # the tasks that it holds; at most 100

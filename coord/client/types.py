@@ -456,6 +456,16 @@ class KeyValue:
 
 
 @dataclass(frozen=True, slots=True)
+class KeyVersion:
+    """A write or deletion of a key at `revision`. `value` is None for a deletion. `version` counts
+    the writes since the key was created."""
+
+    revision: int
+    value: bytes | None
+    version: int
+
+
+@dataclass(frozen=True, slots=True)
 class RangeResult:
     """The result of a range read. `count` is the total number of keys in the range, and `more` is
     true if the limit truncated the result."""

@@ -113,6 +113,7 @@ class Workers:
                 QueueForWorker(one.queue, one.ready, one.takeable, blockers(one.blocked_by))
                 for one in reply.queues
             ),
+            task_ids=tuple(reply.task_ids),
         )
 
     async def _drain(self, session_id: int, draining: bool, timeout_ms: int | None) -> None:

@@ -183,6 +183,8 @@ class PendingDecision:
     roles: tuple[str, ...]
     quorum: int
     approved_by: tuple[str, ...]
+    cannot_decide: str = ""  # why the caller cannot decide; empty if it can
+    answer_schema: str = ""  # the JSON Schema of the answer, if the caller can decide
 
 
 class StartedWorkflow(NamedTuple):

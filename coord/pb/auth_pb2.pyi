@@ -373,16 +373,18 @@ class ListAuditRequest(_message.Message):
     def __init__(self, after_number: _Optional[int] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class ListAuditResponse(_message.Message):
-    __slots__ = ("header", "records", "more", "previous_hash")
+    __slots__ = ("header", "records", "more", "previous_hash", "last_number")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     MORE_FIELD_NUMBER: _ClassVar[int]
     PREVIOUS_HASH_FIELD_NUMBER: _ClassVar[int]
+    LAST_NUMBER_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     records: _containers.RepeatedCompositeFieldContainer[AuditRecord]
     more: bool
     previous_hash: bytes
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., records: _Optional[_Iterable[_Union[AuditRecord, _Mapping]]] = ..., more: bool = ..., previous_hash: _Optional[bytes] = ...) -> None: ...
+    last_number: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., records: _Optional[_Iterable[_Union[AuditRecord, _Mapping]]] = ..., more: bool = ..., previous_hash: _Optional[bytes] = ..., last_number: _Optional[int] = ...) -> None: ...
 
 class UseJoinTokenRequest(_message.Message):
     __slots__ = ("secret_hash", "node_id", "key_hash")

@@ -500,11 +500,13 @@ class QueueForWorker(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., ready: _Optional[int] = ..., takeable: _Optional[int] = ..., blocked_by: _Optional[_Iterable[_Union[Blocker, _Mapping]]] = ...) -> None: ...
 
 class ExplainWorkerResponse(_message.Message):
-    __slots__ = ("header", "summary", "queues")
+    __slots__ = ("header", "summary", "queues", "task_ids")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     SUMMARY_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
+    TASK_IDS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     summary: str
     queues: _containers.RepeatedCompositeFieldContainer[QueueForWorker]
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., summary: _Optional[str] = ..., queues: _Optional[_Iterable[_Union[QueueForWorker, _Mapping]]] = ...) -> None: ...
+    task_ids: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., summary: _Optional[str] = ..., queues: _Optional[_Iterable[_Union[QueueForWorker, _Mapping]]] = ..., task_ids: _Optional[_Iterable[str]] = ...) -> None: ...

@@ -1053,19 +1053,23 @@ class SupplyValuesResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class ListApprovalsRequest(_message.Message):
-    __slots__ = ("name", "limit", "next_revision", "next_place")
+    __slots__ = ("name", "limit", "next_revision", "next_place", "decidable", "workflow_id")
     NAME_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     NEXT_REVISION_FIELD_NUMBER: _ClassVar[int]
     NEXT_PLACE_FIELD_NUMBER: _ClassVar[int]
+    DECIDABLE_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     name: str
     limit: int
     next_revision: int
     next_place: int
-    def __init__(self, name: _Optional[str] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ...) -> None: ...
+    decidable: bool
+    workflow_id: str
+    def __init__(self, name: _Optional[str] = ..., limit: _Optional[int] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ..., decidable: bool = ..., workflow_id: _Optional[str] = ...) -> None: ...
 
 class PendingDecision(_message.Message):
-    __slots__ = ("workflow_id", "name", "node", "kind", "question", "since_unix_ms", "due_unix_ms", "roles", "quorum", "approved_by")
+    __slots__ = ("workflow_id", "name", "node", "kind", "question", "since_unix_ms", "due_unix_ms", "roles", "quorum", "approved_by", "cannot_decide", "answer_schema")
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -1076,6 +1080,8 @@ class PendingDecision(_message.Message):
     ROLES_FIELD_NUMBER: _ClassVar[int]
     QUORUM_FIELD_NUMBER: _ClassVar[int]
     APPROVED_BY_FIELD_NUMBER: _ClassVar[int]
+    CANNOT_DECIDE_FIELD_NUMBER: _ClassVar[int]
+    ANSWER_SCHEMA_FIELD_NUMBER: _ClassVar[int]
     workflow_id: str
     name: str
     node: str
@@ -1086,19 +1092,23 @@ class PendingDecision(_message.Message):
     roles: _containers.RepeatedScalarFieldContainer[str]
     quorum: int
     approved_by: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, workflow_id: _Optional[str] = ..., name: _Optional[str] = ..., node: _Optional[str] = ..., kind: _Optional[str] = ..., question: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., due_unix_ms: _Optional[int] = ..., roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., approved_by: _Optional[_Iterable[str]] = ...) -> None: ...
+    cannot_decide: str
+    answer_schema: str
+    def __init__(self, workflow_id: _Optional[str] = ..., name: _Optional[str] = ..., node: _Optional[str] = ..., kind: _Optional[str] = ..., question: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., due_unix_ms: _Optional[int] = ..., roles: _Optional[_Iterable[str]] = ..., quorum: _Optional[int] = ..., approved_by: _Optional[_Iterable[str]] = ..., cannot_decide: _Optional[str] = ..., answer_schema: _Optional[str] = ...) -> None: ...
 
 class ListApprovalsResponse(_message.Message):
-    __slots__ = ("header", "pending", "next_revision", "next_place")
+    __slots__ = ("header", "pending", "next_revision", "next_place", "knows_filters")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     PENDING_FIELD_NUMBER: _ClassVar[int]
     NEXT_REVISION_FIELD_NUMBER: _ClassVar[int]
     NEXT_PLACE_FIELD_NUMBER: _ClassVar[int]
+    KNOWS_FILTERS_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     pending: _containers.RepeatedCompositeFieldContainer[PendingDecision]
     next_revision: int
     next_place: int
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Iterable[_Union[PendingDecision, _Mapping]]] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ...) -> None: ...
+    knows_filters: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., pending: _Optional[_Iterable[_Union[PendingDecision, _Mapping]]] = ..., next_revision: _Optional[int] = ..., next_place: _Optional[int] = ..., knows_filters: bool = ...) -> None: ...
 
 class UpgradeWorkflowRequest(_message.Message):
     __slots__ = ("header", "id", "definition", "version")

@@ -39,6 +39,7 @@ from coord.rpc.health import Health
 from coord.rpc.methods import method_table
 from coord.rpc.own_commands import RENEW, OwnCommands
 from coord.rpc.restore_gate import RestoreGate
+from coord.rpc.services.activity import ActivityService
 from coord.rpc.services.auth import AuthService
 from coord.rpc.services.backups import BackupService
 from coord.rpc.services.blobs import BlobService
@@ -46,6 +47,7 @@ from coord.rpc.services.cluster import ClusterService
 from coord.rpc.services.context import Backend, numeric_id
 from coord.rpc.services.deployments import DeploymentService
 from coord.rpc.services.diagnosis import DiagnosisService
+from coord.rpc.services.key_history import KeyHistoryService
 from coord.rpc.services.locks import LockService
 from coord.rpc.services.scheduling import SchedulingService
 from coord.rpc.services.sessions import SessionService
@@ -88,6 +90,8 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     WorkflowService,
     BulkService,
     DeploymentService,
+    ActivityService,
+    KeyHistoryService,
     BlobService,
     AuthService,
     OutputService,

@@ -307,6 +307,18 @@ async def _(face: Face, _: Cluster) -> None:
     assert (found.queue, found.ready, found.wanted_slots) == (queue, 1, 1)
 
 
+@sample("queues.activity")
+async def _(face: Face, _: Cluster) -> None:
+    assert all(one.length_ms == 5_000 for one in await face.call("queues.activity"))
+
+
+@sample("kv.history")
+async def _(face: Face, _: Cluster) -> None:
+    key = new("k/")
+    revision = await face.call("kv.put", key, "v")
+    assert [one.revision for one in await face.call("kv.history", key)] == [revision]
+
+
 @sample("queues.get")
 async def _(face: Face, _: Cluster) -> None:
     queue, _task_id = await face.submitted()
@@ -676,6 +688,8 @@ READS: dict[str, tuple[Any, ...]] = {
     "queues.list": (),
     "queues.get": ("stale",),
     "queues.stats": ("stale",),
+    "queues.activity": (),
+    "kv.history": ("stale",),
     "limits.get": ("stale",),
     "limits.list": (),
     "limits.keys": ("stale",),

@@ -13,6 +13,7 @@ from google.protobuf.message import Message
 from google.protobuf.message_factory import GetMessageClass
 
 from coord.pb import (
+    activity_pb2,
     auth_pb2,
     backup_pb2,
     blob_pb2,
@@ -21,6 +22,7 @@ from coord.pb import (
     deployment_pb2,
     etcd_rpc_pb2,
     journal_pb2,
+    key_history_pb2,
     lock_pb2,
     output_pb2,
     scheduling_pb2,
@@ -34,6 +36,7 @@ from coord.pb import (
 from coord.rpc.streams import backup, calls, output, work
 
 _FILES = (
+    *(activity_pb2, key_history_pb2),
     backup_pb2,
     *(auth_pb2, cluster_pb2, deployment_pb2, etcd_rpc_pb2, journal_pb2, lock_pb2, output_pb2),
     blob_pb2,

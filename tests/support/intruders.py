@@ -203,6 +203,8 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Tasks/Explain", task),
         ("Tasks/ListQueues", {}),
         ("Tasks/QueueStats", {"queue": "q"}),
+        ("Activity/Get", {}),
+        ("Keys/History", {"key": b"key"}),
         ("Tasks/PauseQueue", {"queue": "q", "paused": True}),
         ("Tasks/SetQueue", {"queue": "q", "quota_tasks": 9}),
         ("Tasks/DeleteQueue", {"queue": "q", "force": True}),

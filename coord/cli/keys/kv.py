@@ -23,6 +23,7 @@ from coord.client import (
     RangeResult,
     TxnResult,
 )
+from coord.terminal.options import whole
 from coord.terminal.text import counted
 
 Response = RangeResult | PutResult | DeleteResult | TxnResult
@@ -85,6 +86,37 @@ async def get(
             "no keys",
         )
     show_age(allowed)
+
+
+@remote(app, "history")
+async def history(
+    cli: Remote,
+    key: Key,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=100_000, help="Maximum number of results.")
+    ] = 100,
+) -> None:
+    """List the writes and deletions of a key since the last compaction, newest first."""
+    not_empty(key)
+    async with cli.client() as client:
+        found = await client.kv.history(to_bytes(key), limit=limit)
+    if cli.out.is_json:
+        versions = [
+            {"revision": one.revision, "version": one.version, "deleted": one.value is None}
+            | bytes_json("value", one.value or b"")
+            for one in found
+        ]
+        cli.out.json({"versions": versions})
+        return
+    rows = [
+        (
+            one.revision,
+            "deleted" if one.value is None else one.version,
+            bytes_cell(one.value or b""),
+        )
+        for one in found
+    ]
+    cli.out.table(("revision", "version", Column("value", wraps=True)), rows, "no versions")
 
 
 @remote(app, "put")

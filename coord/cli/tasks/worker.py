@@ -120,9 +120,12 @@ async def explain(cli: Remote, worker: Worker) -> None:
             }
             for one in found.queues
         ]
-        cli.out.json({"id": str(session_id), "summary": found.summary, "queues": queues})
+        facts = {"id": str(session_id), "summary": found.summary, "queues": queues}
+        cli.out.json({**facts, "task_ids": list(found.task_ids)})
         return
     cli.out.line(found.summary)
+    if found.task_ids:
+        cli.out.line(f"It holds {', '.join(found.task_ids)}.")
     cli.out.table(
         ("queue", "ready", "takeable", Column("held by", wraps=True)),
         [

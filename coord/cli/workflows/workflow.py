@@ -205,13 +205,14 @@ async def approvals(
     limit: Annotated[
         int, whole("--limit", low=1, high=10_000, help="Maximum number of results.")
     ] = 100,
+    mine: Annotated[bool, typer.Option("--mine", help="Show only what you may decide.")] = False,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
     """List pending decisions: open approvals, and dead tasks with on_exhausted: ask."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        found = await client.workflows.approvals(name, limit=limit, stale=allowed)
+        found = await client.workflows.approvals(name, limit=limit, decidable=mine, stale=allowed)
     if cli.out.is_json:
         cli.out.json({"approvals": [pending_json(one) for one in found], **age_json(allowed)})
     else:

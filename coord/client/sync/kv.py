@@ -11,7 +11,7 @@ from coord.client import kv as _async
 from coord.client.kv import Compare, Key, Op, SortBy
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
-from coord.client.types import DeleteResult, KeyValue, RangeResult, TxnResult
+from coord.client.types import DeleteResult, KeyValue, KeyVersion, RangeResult, TxnResult
 
 __all__ = ["Kv"]
 
@@ -93,6 +93,27 @@ class Kv:
                 keys_only=keys_only,
                 count_only=count_only,
                 serializable=serializable,
+                stale=stale,
+                timeout_ms=timeout_ms,
+            )
+        )
+
+    def history(
+        self,
+        key: Key,
+        *,
+        limit: int = 100,
+        before_revision: int = 0,
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> list[KeyVersion]:
+        """Return up to `limit` writes and deletions of a key, newest first, optionally only those
+        before a revision. Versions that were replaced before the last compaction are gone."""
+        return self._loop.run(
+            self._inner.history(
+                key,
+                limit=limit,
+                before_revision=before_revision,
                 stale=stale,
                 timeout_ms=timeout_ms,
             )

@@ -8,7 +8,7 @@ from __future__ import annotations
 import builtins
 from collections.abc import Mapping, Sequence
 
-from coord.client.scheduling_types import QueueStats
+from coord.client.scheduling_types import ActivityPoint, QueueStats
 from coord.client.sync.loop import BlockingLoop
 from coord.client.tasks import queues as _async
 from coord.client.transport.stale import Stale
@@ -48,6 +48,14 @@ class Queues:
         """Return how well a queue's workers are keeping up, and how many slots it could use. Raises
         NotFoundError if the queue does not exist."""
         return self._loop.run(self._inner.stats(queue, stale=stale, timeout_ms=timeout_ms))
+
+    def activity(
+        self, window_ms: int = 300_000, *, stale: Stale | None = None, timeout_ms: int | None = None
+    ) -> builtins.list[ActivityPoint]:
+        """Return the throughput and backlog of all queues over the last `window_ms`, at most an
+        hour, as up to 120 intervals, oldest first. Nodes record this in memory, so the series
+        starts no earlier than the responding node did."""
+        return self._loop.run(self._inner.activity(window_ms, stale=stale, timeout_ms=timeout_ms))
 
     def pause(self, queue: str, *, timeout_ms: int | None = None) -> None:
         """Pause a queue. It still accepts tasks, but none can be claimed until it is resumed."""

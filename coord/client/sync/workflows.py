@@ -364,13 +364,23 @@ class Workflows:
         name: str = "",
         *,
         limit: int = 100,
+        decidable: bool = False,
+        workflow_id: str = "",
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[PendingDecision]:
         """Return pending human decisions, newest workflow first: open approvals, and dead tasks
-        with `on_exhausted: ask`. `name` filters by definition name."""
+        with `on_exhausted: ask`. `name` filters by definition name. With `decidable`, return only
+        what the caller may decide now."""
         return self._loop.run(
-            self._inner.approvals(name, limit=limit, stale=stale, timeout_ms=timeout_ms)
+            self._inner.approvals(
+                name,
+                limit=limit,
+                decidable=decidable,
+                workflow_id=workflow_id,
+                stale=stale,
+                timeout_ms=timeout_ms,
+            )
         )
 
     def signal(

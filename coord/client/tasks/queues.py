@@ -8,7 +8,7 @@ from dataclasses import fields
 from typing import Any
 
 from coord.client.context import ClientContext
-from coord.client.scheduling_types import QueueStats
+from coord.client.scheduling_types import ActivityPoint, QueueStats
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import NotFoundError
 from coord.client.transport.stale import Stale
@@ -19,7 +19,7 @@ from coord.client.types import (
     QueueInfo,
     RetentionPolicy,
 )
-from coord.pb import common_pb2
+from coord.pb import activity_pb2, common_pb2
 from coord.pb import task_pb2 as pb
 
 _SERVICE = "/coord.v1.Tasks/"
@@ -30,6 +30,9 @@ QUEUE_STATS = ClientMethod(_SERVICE + "QueueStats", pb.QueueStatsRequest, pb.Que
 PAUSE_QUEUE = ClientMethod(_SERVICE + "PauseQueue", pb.PauseQueueRequest, pb.PauseQueueResponse)
 SET_QUEUE = ClientMethod(_SERVICE + "SetQueue", pb.SetQueueRequest, pb.SetQueueResponse)
 DELETE_QUEUE = ClientMethod(_SERVICE + "DeleteQueue", pb.DeleteQueueRequest, pb.DeleteQueueResponse)
+ACTIVITY = ClientMethod(
+    "/coord.v1.Activity/Get", activity_pb2.GetActivityRequest, activity_pb2.GetActivityResponse
+)
 
 PAGE_QUEUES = 1_000
 
@@ -76,6 +79,20 @@ class Queues:
         request = pb.QueueStatsRequest(queue=queue)
         found = await self._core.read(QUEUE_STATS, request, timeout_ms, stale=stale)
         return QueueStats(**{one.name: getattr(found, one.name) for one in fields(QueueStats)})
+
+    async def activity(
+        self, window_ms: int = 300_000, *, stale: Stale | None = None, timeout_ms: int | None = None
+    ) -> builtins.list[ActivityPoint]:
+        """Return the throughput and backlog of all queues over the last `window_ms`, at most an
+        hour, as up to 120 intervals, oldest first. Nodes record this in memory, so the series
+        starts no earlier than the responding node did."""
+        request = activity_pb2.GetActivityRequest(window_ms=window_ms)
+        reply = await self._core.read(ACTIVITY, request, timeout_ms, stale=stale)
+        step_ms = reply.step_ms
+        return [
+            ActivityPoint(p.unix_ms, step_ms, p.submitted, p.completed, p.dead, p.ready, p.running)
+            for p in reply.points
+        ]
 
     async def pause(self, queue: str, *, timeout_ms: int | None = None) -> None:
         """Pause a queue. It still accepts tasks, but none can be claimed until it is resumed."""

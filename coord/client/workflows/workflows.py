@@ -19,6 +19,7 @@ from coord.client.transport.errors import (
     FailedPreconditionError,
     NotFoundError,
     PermissionDeniedError,
+    UnimplementedError,
 )
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
@@ -406,19 +407,25 @@ class Workflows(Controls):
         name: str = "",
         *,
         limit: int = 100,
+        decidable: bool = False,
+        workflow_id: str = "",
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> builtins.list[PendingDecision]:
         """Return pending human decisions, newest workflow first: open approvals, and dead tasks
-        with `on_exhausted: ask`. `name` filters by definition name."""
+        with `on_exhausted: ask`. `name` filters by definition name. With `decidable`, return only
+        what the caller may decide now."""
         deadline = self._core.deadline(timeout_ms)
         if stale is not None:
             stale.begin()
         found: builtins.list[PendingDecision] = []
-        request = pb.ListApprovalsRequest(name=name)
+        request = pb.ListApprovalsRequest(name=name, decidable=decidable, workflow_id=workflow_id)
         while True:
             request.limit = min(limit - len(found), _PAGE)
             reply = await self._core.ask(LIST_APPROVALS, request, deadline, stale)
+            if (decidable or workflow_id) and not reply.knows_filters:
+                message = "the node runs an older release that cannot filter approvals this way"
+                raise UnimplementedError(message, "UNIMPLEMENTED")
             found += [pending_from(one) for one in reply.pending]
             if not reply.next_revision or len(found) >= limit:
                 return found

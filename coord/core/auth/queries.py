@@ -127,3 +127,9 @@ def list_audit(
     numbers = tables.audit.keys_between(after_number, inclusive=(False, False))
     found = [tables.audit[number] for number in islice(numbers, count + 1)]
     return found[:count], len(found) > count
+
+
+def last_audit_number(state: State) -> int:
+    """Return the number of the newest audit record, or 0."""
+    number: int = next(auth_tables(state).audit.keys_between(reverse=True), 0)
+    return number

@@ -13,6 +13,7 @@ at a time (`tidy`), so that no single request pays for all of them.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final
 
@@ -173,6 +174,14 @@ class KvHistory:
         for _, changed in self._by_key.between((key, revision + 1), (key + b"\0",)):
             return (self._rows[changed, key],)
         return None
+
+    def changes_of(self, key: bytes, before_revision: int) -> Iterator[tuple[int, KeyValue | None]]:
+        """Yield the readable changes of a key before a revision (0: all), newest first, each with
+        the value that it replaced."""
+        end = (key, before_revision) if before_revision else (key + b"\0",)
+        if not 0 < before_revision <= self._compacted:
+            for _, changed in self._by_key.between((key, self._compacted + 1), end, reverse=True):
+                yield changed, self._rows[changed, key]
 
     def changed_between(
         self, low: bytes, high: bytes | None, revision: int

@@ -137,6 +137,7 @@ class AuthService:
                 records=[audit_message(one) for one in records],
                 more=more,
                 previous_hash=records[0].previous_hash if records else b"",
+                last_number=queries.last_audit_number(state),
             )
         )
 

@@ -116,4 +116,6 @@ class SchedulingService:
             )
             for one in found.queues
         ]
-        return self._backend.show(pb.ExplainWorkerResponse(summary=found.summary, queues=queues))
+        return self._backend.show(
+            pb.ExplainWorkerResponse(summary=found.summary, queues=queues, task_ids=found.task_ids)
+        )

@@ -34,13 +34,15 @@ from coord.core.scheduling.placement import (
 )
 from coord.core.scheduling.queries import WorkerInfo, get_worker, moment
 from coord.core.scheduling.state import SchedulingTables
+from coord.core.sessions.state import held_by
 from coord.core.state import State
 from coord.core.tasks.explain.blockers import has_free_slot, paused
 from coord.core.tasks.queues.records import Queue
-from coord.core.tasks.records import serial_of_rank
+from coord.core.tasks.records import TASK, serial_of_rank, task_id_of
 
 _MAX_CLASSES_SEEN: Final = 4_096  # of all queues together
 _MAX_BLOCKERS: Final = 20  # of each queue
+_MAX_HELD: Final = 100
 
 
 class QueueForWorker(NamedTuple):
@@ -57,6 +59,7 @@ class WorkerExplanation(NamedTuple):
 
     summary: str
     queues: tuple[QueueForWorker, ...]
+    task_ids: tuple[str, ...] = ()
 
 
 def explain_worker(
@@ -76,7 +79,9 @@ def explain_worker(
         queues.append(_look_at(state, queue, session_id, at, left))
         left = max(0, left - len(queue.ready.classes))
     who = info.name or f"session {session_id}"
-    return WorkerExplanation(f"Worker {who}: {_summary(state, info, queues)}.", tuple(queues))
+    held = islice(held_by(state.sessions[session_id], TASK), _MAX_HELD)
+    summary = f"Worker {who}: {_summary(state, info, queues)}."
+    return WorkerExplanation(summary, tuple(queues), tuple([task_id_of(one) for one in held]))
 
 
 def _summary(state: State, info: WorkerInfo, queues: list[QueueForWorker]) -> str:

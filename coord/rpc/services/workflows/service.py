@@ -24,7 +24,7 @@ from coord.core.workflows.definitions.validation import check_attributes
 from coord.core.workflows.operations.common import span_of_definition, span_of_workflow
 from coord.core.workflows.operations.fork import ForkWorkflow, read_by_fork
 from coord.core.workflows.queries import views
-from coord.core.workflows.queries.explain import Cursor, Pending, explain_workflow, pending_step
+from coord.core.workflows.queries.explain import explain_workflow
 from coord.core.workflows.state.records import Facts, WorkflowState
 from coord.core.workflows.state.search_index import Between, Ranges
 from coord.pb import workflow_pb2 as pb
@@ -32,6 +32,7 @@ from coord.pb.bulk_pb2 import WorkflowFilter
 from coord.rpc.call import Call, Handler, Method, read_method
 from coord.rpc.needs import named, reads
 from coord.rpc.services.context import Backend, accepted, checked
+from coord.rpc.services.workflows.approvals import listed_definitions, pending_page
 from coord.rpc.services.workflows.messages import (
     MAX_WORKFLOW_BYTES,
     definition_message,
@@ -119,8 +120,7 @@ class WorkflowService:
         yield self._read(
             "List", self.list_workflows, _reads(named(pb.ListWorkflowsRequest, "name"))
         )
-        by_name = _reads(named(pb.ListApprovalsRequest, "name"))
-        yield self._read("ListApprovals", self.list_approvals, by_name)
+        yield self._read("ListApprovals", self.list_approvals, _reads(listed_definitions))
         yield self._read("Results", self.results, _READS_RESULTS)
         yield self._read("History", self.history, _reads(_workflow_in(pb.HistoryRequest)))
         yield self._read("Explain", self.explain, _reads(_workflow_in(pb.ExplainWorkflowRequest)))
@@ -239,19 +239,7 @@ class WorkflowService:
         """Return the nodes that wait for a person, a page at a time."""
         request, backend = call.parse(pb.ListApprovalsRequest), self._backend
         limit = _page(await backend.read(call, answer_bytes=MAX_WORKFLOW_BYTES), request.limit)
-        cursor: Cursor | None = Cursor(request.next_revision, request.next_place)
-        found: list[tuple[Cursor, Pending]] = []
-        while cursor is not None and len(found) < limit:
-            some, cursor = pending_step(backend.state, call.namespace, request.name, cursor)
-            found += some
-            await asyncio.sleep(0)
-        page, _ = fitting((pb.PendingDecision(**one._asdict()) for _, one in found[:limit]), False)
-        if len(page) < len(found):
-            cursor = found[len(page) - 1][0]
-        serial, place = cursor or Cursor()
-        return backend.show(
-            pb.ListApprovalsResponse(pending=page, next_revision=serial, next_place=place)
-        )
+        return backend.show(await pending_page(backend, call, request, limit))
 
     async def results(self, call: Call) -> bytes:
         """Return a page of the results of a node."""

@@ -1,0 +1,39 @@
+from coord.pb import common_pb2 as _common_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class GetActivityRequest(_message.Message):
+    __slots__ = ("window_ms",)
+    WINDOW_MS_FIELD_NUMBER: _ClassVar[int]
+    window_ms: int
+    def __init__(self, window_ms: _Optional[int] = ...) -> None: ...
+
+class ActivityPoint(_message.Message):
+    __slots__ = ("unix_ms", "submitted", "completed", "dead", "ready", "running")
+    UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    SUBMITTED_FIELD_NUMBER: _ClassVar[int]
+    COMPLETED_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
+    READY_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
+    unix_ms: int
+    submitted: int
+    completed: int
+    dead: int
+    ready: int
+    running: int
+    def __init__(self, unix_ms: _Optional[int] = ..., submitted: _Optional[int] = ..., completed: _Optional[int] = ..., dead: _Optional[int] = ..., ready: _Optional[int] = ..., running: _Optional[int] = ...) -> None: ...
+
+class GetActivityResponse(_message.Message):
+    __slots__ = ("header", "step_ms", "points")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    STEP_MS_FIELD_NUMBER: _ClassVar[int]
+    POINTS_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    step_ms: int
+    points: _containers.RepeatedCompositeFieldContainer[ActivityPoint]
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., step_ms: _Optional[int] = ..., points: _Optional[_Iterable[_Union[ActivityPoint, _Mapping]]] = ...) -> None: ...
