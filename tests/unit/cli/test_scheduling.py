@@ -271,6 +271,7 @@ def test_a_worker_is_explained(cli: Cli) -> None:
     queue = QueueForWorker("a", 5, 0, (HELD,))
     cli.client.replies["workers.explain"] = WorkerExplanation("It waits for a limit.", (queue,))
     assert cli("worker", "explain", "7", "-o", "json").json == {
+        "task_ids": [],
         "id": "7",
         "summary": "It waits for a limit.",
         "queues": [
