@@ -62,6 +62,8 @@ from coord.client.journal_types import (
     JournalState,
     JournalWrite,
 )
+from coord.client.keys.leases import HeldLease, KeyLease, LeaseInfo
+from coord.client.keys.watch import Watch, WatchEvent
 from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
 from coord.client.locks import LockGrant
 from coord.client.output_types import (
@@ -213,6 +215,7 @@ __all__ = [
     "Get",
     "Handover",
     "HeartbeatItem",
+    "HeldLease",
     "IndefiniteError",
     "InternalError",
     "InvalidArgumentError",
@@ -221,9 +224,11 @@ __all__ = [
     "JournalResult",
     "JournalState",
     "JournalWrite",
+    "KeyLease",
     "KeyValue",
     "KeyVersion",
     "LeaderTransfer",
+    "LeaseInfo",
     "LimitInfo",
     "LimitKey",
     "LockGrant",
@@ -297,6 +302,8 @@ __all__ = [
     "UpgradeResult",
     "User",
     "ValueLostError",
+    "Watch",
+    "WatchEvent",
     "Work",
     "WorkerExplanation",
     "WorkerInfo",

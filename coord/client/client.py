@@ -17,6 +17,7 @@ from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.deployments import Deployments
 from coord.client.journal import Journal
+from coord.client.keys.leases import Leases
 from coord.client.kv import Kv
 from coord.client.limits import Limits
 from coord.client.locks import Locks
@@ -115,6 +116,7 @@ class Client:
         self.deployments = Deployments(self._core)
         self.locks = Locks(self._core)
         self.kv = Kv(self._core)
+        self.leases = Leases(self._core)
         self.blobs = Blobs(self._core)
         self.sessions = Sessions(self._core)
         self.cluster = Cluster(self._core)
@@ -161,6 +163,8 @@ class Client:
         await self.tasks._close()
         await self.journal._close()
         await self.locks._close()
+        await self.kv._close()
+        await self.leases._close()
         await self._core.keeper.close(end_session=self._end_session)
         await self._discovery.close()
         await asyncio.sleep(_LAST_EVENTS_S)

@@ -11,13 +11,15 @@ from dataclasses import dataclass
 from typing import Literal
 
 from coord.client.context import ClientContext
+from coord.client.keys.watch import Subscription, Watch, key_value_of
+from coord.client.keys.watching import Watching
 from coord.client.kv_pages import can_be_paged, delete_in_pages, is_too_large, read_in_pages
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import InvalidArgumentError
 from coord.client.transport.stale import Stale
 from coord.client.types import DeleteResult, KeyValue, KeyVersion, PutResult, RangeResult, TxnResult
-from coord.pb import etcd_kv_pb2, key_history_pb2
 from coord.pb import etcd_rpc_pb2 as pb
+from coord.pb import key_history_pb2
 
 _SERVICE = "/etcdserverpb.KV/"
 GET_KEY = ClientMethod(_SERVICE + "Range", pb.RangeRequest, pb.RangeResponse)
@@ -49,6 +51,11 @@ _TARGETS: dict[str, pb.RangeRequest.SortTarget] = {
     "create": pb.RangeRequest.CREATE,
     "mod": pb.RangeRequest.MOD,
     "value": pb.RangeRequest.VALUE,
+}
+_FILTERS: dict[str | None, list[pb.WatchCreateRequest.FilterType]] = {
+    None: [],
+    "put": [pb.WatchCreateRequest.NODELETE],
+    "delete": [pb.WatchCreateRequest.NOPUT],
 }
 
 
@@ -145,6 +152,7 @@ class Kv:
 
     def __init__(self, core: ClientContext) -> None:
         self._core = core
+        self._watching = Watching(core)
 
     async def get(
         self,
@@ -345,11 +353,53 @@ class Kv:
         )
         return result.succeeded
 
+    def watch(
+        self,
+        key: Key,
+        range_end: Key = b"",
+        *,
+        prefix: bool = False,
+        revision: int = 0,
+        prev_kv: bool = False,
+        only: Literal["put", "delete"] | None = None,
+        progress: bool = False,
+        timeout_ms: int | None = None,
+    ) -> Watch:
+        """Watch one key, the range from `key` up to but excluding `range_end`, or with `prefix` all
+        keys that start with `key`.
+
+        The events start at `revision`, or by default when the watch is established. `prev_kv` adds
+        the previous entries, `only` selects one type of event, and `progress` adds a notice about
+        every 5 s while the cluster's revision grows. `timeout_ms` limits the time to establish the
+        watch; after that, it outlasts any outage.
+        """
+        if prefix and range_end:
+            raise ValueError("pass either range_end or prefix=True, not both")
+        if not key and not prefix:
+            raise ValueError("key must not be empty; pass prefix=True to watch all keys")
+        if revision < 0:
+            raise ValueError(f"revision must be 0 or more, not {revision}")
+        if only not in _FILTERS:
+            raise ValueError(f"only must be 'put', 'delete' or None, not {only!r}")
+        request = pb.WatchCreateRequest(
+            key=_first_key(key),
+            range_end=prefix_end(key) if prefix else to_bytes(range_end),
+            start_revision=revision,
+            filters=_FILTERS[only],
+            prev_kv=prev_kv,
+            fragment=True,
+        )
+        within_ms = self._core.deadline(timeout_ms).timeout_ms
+        return Watch(self._watching, Subscription(request, progress=progress), within_ms)
+
     async def compact(self, revision: int, *, timeout_ms: int | None = None) -> None:
         """Discard the history before `revision`."""
         request = pb.CompactionRequest(revision=revision)
         deadline = self._core.deadline(timeout_ms)
         await self._core.writer.write_with_metadata(COMPACT, request, deadline)
+
+    async def _close(self) -> None:
+        await self._watching.close()
 
 
 def _first_key(prefix: Key) -> bytes:
@@ -409,23 +459,19 @@ def _op_message(op: Op) -> pb.RequestOp:
             return pb.RequestOp(request_txn=_txn_message(op))
 
 
-def _kv(kv: etcd_kv_pb2.KeyValue) -> KeyValue:
-    return KeyValue(kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)
-
-
 def _range(reply: pb.RangeResponse) -> RangeResult:
-    kvs = tuple(_kv(kv) for kv in reply.kvs)
+    kvs = tuple(key_value_of(kv) for kv in reply.kvs)
     return RangeResult(kvs, reply.more, reply.count, reply.header.revision)
 
 
 def _put(reply: pb.PutResponse) -> PutResult:
-    previous = _kv(reply.prev_kv) if reply.HasField("prev_kv") else None
+    previous = key_value_of(reply.prev_kv) if reply.HasField("prev_kv") else None
     return PutResult(reply.header.revision, previous)
 
 
 def _delete(reply: pb.DeleteRangeResponse) -> DeleteResult:
     return DeleteResult(
-        reply.deleted, reply.header.revision, tuple(_kv(kv) for kv in reply.prev_kvs)
+        reply.deleted, reply.header.revision, tuple(key_value_of(kv) for kv in reply.prev_kvs)
     )
 
 

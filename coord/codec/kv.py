@@ -1,4 +1,4 @@
-"""The conversion between messages of the etcd v3 KV service and core commands and replies."""
+"""The conversion between messages of the etcd v3 KV and Lease services and the core."""
 
 from __future__ import annotations
 
@@ -11,6 +11,14 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.request import Done
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
 from coord.core.kv.keys import KeyValue
+from coord.core.kv.lease_commands import (
+    GrantLease,
+    LeaseGranted,
+    LeaseRenewed,
+    LeaseRevoked,
+    RenewLease,
+    RevokeLease,
+)
 from coord.core.kv.reads import KvRange, KvRangeReply, SortOrder, SortTarget
 from coord.core.kv.transactions import TOO_MANY_OPS, KvNothing, KvOp, KvTxn, KvTxnReply
 from coord.core.kv.writes import KvCompact, KvDelete, KvDeleteReply, KvPut, KvPutReply
@@ -27,6 +35,14 @@ class KvKind(Kind):
     KV_DELETE = 51
     KV_TXN = 52
     KV_COMPACT = 53
+
+
+class LeaseKind(Kind):
+    """The commands for leases on keys."""
+
+    GRANT_LEASE = 320
+    RENEW_LEASE = 321
+    REVOKE_LEASE = 322
 
 
 K = KvKind
@@ -192,7 +208,7 @@ def _response_op(
 
 
 def response(reply: Any, header: pb.ResponseHeader) -> Any:
-    """Return the response message of a put, a delete, a transaction or a compaction."""
+    """Return the response message of a command."""
     match reply:
         case KvPutReply():
             return put_response(reply, header)
@@ -202,6 +218,18 @@ def response(reply: Any, header: pb.ResponseHeader) -> Any:
             return txn_response(reply, header)
         case Done():
             return pb.CompactionResponse(header=header)
+        case _:
+            return _lease_response(reply, header)
+
+
+def _lease_response(reply: Any, header: pb.ResponseHeader) -> Any:
+    match reply:
+        case LeaseGranted():
+            return pb.LeaseGrantResponse(header=header, ID=reply.lease_id, TTL=reply.ttl_s)
+        case LeaseRenewed():
+            return pb.LeaseKeepAliveResponse(header=header, ID=reply.lease_id, TTL=reply.ttl_s)
+        case LeaseRevoked():
+            return pb.LeaseRevokeResponse(header=header)
         case _:
             raise TypeError(f"no key-value response for {type(reply).__name__}")
 
@@ -217,4 +245,7 @@ ROWS: Final = (
     row_of(K.KV_DELETE, KvDelete, delete_of),
     row_of(K.KV_TXN, KvTxn, txn_of, counted=_STEPS),
     row_of(K.KV_COMPACT, KvCompact, compact_of),
+    row_of(LeaseKind.GRANT_LEASE, GrantLease, lambda m: GrantLease(m.TTL, m.ID), level=8),
+    row_of(LeaseKind.RENEW_LEASE, RenewLease, lambda m: RenewLease(m.ID), level=8),
+    row_of(LeaseKind.REVOKE_LEASE, RevokeLease, lambda m: RevokeLease(m.ID), level=8),
 )

@@ -43,6 +43,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_INFEASIBLE: _ClassVar[Reason]
     REASON_KEY_NOT_FOUND: _ClassVar[Reason]
     REASON_LEASE_NOT_FOUND: _ClassVar[Reason]
+    REASON_LEASE_EXISTS: _ClassVar[Reason]
     REASON_REVISION_COMPACTED: _ClassVar[Reason]
     REASON_REVISION_IN_FUTURE: _ClassVar[Reason]
     REASON_LIMIT_EXCEEDED: _ClassVar[Reason]
@@ -119,6 +120,7 @@ REASON_LIMIT_NOT_FOUND: Reason
 REASON_INFEASIBLE: Reason
 REASON_KEY_NOT_FOUND: Reason
 REASON_LEASE_NOT_FOUND: Reason
+REASON_LEASE_EXISTS: Reason
 REASON_REVISION_COMPACTED: Reason
 REASON_REVISION_IN_FUTURE: Reason
 REASON_LIMIT_EXCEEDED: Reason

@@ -33,7 +33,10 @@ from coord.rpc.authentication import Authenticator, Secrets
 from coord.rpc.call import Service
 from coord.rpc.dispatcher import MAX_OPEN_CALLS, Dispatcher, Interceptor
 from coord.rpc.etcd.auth import EtcdAuthService
+from coord.rpc.etcd.cluster import EtcdClusterService
 from coord.rpc.etcd.kv import EtcdKvService
+from coord.rpc.etcd.leases import EtcdLeaseService, KeepAliveStreams
+from coord.rpc.etcd.watch.service import WatchStreams
 from coord.rpc.forwarding import Forwarder, NodeChannels
 from coord.rpc.health import Health
 from coord.rpc.methods import method_table
@@ -100,12 +103,16 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     BackupService,
     EtcdKvService,
     EtcdAuthService,
+    EtcdLeaseService,
+    EtcdClusterService,
 )
 STREAMS: Final[tuple[MakeStream, ...]] = (
     lambda _, dispatcher: CallStreams(dispatcher.answer),
     WorkStreams,
     OutputStreams,
     BackupStreams,
+    WatchStreams,
+    KeepAliveStreams,
 )
 INTERCEPTORS: Final[tuple[Interceptor, ...]] = ()
 """What looks at each call before it is served."""

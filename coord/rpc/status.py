@@ -18,6 +18,7 @@ from google.rpc import error_details_pb2, status_pb2  # type: ignore[import-unty
 
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.domains import shown_metadata, text_of
+from coord.core.kv.lease_commands import TTL_TOO_LARGE
 from coord.pb import errors_pb2, stream_pb2
 from coord.replication.port import (
     BusyError,
@@ -112,6 +113,8 @@ def etcd_refusal(rejected: Rejected) -> CallError:
     error = refusal(rejected)
     if rejected.reason in _ETCD:
         error.code, error.message = _ETCD[rejected.reason]
+    elif rejected == TTL_TOO_LARGE:
+        error.code = Code.OUT_OF_RANGE
     elif rejected.reason is Reason.TOO_LARGE and "etcdserver" not in error.message:
         # etcd clients compare the whole text, so the details go into the metadata.
         error.metadata[OWN_MESSAGE] = error.message

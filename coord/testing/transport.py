@@ -220,6 +220,7 @@ class InMemoryChannel:
             expires_at = None if timeout is None else self._loop.time() + timeout
             call = _Call(self._peer, metadata or (), expires_at)
             call.requests.put(request_serializer(request))
+            call.requests.put(grpc.aio.EOF)
             return _UnaryCall(call, self._serve(path, call), response_deserializer)
 
         return begin

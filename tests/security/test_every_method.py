@@ -157,6 +157,12 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "etcdserverpb.KV/DeleteRange": ("worker", {"key": b"k"}),
     "etcdserverpb.KV/Txn": ("worker", {"success": [{"request_put": {"key": b"k"}}]}),
     "etcdserverpb.KV/Compact": ("operator", {"revision": 1}),
+    "etcdserverpb.Lease/LeaseGrant": ("worker", {"TTL": 5}),
+    "etcdserverpb.Lease/LeaseRevoke": ("worker", {"ID": 1}),
+    "etcdserverpb.Lease/LeaseTimeToLive": ("reader", {"ID": 1}),
+    "etcdserverpb.Lease/LeaseLeases": ("reader", {}),
+    "etcdserverpb.Cluster/MemberList": (KNOWN, {}),
+    "etcdserverpb.Maintenance/Status": (KNOWN, {}),
 }
 SECRETS: Final = {
     "coord.v1.Auth/Login",
@@ -170,6 +176,8 @@ STREAMING: Final = {
     "coord.v1.Stream/Calls",
     "coord.v1.Work/Work",
     "coord.v1.Output/Follow",
+    "etcdserverpb.Watch/Watch",
+    "etcdserverpb.Lease/LeaseKeepAlive",
 }
 
 
@@ -247,9 +255,9 @@ def opened(person: Person, path: str) -> Any:
 
 @pytest.mark.parametrize("path", sorted(STREAMING))
 async def test_a_stranger_opens_no_stream(node: Secured, path: str) -> None:
-    _, reason, _, message = await refused(opened(node.stranger, path).read())
+    _, reason, metadata, message = await refused(opened(node.stranger, path).read())
     assert reason == "UNAUTHENTICATED"
-    assert "COORD_TOKEN" in message
+    assert "COORD_TOKEN" in metadata.get("message", message)
 
 
 async def test_each_call_on_a_stream_is_checked(node: Secured) -> None:

@@ -40,6 +40,9 @@ NO_RIGHT_NEEDED: Final = {
     "/coord.v1.Auth/Login",
     "/coord.v1.Auth/Join",  # takes a secret: see test_join.py
     "/etcdserverpb.Auth/Authenticate",
+    "/etcdserverpb.Cluster/MemberList",
+    "/etcdserverpb.Maintenance/Status",
+    "/etcdserverpb.Lease/LeaseGrant",  # names no key: see test_watch_access.py
 }
 NO_METHOD: Final = {
     "MatchTasks",
@@ -56,6 +59,7 @@ STREAMS: Final = {
     "/coord.v1.Stream/Calls",
     "/coord.v1.Work/Work",
     "/coord.v1.Output/Follow",
+    "/etcdserverpb.Watch/Watch",
 }
 REFUSALS: Final = {
     "PERMISSION_DENIED",
@@ -98,7 +102,7 @@ def test_every_command_and_method_has_a_case() -> None:
     untried = {
         kind for kind, spec in REGISTRY.commands.items() if f"/{spec.access.action}" not in tried
     }
-    assert {kind.__name__ for kind in untried} == NO_METHOD
+    assert {kind.__name__ for kind in untried} == {*NO_METHOD, "GrantLease"}
 
 
 async def define_mine(node: Secured) -> None:

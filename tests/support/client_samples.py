@@ -575,6 +575,51 @@ async def _(face: Face, _: Cluster) -> None:
     assert not await face.call("kv.compare_and_set", key, 0, "2")
 
 
+@sample("kv.watch")
+async def _(face: Face, _: Cluster) -> None:
+    key = new("k/")
+    revision = await face.call("kv.put", key, "v")
+
+    def block() -> Any:
+        with face.client.kv.watch(key, revision=revision) as watch:
+            return next(watch)
+
+    if face.blocking:
+        event = await asyncio.to_thread(block)
+    else:
+        async with face.client.kv.watch(key, revision=revision) as watch:
+            event = await anext(watch)
+    assert (event.type, event.value, event.revision) == ("put", b"v", revision)
+
+
+@sample("leases.grant")
+@sample("leases.keep_alive")
+@sample("leases.get")
+@sample("leases.list")
+@sample("leases.revoke")
+async def _(face: Face, _: Cluster) -> None:
+    lease = await face.call("leases.grant", 60_000)
+    assert await face.call("leases.keep_alive", lease.id) == 60_000
+    assert (await face.call("leases.get", lease.id)).ttl_ms == 60_000
+    assert lease.id in await face.call("leases.list")
+    assert await face.call("leases.revoke", lease.id)
+
+
+@sample("leases.hold")
+async def _(face: Face, _: Cluster) -> None:
+    def block() -> Any:
+        with face.client.leases.hold(60_000) as held:
+            assert not held.lost.is_set()
+        return held
+
+    if face.blocking:
+        lease = await asyncio.to_thread(block)
+    else:
+        async with face.client.leases.hold(60_000) as lease:
+            assert not lease.lost.is_set()
+    assert await face.call("leases.get", lease.id) is None
+
+
 @sample("kv.compact")
 async def _(face: Face, _: Cluster) -> None:
     await face.call("kv.compact", await face.call("kv.put", new("k/"), "v"))

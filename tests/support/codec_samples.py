@@ -26,6 +26,7 @@ from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
+from coord.core.kv.lease_commands import GrantLease, RenewLease, RevokeLease
 from coord.core.kv.reads import KvRange, SortOrder, SortTarget
 from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvCompact, KvDelete, KvPut
@@ -307,6 +308,9 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.KV_DELETE: (_DELETE, _DELETE_VALUE),
     K.KV_TXN: (_TXN, _TXN_VALUE),
     K.KV_COMPACT: (etcd.CompactionRequest(revision=4, physical=True), KvCompact(4)),
+    K.GRANT_LEASE: (etcd.LeaseGrantRequest(TTL=5, ID=7), GrantLease(5, 7)),
+    K.RENEW_LEASE: (etcd.LeaseKeepAliveRequest(ID=7), RenewLease(7)),
+    K.REVOKE_LEASE: (etcd.LeaseRevokeRequest(ID=7), RevokeLease(7)),
     K.RAISE_LEVEL: (cluster_pb2.RaiseLevelRequest(level=1), RaiseLevel(1)),
     K.SET_LIMIT: (
         scheduling_pb2.SetLimitRequest(

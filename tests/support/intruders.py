@@ -21,7 +21,8 @@ Fields = dict[str, Any]
 
 
 def path_of(method: str) -> str:
-    return f"/etcdserverpb.{method}" if method.startswith("KV/") else f"/coord.v1.{method}"
+    is_etcd = method.startswith(("KV/", "Lease/"))
+    return f"/etcdserverpb.{method}" if is_etcd else f"/coord.v1.{method}"
 
 
 def request_for(method: str, fields: Fields, session_id: int = 0) -> Any:
@@ -132,7 +133,10 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         await ask(admin, "Tasks/Complete", items=[{**await claim("flow"), "result": SECRET}])
         flow = await claim("flow")
         lock = await ask(admin, "Locks/Acquire", session, name="lock")
-        await ask(admin, "KV/Put", key=b"key", value=SECRET)
+        lease = 7 if node.node.server.state_machine.state.level >= 8 else 0
+        if lease:
+            await ask(admin, "Lease/LeaseGrant", ID=lease, TTL=3_600)
+        await ask(admin, "KV/Put", key=b"key", value=SECRET, lease=lease)
         await node.put_role("spare")
         await node.put_user("ann")
         _, api_token = await admin.create_token(user="ann")
@@ -307,4 +311,10 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("KV/DeleteRange", {"key": b"key", "prev_kv": True}),
         ("KV/Txn", {"failure": [{"request_range": {"key": b"key"}}]}),
         ("KV/Compact", {"revision": 1}),
+        ("KV/Put", {"key": b"mine", "lease": 7}),
+        ("KV/Txn", {"success": [{"request_put": {"key": b"mine", "lease": 7}}]}),
+        ("Lease/LeaseRevoke", {"ID": 7}),
+        ("Lease/LeaseKeepAlive", {"ID": 7}),
+        ("Lease/LeaseTimeToLive", {"ID": 7, "keys": True}),
+        ("Lease/LeaseLeases", {}),
     ]

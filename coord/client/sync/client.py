@@ -13,11 +13,14 @@ from coord.client.sync.backups import Backups
 from coord.client.sync.blobs import Blobs
 from coord.client.sync.bulk import Bulk
 from coord.client.sync.by_hand.client import BlockingClient
+from coord.client.sync.by_hand.kv import Watch
+from coord.client.sync.by_hand.leases import HeldLease
 from coord.client.sync.by_hand.locks import LockGrant, LostSignal
 from coord.client.sync.cluster import Cluster
 from coord.client.sync.deployments import Deployments
 from coord.client.sync.journal import Journal
 from coord.client.sync.kv import Kv
+from coord.client.sync.leases import Leases
 from coord.client.sync.limits import Limits
 from coord.client.sync.locks import Locks
 from coord.client.sync.queues import Queues
@@ -27,7 +30,7 @@ from coord.client.sync.workers import Workers
 from coord.client.sync.workflows import Workflows
 from coord.security.credentials import Given
 
-__all__ = ["Client", "LockGrant", "LostSignal"]
+__all__ = ["Client", "HeldLease", "LockGrant", "LostSignal", "Watch"]
 
 
 class Client(BlockingClient):
@@ -107,6 +110,7 @@ class Client(BlockingClient):
         self.deployments = Deployments(self._loop, self._inner.deployments)
         self.locks = Locks(self._loop, self._inner.locks)
         self.kv = Kv(self._loop, self._inner.kv)
+        self.leases = Leases(self._loop, self._inner.leases)
         self.blobs = Blobs(self._loop, self._inner.blobs)
         self.sessions = Sessions(self._loop, self._inner.sessions)
         self.cluster = Cluster(self._loop, self._inner.cluster)

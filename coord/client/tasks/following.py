@@ -21,14 +21,11 @@ from coord.client.transport.channel import Connection
 from coord.client.transport.errors import (
     ClientClosedError,
     CoordError,
-    DeadlineError,
-    DefiniteError,
-    OutcomeUnknownError,
     UnauthenticatedError,
     UnimplementedError,
-    from_rpc_error,
     from_status,
 )
+from coord.client.transport.reading import is_final, read_message, stream_ended
 from coord.client.transport.retry import ATTEMPT_TIMEOUT_S, BACKOFF_MAX_S, BACKOFF_MIN_S
 from coord.pb import output_pb2 as pb
 
@@ -97,7 +94,7 @@ class Following:
             else:
                 self._core.caller.note(connection, error)
             for reader in self._readers.values():
-                reader.lose_contact(error, is_final=_is_final(error))
+                reader.lose_contact(error, is_final=is_final(error))
             failures = 0 if in_contact else failures + 1
             ceiling_s = min(BACKOFF_MIN_S * 2 ** min(failures, 10), BACKOFF_MAX_S)
             await asyncio.sleep(random.uniform(ceiling_s / 2, ceiling_s))
@@ -116,7 +113,7 @@ class Following:
         finally:
             doubting.cancel()
         if isinstance(error, UnauthenticatedError) and access.renewed(version):
-            error = _broken()
+            error = stream_ended()
         return error, link.in_contact
 
     async def _attend(self, link: _Link) -> CoordError:
@@ -168,22 +165,7 @@ class _Link:
     async def read(self) -> pb.FollowResponse:
         """Return the next message. The first one comes at once, as long as the node is well. Raises
         CoordError."""
-        try:
-            async with asyncio.timeout(None if self.in_contact else ATTEMPT_TIMEOUT_S):
-                data = await self._rpc.read()
-        except TimeoutError:
-            raise DeadlineError(
-                "timed out waiting for a response", "DEADLINE_EXCEEDED", retryable=True
-            ) from None
-        except grpc.aio.AioRpcError as error:
-            raise from_rpc_error(error) from None
-        except asyncio.CancelledError:
-            task = asyncio.current_task()
-            if task is None or task.cancelling():
-                raise
-            raise _broken() from None  # the channel was closed under the stream
-        if data is grpc.aio.EOF:
-            raise _broken()
+        data = await read_message(self._rpc, None if self.in_contact else ATTEMPT_TIMEOUT_S)
         self.in_contact = True
         response: pb.FollowResponse = pb.FollowResponse.FromString(data)
         return response
@@ -206,13 +188,3 @@ class _Link:
             self._writer = None
         except (grpc.aio.AioRpcError, grpc.aio.UsageError, asyncio.InvalidStateError):
             return  # the reader of the stream learns why it has ended
-
-
-def _is_final(error: CoordError) -> bool:
-    """Return whether neither another node nor a later time would change this error."""
-    definite = isinstance(error, DefiniteError) and not isinstance(error, UnimplementedError)
-    return definite and not error.retryable
-
-
-def _broken() -> CoordError:
-    return OutcomeUnknownError("the stream has ended", "OUTCOME_UNKNOWN", retryable=True)

@@ -199,12 +199,14 @@ class Connection:
         if channel is not None:
             await channel.close(None)
 
-    async def open_stream(self, path: str, timeout_s: float) -> Any:
+    async def open_stream(self, path: str, timeout_s: float, metadata: Metadata = ()) -> Any:
         """Open a stream of messages as bytes, in both directions. It lives as long as the
         connection. Raises CoordError."""
         if not self._access.settled:
             await self._access.prepare(self.address, timeout_s)
-        return self._open_channel().stream_stream(path)(metadata=self._access.metadata)
+        return self._open_channel().stream_stream(path)(
+            metadata=(*self._access.metadata, *metadata)
+        )
 
     def _open_channel(self) -> grpc.aio.Channel:
         if self._version != self._access.version:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import Enum
-from typing import Protocol
+from typing import Any, Protocol
 
 from coord.core.base.access import Principal, Thing, Verb
 from coord.core.base.limits import Limits
@@ -56,6 +56,7 @@ class Context:
         "events",
         "expiries_left",
         "held_ms",
+        "key_changes",
         "level",
         "limits",
         "namespace",
@@ -97,6 +98,8 @@ class Context:
         self.session_timers = self.timers
         # ---- of the batch being applied
         self.events: list[Event] = []
+        # For watchers: see `coord.core.kv.changes.KeyChange`.
+        self.key_changes: list[tuple[int, bytes, Any, Any]] = []
         # The expiry budget left in this batch; at 0, something overdue may remain.
         self.expiries_left = limits.max_expiries_per_batch
         # The steps that the evaluation of workflows may still do in this batch.
@@ -126,6 +129,8 @@ class Context:
             self.now_ms = max(self.now_ms, stamp_ms - self.held_ms)
         self.wall_ms = wall_ms
         self.events = []
+        if self.key_changes:
+            self.key_changes = []
         self.expiries_left = self.limits.max_expiries_per_batch
         self.steps_left = self.limits.max_workflow_steps
         if self.level >= VALUES_LEVEL:

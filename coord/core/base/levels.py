@@ -45,6 +45,7 @@ new level. The level never goes down.
               a quota for values on disk;
               the right to take backups, and the record of the last backup and of the schedule;
               restored clusters, and their hold;
+              leases on keys;
               the state holds references in place of large values;
               the byte limit of a journal counts references, and another limit its plain size
 

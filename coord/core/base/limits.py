@@ -109,6 +109,7 @@ class Limits:
     max_locks: int = 1_000_000
     max_waiters: int = 1_000_000
     max_keys: int = 10_000_000
+    max_leases: int = 500_000  # on keys (level 8)
     max_expiries_per_batch: int = 500
     max_redriven_at_once: int = 1_000  # later entries do the rest of a redrive (level 1)
 

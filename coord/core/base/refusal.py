@@ -37,6 +37,7 @@ class Reason(StrEnum):
     REVISION_COMPACTED = "REVISION_COMPACTED"  # metadata: compacted
     REVISION_IN_FUTURE = "REVISION_IN_FUTURE"
     LEASE_NOT_FOUND = "LEASE_NOT_FOUND"
+    LEASE_EXISTS = "LEASE_EXISTS"
     KEY_NOT_FOUND = "KEY_NOT_FOUND"
     DUPLICATE_KEY = "DUPLICATE_KEY"  # a transaction that puts one key twice
     UNAUTHENTICATED = "UNAUTHENTICATED"  # no credentials, or wrong, expired or revoked ones

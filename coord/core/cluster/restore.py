@@ -1,8 +1,8 @@
 """What the first log entries of a restored cluster do, whatever they contain.
 
 The old cluster issued revisions, and so ids and fencing tokens, after the backup. The first entry
-moves the revision past all of them. Then the old sessions end, a bounded number in each entry.
-Nodes serve no calls until that is done (`Context.restoring`)."""
+moves the revision past all of them. Then the old sessions and leases on keys end, a bounded number
+in each entry. Nodes serve no calls until that is done (`Context.restoring`)."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from coord.core.cluster.hold import (
     restored_from,
     set_restore_step,
 )
+from coord.core.kv.lease_commands import expire_lease
 from coord.core.sessions.liveness import end_session
 from coord.core.sessions.state import SessionEnd
 from coord.core.state import State
@@ -53,7 +54,11 @@ def continue_restore(state: State) -> None:
         session.expires_at_ms = ctx.session_ms
         end_session(ctx, tables, session.session_id, SessionEnd.RESTORED)
         ctx.expiries_left = max(0, ctx.expiries_left - 1)
-    if not len(tables.sessions):
+    leases = state.kv.leases.table
+    while ctx.expiries_left and len(leases):
+        ctx.expiries_left -= 1
+        expire_lease(ctx, state.kv, next(iter(leases)))
+    if not len(tables.sessions) and not len(leases):
         set_restore_step(ctx, settings, None)
 
 

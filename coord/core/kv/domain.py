@@ -14,8 +14,10 @@ from coord.core.base.replies import ReplyKind
 from coord.core.base.sentences import Values
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.domain import Chore, Domain
-from coord.core.kv import writes
+from coord.core.kv import lease_commands, writes
 from coord.core.kv.keys import KeyValue
+from coord.core.kv.lease_commands import LeaseGranted, LeaseRenewed, LeaseRevoked, expire_lease
+from coord.core.kv.leases import LEASE_TIMER
 from coord.core.kv.reads import KvRangeReply
 from coord.core.kv.store import KvStore
 from coord.core.kv.transactions import TXN, KvTxnReply
@@ -42,6 +44,10 @@ def _in_future(values: Values) -> str:
 
 def _lease_not_found(values: Values) -> str:
     return "etcdserver: requested lease not found"
+
+
+def _lease_exists(values: Values) -> str:
+    return "etcdserver: lease already exists"
 
 
 def _key_not_found(values: Values) -> str:
@@ -85,6 +91,7 @@ def _tidy(ctx: Context, tables: KvStore, max_rows: int) -> int:
 
 def _rebuild(ctx: Context, tables: KvStore) -> None:
     tables.rebuild()
+    tables.leases.rebuild(ctx, tables.live)
 
 
 def _size(tables: KvStore) -> int:
@@ -93,12 +100,14 @@ def _size(tables: KvStore) -> int:
 
 def _check(state: State) -> None:
     state.kv.check(state.level)
+    state.kv.leases.check(state.ctx, state.kv.live)
 
 
 KV: Final = Domain(
     "kv",
     tables=_make_tables,
-    commands=(*writes.COMMANDS, TXN),
+    commands=(*writes.COMMANDS, TXN, *lease_commands.COMMANDS),
+    due={LEASE_TIMER: expire_lease},
     rebuild=_rebuild,
     check=_check,
     size=_size,
@@ -106,6 +115,7 @@ KV: Final = Domain(
         Reason.REVISION_COMPACTED: _compacted,
         Reason.REVISION_IN_FUTURE: _in_future,
         Reason.LEASE_NOT_FOUND: _lease_not_found,
+        Reason.LEASE_EXISTS: _lease_exists,
         Reason.KEY_NOT_FOUND: _key_not_found,
         Reason.TOO_LARGE: _too_large,
     },
@@ -116,6 +126,9 @@ KV: Final = Domain(
         14: ReplyKind(KvPutReply, _put_size),
         15: ReplyKind(KvDeleteReply),
         16: ReplyKind(KvTxnReply),
+        320: ReplyKind(LeaseGranted),
+        321: ReplyKind(LeaseRenewed),
+        322: ReplyKind(LeaseRevoked),
     },
     chore=Chore(1, _is_untidy, _tidy),
 )

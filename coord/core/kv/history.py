@@ -203,6 +203,28 @@ class KvHistory:
                 found[key] = self._rows[changed, key]
         return found
 
+    def rows_from(
+        self, low: bytes, high: bytes | None, first: int, last: int, max_rows: int
+    ) -> tuple[list[tuple[int, bytes, KeyValue | None]], int]:
+        """Return the rows in low <= key < high from revision `first` on, ordered by revision and
+        key, and the revision up to which they are complete. That is `last`, unless more than
+        `max_rows` rows would have to be examined."""
+        found: list[tuple[int, bytes]] = []
+        through = last
+        if self._about(low, high) <= min(max_rows, self._since(first - 1)):
+            of_keys = self._by_key.between((low,), None if high is None else (high,))
+            found = sorted([(at, key) for key, at in of_keys if first <= at <= last])
+        else:
+            previous = 0
+            for seen, at in enumerate(self._rows.keys_between((first, b""), (last + 1, b""))):
+                if seen >= max_rows and at[0] != previous:
+                    through = previous
+                    break
+                previous = at[0]
+                if at[1] >= low and (high is None or at[1] < high):
+                    found.append(at)
+        return [(at[0], at[1], self._rows[at]) for at in found], through
+
     def rows_to_walk(self, low: bytes, high: bytes | None, revision: int) -> int:
         """Return the number of rows that `changed_between` examines."""
         if high == low + b"\0":

@@ -16,6 +16,7 @@ from coord.core.kv import legacy
 from coord.core.kv.budget import OverBudgetError, read_budget
 from coord.core.kv.history import KvHistory
 from coord.core.kv.keys import Draft, KeyValue, Live
+from coord.core.kv.leases import Leases
 from coord.core.kv.reads import KvRange, KvRangeReply, read_one, read_range
 
 _KEY_BYTES: Final = 300
@@ -38,7 +39,7 @@ class KvStore:
 
     Invariants: 1 <= create_revision <= mod_revision; version counts the puts since creation."""
 
-    __slots__ = ("_live_bytes", "history", "limits", "live")
+    __slots__ = ("_live_bytes", "history", "leases", "limits", "live")
 
     def __init__(self, limits: Limits = LIMITS) -> None:
         self.limits = limits
@@ -46,6 +47,7 @@ class KvStore:
         self.history = KvHistory(
             limits.kv_history_revisions, limits.kv_history_bytes, limits.kv_history_rows
         )
+        self.leases = Leases()
         self._live_bytes = 0  # of all keys and their values
 
     def __len__(self) -> int:
@@ -53,9 +55,9 @@ class KvStore:
 
     @property
     def size(self) -> int:
-        """The size of the keys, their values and their history."""
+        """The size of the keys, their values, their history and their leases."""
         history = self.history.size_bytes + len(self.history) * _HISTORY_BYTES
-        return self._live_bytes + len(self.live) * _KEY_BYTES + history
+        return self._live_bytes + len(self.live) * _KEY_BYTES + history + self.leases.size
 
     @property
     def compacted(self) -> int:
@@ -64,7 +66,7 @@ class KvStore:
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the replicated tables, in the order of snapshots and digests."""
-        return [self.live, *self.history.tables()]
+        return [self.live, *self.history.tables(), *self.leases.tables()]
 
     def rebuild(self) -> None:
         """Rebuild the indexes after rows were loaded into the tables."""
@@ -107,6 +109,17 @@ class KvStore:
                 self._change(ctx, key, kv, revision)
             self._bound_history(ctx, len(draft.changed))
 
+    def end_lease(self, ctx: Context, lease_id: int) -> int:
+        """Remove a lease, and delete its keys in one revision. Return the number of keys."""
+        keys = sorted(self.leases.table[lease_id].keys)
+        if keys:
+            revision = ctx.next_revision()
+            for key in keys:
+                self._change(ctx, key, None, revision)
+            self._bound_history(ctx, len(keys))
+        self.leases.remove(ctx, lease_id)
+        return len(keys)
+
     def _change(self, ctx: Context, key: bytes, kv: KeyValue | None, revision: int) -> None:
         before = self.live.get(key)
         if before is not None:
@@ -119,7 +132,12 @@ class KvStore:
                 self.live.replace(key, kv)
         elif before is not None:
             self.live.remove(key)
+        old_lease = 0 if before is None else before.lease
+        new_lease = 0 if kv is None else kv.lease
+        if old_lease != new_lease:
+            self.leases.move(key, old_lease, new_lease)
         self.history.record(revision, key, before)
+        ctx.key_changes.append((revision, key, before, kv))
         ctx.emit(_KV_CHANGED, key.decode("latin-1"))
 
     def _bound_history(self, ctx: Context, added: int) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple, assert_never
 
-from coord.core.base.access import Access, Need, Span, Thing, Verb
+from coord.core.base.access import ALL_NAMES, Access, Need, Span, Thing, Verb
 from coord.core.base.context import Context
 from coord.core.base.invariants import InvariantViolation
 from coord.core.base.limits import LIMITS
@@ -31,9 +31,11 @@ from coord.core.kv.writes import (
     KvDeleteReply,
     KvPut,
     KvPutReply,
+    check_attached,
     check_kept_key,
     check_lease,
     delete_on,
+    keys_of_lease,
     keys_read,
     keys_written,
     put_on,
@@ -94,12 +96,26 @@ def _keys_read(state: State, namespace: str, op: KvOp) -> Iterator[Span]:
         yield from keys_read(state, namespace, op)
 
 
-def _keys_written(state: State, namespace: str, op: KvOp) -> Iterator[Span]:
-    if isinstance(op, KvTxn):
-        for one in (*op.success, *op.failure):
-            yield from _keys_written(state, namespace, one)
-    elif not isinstance(op, KvRange | KvNothing):
-        yield from keys_written(state, namespace, op)
+def _keys_written(state: State, namespace: str, txn: KvTxn) -> list[Span]:
+    """Return the keys that may change, and those of the leases that puts name. If the leases have
+    more keys than a request may examine, the caller needs the right to write all keys."""
+    writes = list(_write_steps(txn))
+    spans: list[Span] = []
+    for lease_id in {op.lease for op in writes if isinstance(op, KvPut)}:
+        spans += keys_of_lease(state, lease_id)
+        if len(spans) > state.limits.max_txn_rows:
+            return [ALL_NAMES]
+    for op in writes:
+        spans += keys_written(state, namespace, op)
+    return spans
+
+
+def _write_steps(txn: KvTxn) -> Iterator[KvPut | KvDelete]:
+    for op in (*txn.success, *txn.failure):
+        if isinstance(op, KvTxn):
+            yield from _write_steps(op)
+        elif isinstance(op, KvPut | KvDelete):
+            yield op
 
 
 # ---- validation
@@ -373,6 +389,9 @@ def _transact(ctx: Context, store: KvStore, command: KvTxn) -> Rejected | KvTxnR
         reply = _run(draft, store, chosen, ctx.revision + 1, budget)
     except OverBudgetError as error:
         return error.refusal
+    refused = check_attached(store, draft)
+    if refused is not None:
+        return refused
     store.commit(ctx, draft)
     return reply
 
@@ -393,7 +412,7 @@ def _check_steps(ctx: Context, store: KvStore, chosen: _Plan) -> Rejected | None
     of_reads: Rejected | None = None
     for step in _flatten(chosen):
         if isinstance(step, KvPut):
-            refused = check_kept_key(step, step.key in store.live) or check_lease(step)
+            refused = check_kept_key(step, step.key in store.live) or check_lease(ctx, store, step)
             if refused is not None:
                 return refused
         elif isinstance(step, KvRange) and step.revision and of_reads is None:

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from coord.core.base.access import Access, Need, Span, Thing, Verb
+from coord.core.base.access import Access, Need, Span, Thing, Verb, only
 from coord.core.base.bounds import check_bytes
 from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
@@ -20,6 +20,7 @@ from coord.core.domain import CommandSpec, always
 from coord.core.kv import legacy
 from coord.core.kv.budget import OverBudgetError, RequestBudget, write_budget
 from coord.core.kv.keys import Draft, KeyValue, interval, keys_in, rows_in, validate_keys
+from coord.core.kv.leases import max_lease_keys
 from coord.core.kv.store import KvStore, revision_compacted, revision_in_future
 from coord.core.state import State
 
@@ -49,13 +50,27 @@ def keys_written(state: State, namespace: str, command: KvPut | KvDelete) -> Ite
     return (keys_in(command.key, command.range_end if isinstance(command, KvDelete) else b""),)
 
 
+def keys_of_lease(state: State, lease_id: int) -> list[Span]:
+    """Return the keys that are attached to a lease, in no particular order."""
+    lease = state.kv.leases.table.get(lease_id)
+    return [] if lease is None else [only(key) for key in lease.keys]
+
+
+def _keys_affected(state: State, namespace: str, command: KvPut | KvDelete) -> Iterable[Span]:
+    """As in etcd, attaching a key to a lease needs the right to write the lease's other keys."""
+    written = keys_written(state, namespace, command)
+    if isinstance(command, KvPut) and command.lease:
+        return [*written, *keys_of_lease(state, command.lease)]
+    return written
+
+
 def _first_key(command: KvPut | KvDelete) -> str:
     return command.key.decode("utf-8", "backslashreplace")
 
 
 _CHANGES: Final = (
     Need(Verb.READ, Thing.KEY, keys_read),
-    Need(Verb.WRITE, Thing.KEY, keys_written),
+    Need(Verb.WRITE, Thing.KEY, _keys_affected),
 )
 
 
@@ -89,17 +104,52 @@ def _put(ctx: Context, store: KvStore, command: KvPut) -> Rejected | KvPutReply:
     before = store.live.get(command.key)
     if before is None and ctx.level and len(store) >= ctx.limits.max_keys:
         return limit_exceeded("keys", ctx.limits.max_keys)
-    lease, key = check_lease(command), check_kept_key(command, before is not None)
+    lease, key = check_lease(ctx, store, command), check_kept_key(command, before is not None)
     refused = (lease or key) if ctx.level else (key or lease)
     if refused is not None:
         return refused
+    if command.lease and (before is None or before.lease != command.lease):
+        refused = _check_room(store, command.lease, 1)
+        if refused is not None:
+            return refused
     store.write(ctx, command.key, _put_over(command, before, ctx.revision + 1))
     return KvPutReply(before if command.prev_kv else None, ctx.revision)
 
 
-def check_lease(put: KvPut) -> Rejected | None:
-    """Return the refusal of a put that names a lease: there are none."""
-    return refuse(Reason.LEASE_NOT_FOUND, ("lease", str(put.lease))) if put.lease else None
+def lease_not_found(lease_id: int) -> Rejected:
+    return refuse(Reason.LEASE_NOT_FOUND, ("lease", str(lease_id)))
+
+
+def check_lease(ctx: Context, store: KvStore, put: KvPut) -> Rejected | None:
+    """Return the refusal of a put that names a lease that has ended, or never existed."""
+    if put.lease and store.leases.alive(put.lease, ctx.session_ms) is None:
+        return lease_not_found(put.lease)
+    return None
+
+
+def check_attached(store: KvStore, draft: Draft) -> Rejected | None:
+    """Return the refusal of a draft that would leave a lease with too many keys."""
+    if not len(store.leases):
+        return None
+    added: dict[int, int] = {}
+    for key, kv in draft.changed.items():
+        before = store.live.get(key)
+        if before is not None and before.lease:
+            added[before.lease] = added.get(before.lease, 0) - 1
+        if kv is not None and kv.lease:
+            added[kv.lease] = added.get(kv.lease, 0) + 1
+    for lease_id, count in added.items():
+        refused = _check_room(store, lease_id, count)
+        if refused is not None:
+            return refused
+    return None
+
+
+def _check_room(store: KvStore, lease_id: int, added: int) -> Rejected | None:
+    limit = max_lease_keys(store.limits)
+    if len(store.leases.table[lease_id].keys) + added > limit:
+        return limit_exceeded("keys_per_lease", limit)
+    return None
 
 
 def check_kept_key(put: KvPut, exists: bool) -> Rejected | None:
@@ -112,9 +162,10 @@ def check_kept_key(put: KvPut, exists: bool) -> Rejected | None:
 def _put_over(command: KvPut, before: KeyValue | None, revision: int) -> KeyValue:
     key = command.key
     if before is None:
-        return KeyValue(key, command.value, revision, revision, 1, 0)
+        return KeyValue(key, command.value, revision, revision, 1, command.lease)
     value = before.value if command.ignore_value else command.value
-    return KeyValue(key, value, before.create_revision, revision, before.version + 1, 0)
+    lease = before.lease if command.ignore_lease else command.lease
+    return KeyValue(key, value, before.create_revision, revision, before.version + 1, lease)
 
 
 def put_on(draft: Draft, command: KvPut, revision: int, budget: RequestBudget) -> KvPutReply:

@@ -70,7 +70,7 @@ class EtcdKvService:
     async def _write(self, kind: Kind, call: Call) -> bytes:
         backend = self._backend
         command, _ = backend.decode(kind, call, etcd_refusal)
-        request_id = _identity(call)
+        request_id = identity_in(call)
         self._refuse_large(call, command, request_id)
         reply = await backend.submit(kind, call, command, request_id)
         if isinstance(reply, Rejected):
@@ -145,7 +145,8 @@ def _may_be_stale(call: Call) -> bool:
         return False  # the node that serves the call reports the error
 
 
-def _identity(call: Call) -> RequestId | None:
+def identity_in(call: Call) -> RequestId | None:
+    """Return the request id in the metadata of a call, if any. Raises CallError."""
     metadata = call.metadata
     if _SESSION_KEY not in metadata:
         return None

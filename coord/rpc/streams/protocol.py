@@ -18,7 +18,7 @@ import grpc.aio
 from google.protobuf.message import DecodeError, Message
 
 from coord.rpc.call import STRANGER, CallContext, Caller, owner_of
-from coord.rpc.status import abort
+from coord.rpc.status import abort, like_etcd
 from coord.rpc.streams.answer_room import Account, AnswerRoom, Reader
 from coord.rpc.streams.callers import StreamCallers
 from coord.rpc.streams.outgoing import Outgoing
@@ -43,6 +43,9 @@ class StreamHandle:
         self.owner = owner_of(caller.user) if caller.user else context.peer()
         self.context = CallContext(self._loop, metadata, 0, context.peer(), caller, self.owner)
         reader = Reader(context.peer(), caller.user) if caller.user else self.owner
+        self.reader = reader
+        # Sends one message. It is for streams whose messages must not be merged.
+        self.write: Callable[[bytes], Awaitable[object]] = context.write
         self.outgoing = Outgoing(context.write, Account(room, reader))
         # Sends a part soon. A part is one or several fields of the stream's message.
         self.put = self.outgoing.put
@@ -100,6 +103,7 @@ class StreamService(Part, Generic[AnyStream]):
     message: type[Message]
     max_message_bytes = 0
     to_the_last = False
+    is_etcd = False  # errors have etcd's codes and texts
 
     def __init__(self) -> None:
         self.streams: set[AnyStream] = set()
@@ -155,7 +159,7 @@ class StreamHost:
             with handle.kept_by(self._callers):
                 await self._run(self.service.open(handle), handle, context)
         except CallError as error:
-            await abort(context, error)
+            await abort(context, like_etcd(error) if self.service.is_etcd else error)
 
     async def _caller(self, context: Any) -> Caller:
         """Return the caller that opens a stream. Raises CallError if it is refused."""

@@ -87,7 +87,7 @@ class ModuleWriter:
                 if self._base:
                     yield self._client_init(method)
             elif method.name not in self.by_hand.methods_of(self._base) and not _stays_async(
-                method
+                method, self.twins
             ):
                 yield self._method(method)
 
@@ -263,10 +263,11 @@ class _Blocking(ast.NodeTransformer):
         return ast.Name(_BLOCKING_NAMES.get(node.id, node.id))
 
 
-def _stays_async(method: AsyncMethod) -> bool:
+def _stays_async(method: AsyncMethod, twins: Mapping[type, str]) -> bool:
     """Return whether the method returns something that has only an asynchronous form, such as a
     stream of tasks."""
-    return hasattr(method.result_class(), "__aenter__")
+    result = method.result_class()
+    return hasattr(result, "__aenter__") and result not in twins
 
 
 def _literal(default: ast.expr) -> str:

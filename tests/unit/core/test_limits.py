@@ -22,6 +22,7 @@ from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import validate
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState, entry_size
+from coord.core.kv.lease_commands import GrantLease
 from coord.core.kv.reads import KvRange, KvRangeReply
 from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine
@@ -308,6 +309,11 @@ def keys() -> None:
     assert not is_full(world.do(asked[0])[0])
 
 
+def leases() -> None:
+    replies = World("max_leases").do(*[GrantLease(60) for _ in range(SMALL + 1)])
+    assert [is_full(reply) for reply in replies] == [False] * SMALL + [True]
+
+
 def reply_bytes() -> None:
     """As soon as so much is kept, there is no room for another reply."""
     world = World("max_reply_bytes_per_session")
@@ -471,6 +477,7 @@ STATES: dict[str, Callable[[], None]] = {
     "max_locks": locks,
     "max_waiters": waits,
     "max_keys": keys,
+    "max_leases": leases,
     "max_reply_bytes_per_session": reply_bytes,
     "min_referenced_bytes": referenced_bytes,
     "upload_ttl_ms": abandoned_upload,

@@ -39,6 +39,7 @@ GROWTH = {
     CommandKind.WRITE_BLOB,
     CommandKind.KV_PUT,
     CommandKind.KV_TXN,
+    CommandKind.GRANT_LEASE,
     CommandKind.START_WORKFLOW,
     CommandKind.FORK_WORKFLOW,
     CommandKind.FORK_TASK,

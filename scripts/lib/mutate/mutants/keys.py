@@ -48,8 +48,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "snapshot-without-the-history-of-keys",
         "coord/core/kv/store.py",
-        "return [self.live, *self.history.tables()]",
-        "return [self.live]",
+        "return [self.live, *self.history.tables(), *self.leases.tables()]",
+        "return [self.live, *self.leases.tables()]",
         "tests/unit/core/test_machine.py",
     ),
     mutant(

@@ -1,0 +1,49 @@
+"""Reading from a stream that the client reopens when it ends."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+import grpc
+import grpc.aio
+
+from coord.client.transport.errors import (
+    CoordError,
+    DeadlineError,
+    DefiniteError,
+    OutcomeUnknownError,
+    UnimplementedError,
+    from_rpc_error,
+)
+
+
+async def read_message(rpc: Any, timeout_s: float | None) -> bytes:
+    """Return the next message of a stream. Raises CoordError, also at its end."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            data: bytes = await rpc.read()
+    except TimeoutError:
+        raise DeadlineError(
+            "timed out waiting for a response", "DEADLINE_EXCEEDED", retryable=True
+        ) from None
+    except grpc.aio.AioRpcError as error:
+        raise from_rpc_error(error) from None
+    except asyncio.CancelledError:
+        task = asyncio.current_task()
+        if task is None or task.cancelling():
+            raise
+        raise stream_ended() from None  # the channel was closed under the stream
+    if not isinstance(data, bytes):  # EOF
+        raise stream_ended()
+    return data
+
+
+def is_final(error: CoordError) -> bool:
+    """Return whether neither another node nor a later time would change this error."""
+    definite = isinstance(error, DefiniteError) and not isinstance(error, UnimplementedError)
+    return definite and not error.retryable
+
+
+def stream_ended() -> CoordError:
+    return OutcomeUnknownError("the stream has ended", "OUTCOME_UNKNOWN", retryable=True)

@@ -1,0 +1,1 @@
+"""etcdserverpb.Watch. docs/internals/watches.md explains the design."""
