@@ -148,6 +148,7 @@ from coord.client.types import (
     Task,
     TaskExplanation,
     TaskHandle,
+    TaskPage,
     TaskState,
     TxnResult,
 )
@@ -290,6 +291,7 @@ __all__ = [
     "TaskFilter",
     "TaskHandle",
     "TaskOptions",
+    "TaskPage",
     "TaskSpec",
     "TaskState",
     "TokenInfo",

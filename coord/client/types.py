@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Mapping
-from dataclasses import MISSING, Field, dataclass, fields
+from dataclasses import MISSING, Field, dataclass, field, fields
 from enum import IntEnum
 from types import MappingProxyType
 from typing import Any, NamedTuple, TypeVar
@@ -272,6 +272,8 @@ class Task:
     node: str = ""
     input: bytes = b""
     """The input of a workflow task, as JSON. Set only by `Tasks.get`."""
+    since_unix_ms: int = field(default=0, compare=False)
+    """When the task entered its state. Set only by `Tasks.get`."""
 
     @property
     def finished(self) -> bool:
@@ -304,6 +306,15 @@ class Task:
     @property
     def labels(self) -> Mapping[str, str]:
         return self.spec.labels
+
+
+@dataclass(frozen=True, slots=True)
+class TaskPage:
+    """The tasks that a search found, newest first. Pass `next_before` as `before` to continue the
+    search; it is empty after the last page."""
+
+    tasks: tuple[Task, ...]
+    next_before: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -182,6 +182,12 @@ async def _(face: Face, _: Cluster) -> None:
     assert (await face.call("tasks.get", task_id)).spec.payload == b"in"
 
 
+@sample("tasks.search")
+async def _(face: Face, _: Cluster) -> None:
+    queue, task_id = await face.submitted()
+    assert [one.task_id for one in (await face.call("tasks.search", queue)).tasks] == [task_id]
+
+
 @sample("tasks.list")
 async def _(face: Face, _: Cluster) -> None:
     queue, task_id = await face.submitted()

@@ -138,6 +138,7 @@ def task_from(info: pb.TaskInfo) -> Task:
         workflow_id=info.workflow.workflow_id,
         node=info.workflow.node,
         input=info.input,
+        since_unix_ms=info.since_unix_ms,
     )
 
 

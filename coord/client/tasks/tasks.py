@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import builtins
 import uuid
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Unpack
 from weakref import WeakSet, WeakValueDictionary
@@ -36,7 +36,7 @@ from coord.client.tasks.waiting import Ends, Waiting
 from coord.client.tasks.work import MAX_SLOTS, Work
 from coord.client.tasks.work_link import WorkTerms
 from coord.client.transport.channel import ClientMethod
-from coord.client.transport.errors import CoordError, DeadlineError
+from coord.client.transport.errors import CoordError, DeadlineError, UnimplementedError
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.types import (
@@ -46,6 +46,7 @@ from coord.client.types import (
     SubmittedTask,
     Task,
     TaskExplanation,
+    TaskPage,
     TaskState,
     takes_task_options,
 )
@@ -294,6 +295,36 @@ class Tasks(HeldTasks):
             if not reply.more or not reply.tasks or len(found) >= limit:
                 return found
             after = reply.tasks[-1].task_id
+
+    async def search(
+        self,
+        queue: str = "",
+        states: Sequence[TaskState] = (),
+        *,
+        type: str = "",  # noqa: A002 - as in TaskSpec
+        labels: Mapping[str, str] | None = None,
+        error: str = "",
+        since_unix_ms: int = 0,
+        limit: int = 100,
+        before: str = "",
+        timeout_ms: int | None = None,
+    ) -> TaskPage:
+        """Return the newest tasks that meet all conditions, without their payloads and results.
+        `error` is part of the last error, ignoring case, and `since_unix_ms` is the earliest time
+        of submission. A call examines a bounded number of tasks, so a page can be short or empty
+        even though the search continues."""
+        request = pb.ListTasksRequest(
+            queue=queue,
+            states=[pb.TaskState.Name(int(s)) for s in states],
+            limit=limit,
+            after_task_id=before,
+            omit_payload=True,
+            search=pb.TaskSearch(type=type, labels=labels, error=error, since_unix_ms=since_unix_ms),
+        )
+        reply = await self._core.read(LIST_TASKS, request, timeout_ms)
+        if not reply.HasField("next_task_id"):
+            raise UnimplementedError("the leader cannot search tasks: upgrade it", "UNIMPLEMENTED")
+        return TaskPage(tuple(map(task_from, reply.tasks)), reply.next_task_id)
 
     async def wait(
         self,

@@ -212,27 +212,32 @@ def task_step(
     count: int,
     after: int,
     namespace: str = DEFAULT_NAMESPACE,
+    reverse: bool = False,
 ) -> Step:
-    """Return the serials of up to `count` tasks after `after`, in submission order. An empty filter
-    matches all."""
+    """Return the serials of up to `count` tasks after `after`, in submission order or its reverse.
+    An empty filter matches all."""
     queue = (namespace, queue_name)
     if not queue_name and not states and _queues_in(state, namespace) == len(state.queues):
-        serials = state.tasks.keys_between(after, inclusive=(False, False))
+        serials = _all_serials(state, after, reverse)
     elif _indexes_will_do(state, queue, states):
-        serials = _from_indexes(state, queue, states, after)
+        serials = _from_indexes(state, queue, states, after, reverse)
     else:
-        return _walk_tasks(state, queue, states, count, after)
+        return _walk_tasks(state, queue, states, count, after, reverse)
     found = tuple(islice(serials, count))
     return Step(found, found[-1] if found else after, len(found) < count)
 
 
+def _all_serials(state: State, after: int, reverse: bool) -> Iterator[int]:
+    low, high = (None, after) if reverse else (after, None)
+    return state.tasks.keys_between(low, high, inclusive=(False, False), reverse=reverse)
+
+
 def _walk_tasks(
-    state: State, queue: Name, states: Collection[TaskState], count: int, after: int
+    state: State, queue: Name, states: Collection[TaskState], count: int, after: int, reverse: bool
 ) -> Step:
     found: list[Any] = []
     last = after
-    serials = state.tasks.keys_between(after, inclusive=(False, False))
-    for looked_at, serial in enumerate(serials):
+    for looked_at, serial in enumerate(_all_serials(state, after, reverse)):
         if len(found) == count or looked_at == STEP_ROWS:
             return Step(tuple(found), last, False)
         last = serial
@@ -279,26 +284,31 @@ def _in_order(queue: Queue) -> SortedKeys[int] | None:
 
 
 def _from_indexes(
-    state: State, queue: Name, states: Collection[TaskState], after: int
+    state: State, queue: Name, states: Collection[TaskState], after: int, reverse: bool
 ) -> Iterator[int]:
     wanted = [of for of in TaskState if not states or of in states]
     queues = _queues(state, queue)
-    return merge(*(_serials_in(one, of, after) for one in queues for of in wanted))
+    return merge(*[_serials_in(one, of, after, reverse) for one in queues for of in wanted], reverse=reverse)
 
 
-def _serials_in(queue: Queue, of: TaskState, after: int) -> Iterable[int]:
-    """Return the serials above `after`, in ascending order."""
+def _serials_in(queue: Queue, of: TaskState, after: int, reverse: bool) -> Iterable[int]:
+    """Return the serials that follow `after`, in ascending or descending order."""
     if of is TaskState.CLAIMED:
-        return sorted(serial for serial in queue.claimed if serial > after)
+        return _sorted_after(queue.claimed, after, reverse)
     if of is TaskState.READY:
         in_order = _in_order(queue)
         if in_order is None:
-            serials = map(serial_of_rank, queue.ready)
-            return sorted(serial for serial in serials if serial > after)
+            return _sorted_after(map(serial_of_rank, queue.ready), after, reverse)
         index = in_order
     else:
         index = sorted_index(queue, of)
-    return index.between(after, None, (False, False))
+    low, high = (None, after) if reverse else (after, None)
+    return index.between(low, high, (False, False), reverse)
+
+
+def _sorted_after(serials: Iterable[int], after: int, reverse: bool) -> list[int]:
+    following = [one for one in serials if (one < after if reverse else one > after)]
+    return sorted(following, reverse=reverse)
 
 
 class QueueInfo(NamedTuple):

@@ -30,6 +30,7 @@ from coord.rpc.services.context import Backend, accepted, checked
 from coord.rpc.services.scheduling_messages import blockers
 from coord.rpc.services.tasks.claims import Claiming
 from coord.rpc.services.tasks.messages import MAX_TASK_BYTES, queue_info, show_relatives, task_info
+from coord.rpc.services.tasks.search import search_tasks
 from coord.rpc.services.tasks.waits import TaskWaits
 from coord.rpc.value_reads import ValueReader
 from coord.runtime import errors
@@ -122,6 +123,8 @@ class TaskService:
             shown = task_info(info, reader, omit_payload=request.omit_payload)
             if info.place is not None and not request.omit_payload:
                 shown.input = input_shown(state, state.tasks[info.create_revision], reader.read)
+            since_ms = state.tasks[info.create_revision].since_ms
+            shown.since_unix_ms = max(0, state.wall_ms - (state.now_ms - since_ms))
             show_relatives(
                 relatives_of(state, info.create_revision, backend.rules.caller(call)), shown
             )
@@ -152,6 +155,8 @@ class TaskService:
         )
 
         reader = ValueReader(backend.values, call)
+        if request.HasField("search"):
+            return backend.show(await search_tasks(backend, request, states, namespace, reader))
 
         def show(serial: int) -> pb.TaskInfo:
             info = queries.task_info(
