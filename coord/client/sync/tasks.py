@@ -25,6 +25,7 @@ from coord.client.types import (
     Task,
     TaskExplanation,
     TaskHandle,
+    TaskPage,
     TaskState,
     takes_task_options,
 )
@@ -308,6 +309,37 @@ class Tasks:
                 omit_payload=omit_payload,
                 omit_large=omit_large,
                 stale=stale,
+                timeout_ms=timeout_ms,
+            )
+        )
+
+    def search(
+        self,
+        queue: str = "",
+        states: Sequence[TaskState] = (),
+        *,
+        type: str = "",  # noqa: A002
+        labels: Mapping[str, str] | None = None,
+        error: str = "",
+        since_unix_ms: int = 0,
+        limit: int = 100,
+        before: str = "",
+        timeout_ms: int | None = None,
+    ) -> TaskPage:
+        """Return the newest tasks that meet all conditions, without their payloads and results.
+        `error` is part of the last error, ignoring case, and `since_unix_ms` is the earliest time
+        of submission. A call examines a bounded number of tasks, so a page can be short or empty
+        even though the search continues."""
+        return self._loop.run(
+            self._inner.search(
+                queue,
+                states,
+                type=type,
+                labels=labels,
+                error=error,
+                since_unix_ms=since_unix_ms,
+                limit=limit,
+                before=before,
                 timeout_ms=timeout_ms,
             )
         )

@@ -319,7 +319,9 @@ class Tasks(HeldTasks):
             limit=limit,
             after_task_id=before,
             omit_payload=True,
-            search=pb.TaskSearch(type=type, labels=labels, error=error, since_unix_ms=since_unix_ms),
+            search=pb.TaskSearch(
+                type=type, labels=labels, error=error, since_unix_ms=since_unix_ms
+            ),
         )
         reply = await self._core.read(LIST_TASKS, request, timeout_ms)
         if not reply.HasField("next_task_id"):

@@ -288,7 +288,9 @@ def _from_indexes(
 ) -> Iterator[int]:
     wanted = [of for of in TaskState if not states or of in states]
     queues = _queues(state, queue)
-    return merge(*[_serials_in(one, of, after, reverse) for one in queues for of in wanted], reverse=reverse)
+    return merge(
+        *[_serials_in(one, of, after, reverse) for one in queues for of in wanted], reverse=reverse
+    )
 
 
 def _serials_in(queue: Queue, of: TaskState, after: int, reverse: bool) -> Iterable[int]:

@@ -1,14 +1,5 @@
-"""The dashboard's pages."""
+"""The dashboard: server-rendered pages that show a cluster and explain what its runs wait for."""
 
-from __future__ import annotations
+from coord.web.dashboard.app import routes
 
-from collections.abc import Sequence
-
-from starlette.routing import BaseRoute
-
-from coord.web.context import Web
-
-
-def routes(web: Web) -> Sequence[BaseRoute]:
-    """Return the routes of the dashboard."""
-    return ()
+__all__ = ["routes"]

@@ -1,0 +1,429 @@
+"""Explain chains: what a run waits for, what that waits for, and so on down to the root cause.
+
+The cluster explains one task or workflow at a time. This module follows its answers from one to the
+next, and attaches to each link the actions that would unblock it."""
+
+from __future__ import annotations
+
+import ast
+import re
+import shlex
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Final, NamedTuple
+
+from coord.client import (
+    Blocker,
+    NodeReason,
+    NodeState,
+    NotFoundError,
+    PermissionDeniedError,
+    Task,
+    TaskExplanation,
+    TaskState,
+    Workflow,
+    WorkflowNode,
+    WorkflowState,
+)
+from coord.web.dashboard import formats
+from coord.web.dashboard.visit import Visit
+
+MAX_RUNS: Final = 8
+"""The most tasks and workflows that one chain looks up."""
+
+_MAX_BRANCHES: Final = 3
+_MAX_UPSTREAM: Final = 4
+_QUOTED: Final = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
+_RESUMABLE: Final = (WorkflowState.FAILED, WorkflowState.TIMED_OUT)
+_STARTED: Final = (NodeState.OPEN, NodeState.COMPENSATING)
+_OF_LIMITS: Final = {"limit": "slots", "budget": "budget", "rate": "rate"}
+
+
+class Input(NamedTuple):
+    """A field in the dialog of a remedy: the arguments of the macro `field`."""
+
+    name: str
+    label: str
+    value: object = ""
+    type: str = "text"
+    hint: str = ""
+    required: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Remedy:
+    """A button. It runs `action` with `fields` and `inputs`, or it opens `href`."""
+
+    label: str
+    action: str = ""
+    fields: Mapping[str, object] = field(default_factory=dict)
+    inputs: Sequence[Input] = ()
+    confirm: str = ""
+    href: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """One thing in a chain. It waits for the next one, unless it is a `root`. The last link is
+    always a root. `command` is a remedy that only a terminal can apply."""
+
+    subject: str
+    text: str
+    href: str = ""
+    remedies: Sequence[Remedy] = ()
+    command: str = ""
+    tone: str = "wait"
+    root: bool = False
+
+
+async def task_chain(visit: Visit, task: Task | str) -> list[Link]:
+    """Return why a task is not making progress."""
+    return await _Walk(visit).task(task)
+
+
+async def workflow_chain(visit: Visit, workflow: Workflow | str, node: str = "") -> list[Link]:
+    """Return what a workflow, or one of its nodes, waits for."""
+    return await _Walk(visit).workflow(workflow, node)
+
+
+async def queue_chain(visit: Visit, queue: str) -> list[Link]:
+    """Return why the oldest ready task of a queue waits, or nothing if no task is ready."""
+    ready = await visit.client.tasks.list(
+        queue, [TaskState.READY], 1, omit_payload=True, omit_large=True
+    )
+    return await task_chain(visit, ready[0]) if ready else []
+
+
+async def blocker_links(visit: Visit, queue: str, blockers: Sequence[Blocker]) -> list[Link]:
+    """Return the links for blockers that the cluster reported for a queue."""
+    return await _Walk(visit).blockers(queue, blockers)
+
+
+def signal_remedy(kind: str, run_id: str, name: str = "") -> Remedy:
+    """Return the button that sends a signal to a "task" or "workflow"."""
+    inputs = (
+        Input("name", "Signal", name, required=True),
+        Input("value", "Value", type="textarea", hint="JSON. Leave it empty to send null."),
+    )
+    return Remedy("Send signal", f"{kind}/signal", {"id": run_id}, inputs)
+
+
+def sentence(text: str) -> str:
+    """Return a clause of the cluster as a sentence."""
+    return f"{text[:1].upper()}{text[1:].removesuffix('.')}."
+
+
+def _quoted_after(prefix: str, text: str) -> str:
+    """Return the name that the cluster quotes after `prefix`, or ""."""
+    found = re.search(f"{re.escape(prefix)} ({_QUOTED})", text)
+    try:
+        return str(ast.literal_eval(found[1])) if found else ""
+    except (SyntaxError, ValueError):
+        return ""
+
+
+def _joined(link: Link, causes: Sequence[Link]) -> list[Link]:
+    return [link, *causes] if causes else [replace(link, root=True)]
+
+
+class _Walk:
+    def __init__(self, visit: Visit) -> None:
+        self._visit = visit
+        self._client = visit.client
+        self._url = visit.url
+        self._path: list[str] = []
+        self._seen: set[str] = set()
+
+    async def task(self, task: Task | str) -> list[Link]:
+        task_id = task if isinstance(task, str) else task.task_id
+        return await self._once("task", task_id, partial(self._task, task))
+
+    async def workflow(self, workflow: Workflow | str, node: str = "") -> list[Link]:
+        workflow_id = workflow if isinstance(workflow, str) else workflow.workflow_id
+        return await self._once("workflow", workflow_id, partial(self._workflow, workflow, node))
+
+    async def _once(
+        self, kind: str, run_id: str, explain: Callable[[], Awaitable[list[Link]]]
+    ) -> list[Link]:
+        """Explain a run, unless the chain has it already or is too long."""
+        subject = f"{kind.capitalize()} {run_id}"
+        link = Link(subject, "", self._url(kind, id=run_id), root=True)
+        if subject in self._path:
+            text, link = "It appears above: these wait for each other.", replace(link, tone="bad")
+        elif subject in self._seen:
+            text = "It is explained above."
+        elif len(self._seen) >= MAX_RUNS:
+            text, link = "Open it to follow the chain further.", replace(link, tone="idle")
+        else:
+            self._seen.add(subject)
+            self._path.append(subject)
+            try:
+                return await explain()
+            except (NotFoundError, PermissionDeniedError) as error:
+                text, link = sentence(str(error)), replace(link, tone="idle")
+            finally:
+                self._path.pop()
+        return [replace(link, text=text)]
+
+    # ---- tasks
+
+    async def _task(self, task: Task | str) -> list[Link]:
+        if isinstance(task, str):
+            task = await self._client.tasks.get(task, omit_payload=True, omit_large=True)
+        why = await self._client.tasks.explain(task.task_id)
+        link = Link(
+            f"Task {task.task_id}" + (f" · {task.type}" if task.type else ""),
+            sentence(why.summary.removeprefix(f"Task {task.task_id}: ")),
+            self._url("task", id=task.task_id),
+            self._task_remedies(task, why),
+            tone=formats.tone(why.state),
+        )
+        return _joined(link, await self._causes(task, why))
+
+    def _task_remedies(self, task: Task, why: TaskExplanation) -> list[Remedy]:
+        own = {"id": task.task_id}
+        if why.state is TaskState.SUSPENDED:
+            names = [name for name in task.waits_for if not name.startswith("$")]
+            return [signal_remedy("task", task.task_id, names[0])] if names else []
+        if why.state is not TaskState.DEAD:
+            return []
+        found = [Remedy("Retry", "task/retry", own)]
+        if task.workflow_id:
+            node = {"id": task.workflow_id, "node": task.node}
+            found = [Remedy("Retry node", "workflow/retry", node)]
+        if "BLOCKS_KEY" in why.reasons:
+            question = "The task is given up, and the next task with its key starts."
+            found.append(Remedy("Cancel task", "task/cancel", own, confirm=question))
+        return found
+
+    async def _causes(self, task: Task, why: TaskExplanation) -> list[Link]:
+        if "CLUSTER_ON_HOLD" in why.reasons:
+            return [_on_hold()]
+        if "WORKFLOW_PAUSED" in why.reasons:
+            return await self._paused_workflow(task.workflow_id)
+        if why.state is TaskState.SUSPENDED:
+            return await self._children(task.waits_for)
+        if "CHILD_BLOCKED" in why.reasons:
+            child = re.search(r"its child (t\d+) cannot start", why.summary)
+            return await self.task(child[1]) if child else []
+        if why.blocked_by:
+            return await self.blockers(task.queue, why.blocked_by, task, why)
+        if "QUEUE_PAUSED" in why.reasons:
+            return [self._paused_queue(task.queue)]
+        return [self._more_workers(task.queue)] if "NO_WORKERS" in why.reasons else []
+
+    async def _children(self, signals: Sequence[str]) -> list[Link]:
+        found = []
+        for signal in signals[:_MAX_BRANCHES]:
+            kind, _, child = signal.partition(":")
+            if kind in {"$task", "$workflow"}:
+                found += await (self.task(child) if kind == "$task" else self.workflow(child))
+        return found
+
+    async def _paused_workflow(self, workflow_id: str) -> list[Link]:
+        for _ in range(MAX_RUNS):
+            found = await self._client.workflows.get(
+                workflow_id, without_nodes=True, omit_large=True
+            )
+            if found.state is WorkflowState.PAUSED:
+                resume = Remedy("Resume workflow", "workflow/resume", {"id": workflow_id})
+                href = self._url("workflow", id=workflow_id)
+                return [Link(f"Workflow {workflow_id}", "It is paused.", href, [resume], root=True)]
+            if not (workflow_id := found.parent_id):
+                break
+        return []
+
+    # ---- what blocks a ready task
+
+    async def blockers(
+        self,
+        queue: str,
+        blockers: Sequence[Blocker],
+        task: Task | None = None,
+        why: TaskExplanation | None = None,
+    ) -> list[Link]:
+        found: list[Link] = []
+        for one in blockers[:_MAX_BRANCHES]:
+            if one.kind == "concurrency":
+                found += await self._key(one, why)
+            elif one.kind in {"placement", "order"}:
+                found.append(await self._workers(queue, one))
+            elif one.kind == "pause" and not one.name:
+                found.append(_on_hold())
+            elif one.unblocks_when == "the queue is resumed":
+                found.append(self._paused_queue(queue))
+            elif one.unblocks_when == "never":
+                found.append(Link(f"Queue {queue}", "It is being deleted.", tone="bad", root=True))
+            else:
+                found.append(await self._limit(one, task))
+        return found
+
+    def _paused_queue(self, queue: str) -> Link:
+        resume = Remedy("Resume queue", "queue/resume", {"queue": queue})
+        href = self._url("queue", name=queue)
+        return Link(f"Queue {queue}", "It is paused.", href, [resume], root=True)
+
+    def _more_workers(self, queue: str, text: str = "None is connected. Start one:") -> Link:
+        namespace = self._visit.namespace
+        prefix = f"COORD_NAMESPACE={shlex.quote(namespace)} " if namespace else ""
+        command = f"{prefix}agentnode run MODULE --queues {shlex.quote(queue)}"
+        return Link(f"Workers for {queue}", text, self._url("workers"), command=command, root=True)
+
+    async def _workers(self, queue: str, blocker: Blocker) -> Link:
+        when = blocker.unblocks_when
+        if when == f"a worker for queue {queue!a} connects":
+            return self._more_workers(queue)
+        if blocker.kind == "order":
+            return self._more_workers(queue, f"It starts when {when}. More workers speed that up:")
+        link = replace(self._more_workers(queue, f"It can start when {when}."), command="")
+        if when != f"a worker for queue {queue!a} stops draining":
+            return link
+        workers = [one for one in await self._client.workers.list() if queue in one.queues]
+        remedies = [
+            Remedy(f"Undrain {one.name}", "worker/undrain", {"session": one.session_id})
+            for one in workers[:_MAX_BRANCHES]
+        ]
+        return replace(link, remedies=remedies)
+
+    async def _key(self, blocker: Blocker, why: TaskExplanation | None) -> list[Link]:
+        link = Link(f"Concurrency key {blocker.name}", f"It is free when {blocker.unblocks_when}.")
+        held = r"(?:is held by|allows \d+ tasks? at a time \(running:) (t\d+)"
+        holder = re.search(
+            f"key {re.escape(ascii(blocker.name))} {held}", why.summary if why else ""
+        )
+        return _joined(link, await self.task(holder[1]) if holder else [])
+
+    async def _limit(self, blocker: Blocker, task: Task | None) -> Link:
+        name = blocker.name
+        text = f"Tasks start again when {blocker.unblocks_when}."
+        link = Link(f"Limit {name}", text, self._url("limit", name=name), root=True)
+        try:
+            limit = await self._client.limits.get(name)
+        except (NotFoundError, PermissionDeniedError):
+            return link
+        if blocker.kind == "pause":
+            key = (
+                task.labels.get(limit.by, "") if task and limit.by and not limit.paused_ms else None
+            )
+            resume = Remedy("Resume limit", "limit/resume", {"name": name, "key": key})
+            return replace(link, remedies=[resume])
+        part = _OF_LIMITS.get(blocker.kind, "")
+        now = {
+            "slots": limit.slots,
+            "budget": limit.budget.amount if limit.budget else None,
+            "rate": limit.rate.count if limit.rate else None,
+        }.get(part)
+        if now is None:
+            return link
+        per = (
+            f" per {formats.duration(limit.rate.period_ms)}"
+            if part == "rate" and limit.rate
+            else ""
+        )
+        amount = Input(part, f"New {part}", max(1, 2 * now), "number", f"Now {now:,}{per}.", True)
+        remedy = Remedy(f"Raise {part}", "limit/raise", {"name": name}, [amount])
+        return replace(link, remedies=[remedy])
+
+    # ---- workflows
+
+    async def _workflow(self, workflow: Workflow | str, node: str) -> list[Link]:
+        if isinstance(workflow, str):
+            workflow = await self._client.workflows.get(workflow, omit_large=True)
+        run_id = workflow.workflow_id
+        why = await self._client.workflows.explain(run_id)
+        reasons = {one.node: one for one in reversed(why.nodes)}
+        nodes = {one.name: one for one in (*workflow.nodes, *workflow.handlers)}
+        text = why.summary.removeprefix(f"Workflow {run_id!a} ")
+        link = Link(
+            f"Workflow {run_id}",
+            f"It {text}",
+            self._url("workflow", id=run_id),
+            tone=formats.tone(why.state),
+        )
+        if why.state is WorkflowState.PAUSED:
+            resume = Remedy("Resume workflow", "workflow/resume", {"id": run_id})
+            return [replace(link, remedies=[resume], root=True)]
+        if workflow.queued:
+            holder = _quoted_after("is held by workflow", text)
+            return _joined(
+                replace(link, tone="wait"), await self.workflow(holder) if holder else []
+            )
+        if why.state in _RESUMABLE:
+            if "Resume it with" in text:
+                redrive = Remedy("Retry workflow", "workflow/redrive", {"id": run_id})
+                text = text.rpartition(" Resume it with")[0]
+                link = replace(link, text=f"It {text}", remedies=[redrive])
+            failed = [one for one in workflow.nodes if one.state is NodeState.FAILED]
+            return _joined(link, [self._failed(run_id, one) for one in failed[:_MAX_BRANCHES]])
+        if node:
+            return await self._upstream(run_id, nodes, reasons, node)
+        started = [one for one in nodes.values() if one.state in _STARTED]
+        started.sort(key=lambda one: one.name not in reasons)  # those that wait come first
+        causes: list[Link] = []
+        for one in started[:_MAX_BRANCHES]:
+            causes += await self._node(run_id, one, reasons.get(one.name))
+        return _joined(link, causes)
+
+    async def _upstream(
+        self,
+        run_id: str,
+        nodes: Mapping[str, WorkflowNode],
+        reasons: dict[str, NodeReason],
+        name: str,
+    ) -> list[Link]:
+        """Follow the dependencies of a node to one that has started."""
+        links: list[Link] = []
+        while (why := reasons.pop(name, None)) and why.waits_for:
+            text = sentence(f"{why.reason}: {formats.gist(', '.join(why.waits_for))}")
+            links.append(self._node_link(run_id, name, text))
+            name = next((one for one in why.waits_for if one in reasons), why.waits_for[0])
+        cause = await self._node(run_id, nodes[name], why) if name in nodes else []
+        return [*links[:_MAX_UPSTREAM], *cause]
+
+    def _node_link(self, run_id: str, name: str, text: str, tone: str = "wait") -> Link:
+        return Link(f"Node {name}", text, self._url("workflow", id=run_id, node=name), tone=tone)
+
+    def _failed(self, run_id: str, node: WorkflowNode) -> Link:
+        text = sentence(formats.gist(node.error or "it has failed", 400))
+        return replace(self._node_link(run_id, node.name, text, "bad"), root=True)
+
+    async def _node(self, run_id: str, node: WorkflowNode, why: NodeReason | None) -> list[Link]:
+        reason = why.reason if why else ""
+        link = self._node_link(run_id, node.name, sentence(reason or "it has not started"))
+        own = {"id": run_id, "node": node.name}
+        if node.asks:
+            question = "Nodes that need its success are skipped too."
+            remedies = [
+                Remedy("Retry node", "workflow/retry", own),
+                Remedy("Skip node", "workflow/skip", own, confirm=question),
+            ]
+            text = sentence(reason.rpartition("; run ")[0] or "its task is dead")
+            return [replace(link, text=text, remedies=remedies, tone="bad", root=True)]
+        if node.kind == "approve" and node.state is NodeState.OPEN:
+            decide = Remedy("Review", href=self._url("approval", workflow=run_id, node=node.name))
+            text = sentence(reason.rpartition("; decide with ")[0] or "it needs an approval")
+            return [replace(link, text=text, remedies=[decide], root=True)]
+        if node.kind == "wait" and (signal := _quoted_after("waiting for the signal", reason)):
+            return [replace(link, remedies=[signal_remedy("workflow", run_id, signal)], root=True)]
+        if task := re.match(r"Task (t\d+): ", reason):
+            text = f"{_progress(node)}It is waiting for task {task[1]}."
+            return [replace(link, text=text), *await self.task(task[1])]
+        if reason.startswith("it is waiting for"):
+            child = _quoted_after("for workflow", reason) or _quoted_after("including", reason)
+            return _joined(link, await self.workflow(child) if child else [])
+        if not reason and node.state in _STARTED:
+            link = replace(link, text=f"{_progress(node)}It is running.", tone="run")
+        return [replace(link, root=True)]
+
+
+def _progress(node: WorkflowNode) -> str:
+    return (
+        f"{node.done + node.failed:,} of {node.total:,} items have finished. " if node.total else ""
+    )
+
+
+def _on_hold() -> Link:
+    question = "Make sure that the original cluster has stopped. Tasks then start again."
+    resume = Remedy("Resume cluster", "cluster/resume", confirm=question)
+    return Link("Cluster", "It is on hold after a restore.", remedies=[resume], root=True)

@@ -1,0 +1,164 @@
+// Actions, dialogs, notifications, keyboard shortcuts and the theme.
+"use strict";
+
+(() => {
+  const TOAST_MS = 6_000;
+  const byId = (id) => document.getElementById(id);
+
+  // Browsers that block storage throw on every access.
+  function stored(use) {
+    try {
+      return use();
+    } catch {
+      return null;
+    }
+  }
+
+  function element(name, className, text) {
+    return Object.assign(document.createElement(name), { className, textContent: text });
+  }
+
+  function toast(message, tone) {
+    const note = element("p", `toast ${tone}`, message);
+    note.addEventListener("click", () => note.remove());
+    byId("toasts").append(note);
+    setTimeout(() => note.remove(), tone === "bad" ? 3 * TOAST_MS : TOAST_MS);
+  }
+
+  // ---- actions
+
+  async function post(url, body) {
+    let response, outcome;
+    try {
+      response = await fetch(url, { method: "POST", body, headers: { Accept: "application/json" } });
+      outcome = await response.json();
+    } catch {
+      throw new Error("The server did not respond. The action may have taken effect, so check before you repeat it.");
+    }
+    if (!response.ok) throw new Error(outcome.message ?? `The request failed with status ${response.status}.`);
+    return outcome;
+  }
+
+  function showProgress(form, { message, progress: [value, max] }) {
+    form.querySelector(".progress")?.remove();
+    const label = element("label", "progress field", message);
+    label.append(Object.assign(document.createElement("progress"), { max, value }));
+    form.append(label);
+  }
+
+  function showError(form, message) {
+    if (form.matches(".inline") || !form.isConnected) return toast(message, "bad");
+    const note = element("p", "form-error", message);
+    note.setAttribute("role", "alert");
+    form.setAttribute("data-edited", ""); // a refresh would remove the message
+    return form.append(note);
+  }
+
+  async function run(form, submitter) {
+    if (form.hasAttribute("aria-busy")) return;
+    const body = new URLSearchParams(new FormData(form, submitter));
+    form.setAttribute("aria-busy", "true");
+    form.querySelector(".form-error")?.remove();
+    try {
+      let outcome = await post(form.getAttribute("action"), body);
+      while (outcome.again) {
+        showProgress(form, outcome);
+        form.setAttribute("action", outcome.again); // after an error, the button continues here
+        outcome = await post(outcome.again, body);
+      }
+      if (outcome.goto) {
+        stored(() => sessionStorage.setItem("toast", outcome.message));
+        location.assign(outcome.goto);
+        return;
+      }
+      if (byId("dialog").contains(form)) byId("dialog").close();
+      HTMLFormElement.prototype.reset.call(form); // a field may be named "reset"
+      toast(outcome.message, "ok");
+      live.refresh();
+    } catch (error) {
+      showError(form, error.message);
+    } finally {
+      form.removeAttribute("aria-busy");
+    }
+  }
+
+  document.addEventListener("submit", (event) => {
+    if (!event.target.hasAttribute("data-action")) return;
+    event.preventDefault();
+    run(event.target, event.submitter);
+  });
+  document.addEventListener("input", ({ target }) => target.form?.setAttribute("data-edited", ""));
+  document.addEventListener("reset", ({ target }) => target.removeAttribute("data-edited"));
+  document.addEventListener("formdata", ({ target, formData }) => {
+    if (!target.matches(".filters")) return;
+    for (const name of new Set(formData.keys())) {
+      if (formData.getAll(name).every((value) => value === "")) formData.delete(name); // short URLs
+    }
+  });
+
+  // The dialog shows a copy of its form outside <main>, where no refresh reaches it.
+  document.addEventListener("click", ({ target }) => {
+    const opener = target.closest("[data-dialog]");
+    if (opener) {
+      byId("dialog").replaceChildren(opener.nextElementSibling.content.cloneNode(true));
+      byId("dialog").showModal();
+    }
+    if (target.closest("[data-close]")) byId("dialog").close();
+    if (target.closest("#theme")) switchTheme();
+  });
+
+  // Selecting a node, step or tab patches the page, which keeps the scroll position and the focus.
+  document.addEventListener("click", (event) => {
+    const link = event.target.closest("a[data-select]");
+    if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
+    event.preventDefault();
+    history.replaceState(null, "", link.getAttribute("href"));
+    live.refresh().then(() => byId(location.hash.slice(1))?.scrollIntoView({ block: "nearest" }));
+  });
+
+  // ---- the keyboard
+
+  function moveInRows(step) {
+    const links = [...document.querySelectorAll("main tbody tr")]
+      .map((row) => row.querySelector("a"))
+      .filter(Boolean);
+    const row = document.activeElement.closest("tr");
+    const at = links.findIndex((link) => link.closest("tr") === row);
+    links[Math.max(0, Math.min(at + step, links.length - 1))]?.focus();
+  }
+
+  let previousKey = "";
+  document.addEventListener("keydown", (event) => {
+    const { key, target } = event;
+    if (event.ctrlKey || event.metaKey || event.altKey || !byId("main")) return;
+    if (target.closest("input, textarea, select, dialog")) return;
+    const afterG = previousKey === "g";
+    previousKey = key;
+    if (afterG) document.querySelector(`[data-shortcut="${CSS.escape(key)}"]`)?.click();
+    else if (key === "/") byId("find").focus();
+    else if (key === "?") byId("help").click();
+    else if (key === "j" || key === "k") moveInRows(key === "j" ? 1 : -1);
+    else return;
+    event.preventDefault();
+  });
+
+  // ---- the theme follows the system until the user switches it
+
+  const root = document.documentElement;
+  root.dataset.theme = stored(() => localStorage.getItem("theme")) ?? "";
+
+  function switchTheme() {
+    const system = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+    const wanted = (root.dataset.theme || system) === "dark" ? "light" : "dark";
+    root.dataset.theme = wanted === system ? "" : wanted;
+    stored(() => localStorage.setItem("theme", root.dataset.theme));
+  }
+
+  document.addEventListener("DOMContentLoaded", () => {
+    const message = stored(() => sessionStorage.getItem("toast"));
+    stored(() => sessionStorage.removeItem("toast"));
+    if (message && byId("toasts")) toast(message, "ok");
+    const current = document.querySelector(".sidebar [aria-current]");
+    if (current) current.parentNode.scrollLeft = current.offsetLeft - innerWidth / 3; // on a phone
+  });
+})();
