@@ -82,6 +82,8 @@ nav:
       - operations/recovery.md
       - operations/upgrading.md
       - operations/doctor.md
+      - operations/monitoring.md
+      - operations/alerts.md
       - operations/troubleshooting.md
   - Reference:
       - Tasks and workers:
@@ -104,6 +106,7 @@ nav:
           - reference/input-files.md
           - reference/client.md
           - reference/errors.md
+          - reference/metrics.md
           - reference/etcd.md
       - Nodes:
           - reference/configuration.md

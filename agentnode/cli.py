@@ -8,10 +8,11 @@ from __future__ import annotations
 import asyncio
 import gc
 import os
+import re
 import shutil
 import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, NoReturn
@@ -30,6 +31,7 @@ from agentnode.runners.in_process import RegistryRunner, Runner
 from agentnode.runners.loading import load_registry
 from agentnode.runners.loop import new_loop
 from agentnode.runners.process_pool import IsolatingRunner
+from agentnode.worker.worker import Worker
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS, endpoints_of
 from coord.escapes import escape_text
 from coord.security.credentials import TOKEN_VARIABLE, CredentialsError, Origin, origin_of
@@ -133,6 +135,14 @@ RestartStuck = Annotated[
 Reload = Annotated[
     bool, typer.Option("--reload", help="Restart when a Python file changes (for development)")
 ]
+MetricsListen = Annotated[
+    str,
+    typer.Option(
+        "--metrics-listen",
+        metavar="HOST:PORT",
+        help="Serve Prometheus metrics at this address. Further processes use the following ports",
+    ),
+]
 Parent = Annotated[int, typer.Option("--parent-pid", hidden=True)]
 
 _DEFAULT_CONNECT_TIMEOUT_MS = 30_000
@@ -153,6 +163,7 @@ class Process:
     log_format: str
     log_level: str
     origin: Origin
+    metrics_listen: str = ""
 
 
 @app.callback()
@@ -187,17 +198,20 @@ def run(
     processes: Processes = 1,
     reload: Reload = False,
     parent_pid: Parent = 0,
+    metrics_listen: MetricsListen = "",
 ) -> None:
     """Serve the handlers of a Python module."""
     origin, endpoints = _reach(endpoints, credentials, token, namespace)
-    process = Process(endpoints, processes, parent_pid, log_format, log_level, origin)
+    process = Process(
+        endpoints, processes, parent_pid, log_format, log_level, origin, metrics_listen
+    )
     _prepare(process)
     if reload and not parent_pid:
         folders = _source_folders(module)
         # Python knows outdated bytecode by the size of the source and the second of its change.
         # Quick edits may have both in common.
         os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
-        raise typer.Exit(asyncio.run(_supervise(name or _default_name(), processes, folders)))
+        raise typer.Exit(asyncio.run(_supervise(name or _default_name(), process, folders)))
     folder = os.getcwd()  # the module may change the directory when it is loaded
     try:
         registry = load_registry(module)
@@ -265,11 +279,14 @@ def exec_(
     log_level: LogLevel = "info",
     processes: Processes = 1,
     parent_pid: Parent = 0,
+    metrics_listen: MetricsListen = "",
 ) -> None:
     """Run a command for each task, with the task as JSON on stdin and the result as JSON on
     stdout."""
     origin, endpoints = _reach(endpoints, credentials, token, namespace)
-    process = Process(endpoints, processes, parent_pid, log_format, log_level, origin)
+    process = Process(
+        endpoints, processes, parent_pid, log_format, log_level, origin, metrics_listen
+    )
     config = _config(
         queues, slots, label, resource, name, lease_ttl_ms, drain_timeout_ms, connect_timeout_ms
     )
@@ -363,7 +380,36 @@ def _prepare(process: Process) -> None:
         _stop(EXIT_USAGE, f"endpoints: {error}")
     if process.processes < 1:
         _stop(EXIT_USAGE, f"processes: must be 1 or more, not {process.processes}")
+    if process.metrics_listen:
+        _metrics_address(process)
     logs.configure(process.log_format, process.log_level)
+
+
+def _metrics_address(process: Process) -> tuple[str, int]:
+    host, _, port = process.metrics_listen.rpartition(":")
+    highest = 65_536 - process.processes
+    if not host or not re.fullmatch("[0-9]{1,5}", port) or not 1 <= int(port) <= highest:
+        _stop(
+            EXIT_USAGE,
+            f"metrics-listen: must be HOST:PORT with a port from 1 to {highest}, such as "
+            f"0.0.0.0:7800, not {process.metrics_listen!r}",
+        )
+    return host.strip("[]"), int(port)
+
+
+def _serve_metrics(config: WorkerConfig, process: Process) -> Callable[[Worker], object]:
+    """Open the metrics port, if there is one. Return the function that attaches the worker."""
+    if not process.metrics_listen:
+        return lambda worker: None
+    from agentnode.process.metrics import WorkerMetrics
+
+    metrics = WorkerMetrics(config.slots)
+    try:
+        metrics.serve(*_metrics_address(process))
+    except (OSError, UnicodeError) as error:
+        why = getattr(error, "strerror", None) or str(error)
+        _stop(EXIT_USAGE, f"cannot serve metrics on {process.metrics_listen}: {why.lower()}")
+    return metrics.observe
 
 
 def _collect_less_often() -> None:
@@ -376,7 +422,8 @@ def _collect_less_often() -> None:
 
 def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
     if process.processes > 1:
-        raise typer.Exit(asyncio.run(_supervise(config.name, process.processes)))
+        raise typer.Exit(asyncio.run(_supervise(config.name, process)))
+    on_start = _serve_metrics(config, process)
     identity.keep(process.origin)
     try:
         in_process = isinstance(runner, RegistryRunner)
@@ -391,6 +438,7 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
                     process.endpoints,
                     parent_pid=process.parent_pid,
                     keeps_apart=in_process,
+                    on_start=on_start,
                     restart=_restart,
                 )
             )
@@ -416,7 +464,7 @@ def _source_folders(module: str) -> list[str]:
     return [str(here)] if folder.is_relative_to(here) else [str(here), str(folder)]
 
 
-async def _supervise(name: str, processes: int, watched: Sequence[str] = ()) -> int:
+async def _supervise(name: str, process: Process, watched: Sequence[str] = ()) -> int:
     """Run the same command line once for each process, and again when sources in the watched
     folders change. Later options override earlier ones."""
     arguments, token = without_token(sys.argv[2:])
@@ -425,8 +473,11 @@ async def _supervise(name: str, processes: int, watched: Sequence[str] = ()) -> 
     common = [sys.executable, "-m", "agentnode", sys.argv[1]]
     own = ["--processes", "1", "--parent-pid", str(os.getpid())]
     commands = []
-    for index in range(processes):
+    for index in range(process.processes):
         options = [*own, "--name", f"{name}-{index + 1}"]
+        if process.metrics_listen:
+            host, _, port = process.metrics_listen.rpartition(":")
+            options += ["--metrics-listen", f"{host}:{int(port) + index}"]
         commands.append([*common, *with_options(arguments, options)])
     return await Supervisor(commands, changes=changes(watched) if watched else None).run()
 

@@ -33,6 +33,7 @@ async def serve(
     *,
     parent_pid: int = 0,
     keeps_apart: bool = False,
+    on_start: Callable[[Worker], object] = lambda worker: None,
     restart: Callable[[], object] = lambda: os._exit(EXIT_RESTART),
 ) -> None:
     """Run a worker until SIGTERM or SIGINT. The first signal drains it, a second one ends it at
@@ -42,7 +43,8 @@ async def serve(
     `keeps_apart`, a separate process renews the leases, because handlers may occupy the interpreter
     of this one. With `parent_pid`, the worker also drains when that process is no longer its
     parent. If handlers ignore their cancellation, the function ends the process: nothing else can
-    stop them, and their tasks have been given back. It raises what `Worker.run` raises."""
+    stop them, and their tasks have been given back. `on_start` receives the worker before it
+    runs. It raises what `Worker.run` raises."""
     # A lease ends with its session at the latest, so the session must not be the shorter one.
     session_ttl_ms = max(config.lease_ttl_ms, _SESSION_TTL_MS)
     async with Client(
@@ -61,6 +63,7 @@ async def serve(
             nodes = ",".join(client.endpoints)
             keeper = KeeperProcess(nodes, lambda: (client.session_id, session_ttl_ms))
         worker = Worker(client, runner, config, keeper=keeper)
+        on_start(worker)
         watcher = asyncio.create_task(_stop_without_parent(worker, parent_pid))
         try:
             with _signals(worker), guarded():

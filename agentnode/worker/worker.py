@@ -16,7 +16,7 @@ not count as an attempt.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Protocol, cast
 
 import structlog
@@ -53,6 +53,9 @@ from coord.client import Client
 
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0
+
+AttemptObserver = Callable[[HeldTask, Ending, float], None]
+"""Receives each attempt that has ended, with its duration in seconds."""
 
 
 class WorkerClient(Protocol):
@@ -92,6 +95,7 @@ class Worker:
         escape_by_default()
         self._client = client
         self._runner = runner
+        self.on_attempt: AttemptObserver | None = None
         self._config = config
         self._work = client.tasks.work(
             config.queues,
@@ -121,6 +125,7 @@ class Worker:
         self._stuck: dict[tuple[str, int], str] = {}  # tasks whose handlers do not end
         self._restart_timer: asyncio.TimerHandle | None = None
         self._wants_restart = False
+        self._is_connected = False
         self._trouble: CoordError | None = None
         self._log = structlog.get_logger("agentnode.worker").bind(worker=config.name)
         self._outage = Outage(
@@ -138,6 +143,16 @@ class Worker:
     def running(self) -> int:
         """The number of occupied slots."""
         return self._work.in_use
+
+    @property
+    def stuck(self) -> int:
+        """The number of slots whose handlers ignore their cancellation."""
+        return len(self._stuck)
+
+    @property
+    def is_connected(self) -> bool:
+        """True while the worker has a stream to a node."""
+        return self._is_connected
 
     @property
     def wants_restart(self) -> bool:
@@ -239,11 +254,11 @@ class Worker:
             held.end_by(ends_at, ending.reason)
 
     def _in_trouble(self, error: CoordError) -> None:
-        self._trouble = error
+        self._trouble, self._is_connected = error, False
         self._outage.failed(error)
 
     def _connected(self) -> None:
-        self._trouble = None
+        self._trouble, self._is_connected = None, True
         self._outage.worked()
 
     def _hold_changed(self, is_on_hold: bool) -> None:
@@ -339,6 +354,8 @@ class Worker:
                 self._work.keep_slot(claim)
             ending = await self._settle(held, outcome)
             elapsed_ms = round((loop.time() - started_at) * 1000)
+            if self.on_attempt is not None:
+                self.on_attempt(held, ending, loop.time() - started_at)
             facts = {**about, "elapsed_ms": elapsed_ms, **ending.facts}
             self._log.log(ending.level, ending.event, **facts)
             return handler

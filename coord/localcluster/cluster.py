@@ -68,7 +68,7 @@ class LocalCluster:
     `peer_offset` above. `settings` are further configuration entries of every node. A `secure` one
     has TLS and rules; `credentials_file` is for its administrator. Every method blocks until what
     it says is true, or raises LocalClusterError. `node_command` returns the command that runs a
-    node with a configuration.
+    node with a configuration. With `metrics`, nodes get an HTTP port from `up` on.
     """
 
     def __init__(
@@ -80,6 +80,7 @@ class LocalCluster:
         settings: Mapping[str, launch.Setting] | None = None,
         *,
         secure: bool = False,
+        metrics: bool = False,
         node_command: Callable[[Path], list[str]] | None = None,
     ) -> None:
         self._node_command = node_command
@@ -89,6 +90,7 @@ class LocalCluster:
         self._peer_offset = peer_offset
         self._settings = dict(settings or {})
         self._secure = secure
+        self._metrics = metrics
         self._secured = SecuredCluster(self.directory)
 
     # ---- looking
@@ -105,6 +107,11 @@ class LocalCluster:
     def endpoints(self) -> list[str]:
         """The client addresses of all nodes, up or down."""
         return [node.client_address for node in self._load().nodes]
+
+    @property
+    def metrics_urls(self) -> dict[str, str]:
+        """The URL of the metrics of each node that has an HTTP port."""
+        return self._load().metrics_urls
 
     @property
     def credentials_file(self) -> Path | None:
@@ -190,6 +197,7 @@ class LocalCluster:
         self.directory.mkdir(parents=True, exist_ok=True)
         with state.exclusive(self._lock_file):
             cluster = self._load_or_create()
+            cluster.metrics |= self._metrics
             down = [
                 node.node_id for node in cluster.nodes if node.node_id not in self._alive(cluster)
             ]
@@ -430,6 +438,8 @@ class LocalCluster:
         folder = self.directory / node.node_id
         folder.mkdir(exist_ok=True)
         settings = dict(self._settings)
+        if cluster.metrics:
+            settings["http_listen"] = cluster.assign_http_port(node)
         if cluster.secure:
             self._secured.prepare(cluster)
             settings |= self._secured.settings_of(node.node_id)
@@ -480,6 +490,7 @@ class LocalCluster:
         """Forget a node that is no member and does not run."""
         cluster.nodes.remove(node)
         cluster.processes.pop(node.node_id, None)
+        cluster.http_ports.pop(node.node_id, None)
         state.save(self._state_file, cluster)
         shutil.rmtree(self.directory / node.node_id, ignore_errors=True)
         self._secured.forget(node.node_id)

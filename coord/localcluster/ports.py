@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import random
 import socket
+from collections.abc import Collection, Iterable
 
 from coord.localcluster.errors import LocalClusterError
 
@@ -23,6 +24,16 @@ def port_is_free(port: int) -> bool:
                 return False
             raise
     return True
+
+
+def preferred_or_free(preferred: Iterable[int], avoid: Collection[int] = ()) -> int:
+    """Return the first of the preferred ports that is free now, or else any free port. `avoid` has
+    the ports that are about to be used."""
+    others = random.SystemRandom().sample(range(LOWEST, HIGHEST), 200)
+    for port in (*preferred, *others):
+        if 0 < port <= 65_535 and port not in avoid and port_is_free(port):
+            return port
+    raise LocalClusterError(f"found no free ports between {LOWEST} and {HIGHEST}")
 
 
 def require_free(ports: dict[int, str]) -> None:

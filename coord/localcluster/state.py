@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Any
 
 from coord.localcluster.errors import LocalClusterError
-from coord.localcluster.ports import HOST
+from coord.localcluster.ports import HOST, preferred_or_free
 from coord.localcluster.processes import ProcessRecord
 
 FORMAT = 1
 MAX_NODES = 9
+HTTP_PORT_OFFSET = 200
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +44,27 @@ class ClusterState:
     nodes: list[NodeLayout]
     processes: dict[str, ProcessRecord] = field(default_factory=dict)
     secure: bool = False
+    metrics: bool = False  # nodes serve /metrics and the probes
+    http_ports: dict[str, int] = field(default_factory=dict)  # as of each node's last start
+
+    def assign_http_port(self, node: NodeLayout) -> str:
+        """Choose the HTTP port of a node that is about to start, and return its address. If the
+        usual port is taken, the node keeps its previous one if it can."""
+        previous = self.http_ports.pop(node.node_id, 0)
+        taken = {port for one in self.nodes for port in (one.client_port, one.peer_port)}
+        port = self.http_ports[node.node_id] = preferred_or_free(
+            (node.client_port + HTTP_PORT_OFFSET, previous), {*taken, *self.http_ports.values()}
+        )
+        return f"{node.host}:{port}"
+
+    @property
+    def metrics_urls(self) -> dict[str, str]:
+        """The URL of each node's metrics."""
+        return {
+            node.node_id: f"http://{node.host}:{self.http_ports[node.node_id]}/metrics"
+            for node in self.nodes
+            if node.node_id in self.http_ports
+        }
 
 
 def make_layout(nodes: int, base_port: int, peer_offset: int) -> list[NodeLayout]:
@@ -103,6 +125,8 @@ def save(path: Path, state: ClusterState) -> None:
         "format": FORMAT,
         "cluster_id": state.cluster_id,
         "secure": state.secure,
+        "metrics": state.metrics,
+        "http_ports": state.http_ports,
         "nodes": [
             {"id": node.node_id, "client_port": node.client_port, "peer_port": node.peer_port}
             for node in state.nodes
@@ -144,4 +168,6 @@ def _from_json(raw: dict[str, Any]) -> ClusterState:
             for node_id, record in raw["processes"].items()
         },
         secure=bool(raw.get("secure")),
+        metrics=bool(raw.get("metrics")),
+        http_ports={str(name): int(port) for name, port in dict(raw.get("http_ports", {})).items()},
     )

@@ -153,8 +153,21 @@ class ServerConfig(BaseSettings):
     http_listen: str = _setting(
         "",
         ADDRESS_RULE,
-        "The address on which to serve the health probes `/healthz` and `/readyz`, over plain "
-        "HTTP and without authentication. If empty, they are not served.",
+        "The address on which to serve `/metrics`, `/healthz` and `/readyz`, over plain HTTP and "
+        "without authentication. If empty, they are not served.",
+    )
+    metrics_names: Annotated[tuple[str, ...], NoDecode] = _setting(
+        (),
+        "names or patterns such as reports, gpu-* or *; ',' between them",
+        "The queues, workflows and limits that `/metrics` reports by name. The rest are combined. "
+        "Defaults to all without TLS, and to none with TLS.",
+    )
+    metrics_max_names: int = _count(
+        200,
+        0,
+        2_000,
+        "The maximum number of queues that `/metrics` reports by name, and likewise of workflows "
+        "and of limits.",
     )
     members: Annotated[tuple[MemberConfig, ...], NoDecode] = _setting(
         (),
@@ -374,9 +387,9 @@ class ServerConfig(BaseSettings):
             raise ValueError("not a hash")
         return value.lower()
 
-    @field_validator("jwt_algorithms", mode="before")
+    @field_validator("jwt_algorithms", "metrics_names", mode="before")
     @classmethod
-    def _split_algorithms(cls, value: Any) -> Any:
+    def _split_at_commas(cls, value: Any) -> Any:
         if isinstance(value, str):
             return tuple(one.strip() for one in value.split(",") if one.strip())
         return value

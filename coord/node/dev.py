@@ -218,6 +218,8 @@ class _DevCluster:
         self._leash = leash
         self._processes: dict[str, Process] = {}
         self._stopping = asyncio.Event()
+        nodes = make_layout(layout.nodes, layout.base_port, PEER_PORT_OFFSET)
+        self._http = ClusterState(layout.cluster_id, nodes)  # assigns the HTTP ports
 
     async def run(self) -> int:
         loop = asyncio.get_running_loop()
@@ -285,6 +287,7 @@ class _DevCluster:
             "COORD_CLUSTER_ID": self._layout.cluster_id,
             "COORD_DATA_DIR": str(self._folder / node_id),
             "COORD_MEMBERS": self._layout.members,
+            "COORD_HTTP_LISTEN": self._http_address(node_id),
             "COORD_LOG_LEVEL": self._log_level,
             "PYTHONUNBUFFERED": "1",
         }
@@ -305,6 +308,14 @@ class _DevCluster:
             # Ctrl-C in the terminal reaches this process only, which stops the nodes in order.
             start_new_session=True,
         )
+
+    def _http_address(self, node_id: str) -> str:
+        before = self._http.http_ports.get(node_id)
+        node = next(one for one in self._http.nodes if one.node_id == node_id)
+        address = self._http.assign_http_port(node)
+        if before not in {None, self._http.http_ports[node_id]}:
+            self._print(f"coord dev: {node_id} now serves {self._http.metrics_urls[node_id]}")
+        return address
 
     async def _follow(self, node_id: str, process: Process) -> None:
         """Print the node's log until it ends."""
@@ -336,6 +347,7 @@ class _DevCluster:
         for line in (
             "",
             f"{nodes}, {leader} is the leader. Data: {self._folder}",
+            f"Metrics: {' '.join(self._http.metrics_urls.values())}",
             "In another terminal:",
             *self._how_to_use(),
             f"Kill a node to see the others take over; it restarts automatically ({pids}).",

@@ -18,6 +18,7 @@ from coord.node.backup_schedule import BackupSchedule, check_backup_settings
 from coord.node.config import ServerConfig
 from coord.node.connections import max_client_connections, return_memory
 from coord.node.diagnosis import MachineInspector
+from coord.node.metrics import make_exporter
 from coord.node.probes import ProbeServer, why_not_ready
 from coord.node.security import STANDARD_CERTIFICATES_LEVEL, NodeSecurity
 from coord.ratelimit import LogLimiter
@@ -120,6 +121,10 @@ class Node:
         if self.config.backup_destination:
             schedule = BackupSchedule(self.config, self.server.backend, self._machine.wall_ns)
             self._watching.append(asyncio.create_task(schedule.run(), name="backup-schedule"))
+        if self.config.http_listen:
+            exporter = make_exporter(self.config, self.server, lambda: not self._why_not_ready())
+            self._watching.append(asyncio.create_task(exporter.run(), name="metrics"))
+            self._probes.scrape = exporter.scrape
         self._log.info(
             "node.serving",
             address=self.config.advertise,
@@ -307,6 +312,7 @@ class Node:
 
     async def _tear_down(self, grace_ms: int) -> None:
         self._gc.stop()
+        self._probes.scrape = None
         watching, self._watching = self._watching, []
         for task in watching:
             task.cancel()

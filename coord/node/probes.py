@@ -1,24 +1,32 @@
-"""The HTTP port for health probes: `/healthz` and `/readyz`.
+"""A node's HTTP port: `/healthz`, `/readyz` and `/metrics`.
 
 Kubernetes' gRPC probes cannot use TLS, so they cannot reach the health service of a secured node.
-This port needs no credentials, and reveals only whether the node is ready."""
+This port needs no credentials, and changes nothing."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
-from collections.abc import Callable
+import time
+from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 from typing import Final
 
+import structlog
+
+from coord.ratelimit import LogLimiter
 from coord.replication.peers.transport import split_address, stop_listening
 from coord.replication.port import ReplicaStatus, Role
 
 MAX_CONNECTIONS: Final = 64
 _MAX_REQUEST_BYTES: Final = 8_192
 _REQUEST_TIMEOUT_S: Final = 5.0
+_RESPONSE_TIMEOUT_S: Final = 30.0
 _MAX_AGE_MS: Final = 5_000
+_TEXT: Final = "text/plain"
+_METRICS: Final = "text/plain; version=0.0.4; charset=utf-8"
+
+_Response = tuple[HTTPStatus, str, bytes]  # with the content type
 
 
 def why_not_ready(status: ReplicaStatus, age_ms: int | None, election_timeout_ms: int) -> str:
@@ -34,9 +42,12 @@ def why_not_ready(status: ReplicaStatus, age_ms: int | None, election_timeout_ms
 
 
 class ProbeServer:
-    """Answers one request per connection. `problem()` returns why the node is not ready, or ""."""
+    """Answers one request per connection. `problem()` returns why the node is not ready, or "".
+    `scrape` returns the metrics, and is None while the node starts or stops."""
 
     def __init__(self, problem: Callable[[], str]) -> None:
+        self.scrape: Callable[[], Awaitable[bytes]] | None = None
+        self._limiter = LogLimiter(time.monotonic)
         self._problem = problem
         self._server: asyncio.Server | None = None
         self._open: dict[asyncio.Task[None], asyncio.StreamWriter] = {}  # the oldest first
@@ -58,43 +69,68 @@ class ProbeServer:
         server, self._server = self._server, None
         if server is not None:
             await stop_listening(server)
-            for writer in self._open.values():
-                writer.transport.abort()
-            await asyncio.gather(*self._open)
+            for task, writer in self._open.items():
+                _drop(task, writer)
+            await asyncio.gather(*self._open, return_exceptions=True)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if self._server is None:
             writer.transport.abort()
             return
         # Idle connections must not lock out a probe, which would get the node restarted.
-        waiting = [one for one in self._open.values() if not one.is_closing()]
+        waiting = [one for one in self._open.items() if not one[1].is_closing()]
         if len(waiting) >= MAX_CONNECTIONS:
-            waiting[0].transport.abort()
+            _drop(*waiting[0])
         task = asyncio.create_task(self._serve(reader, writer))
         self._open[task] = writer
         task.add_done_callback(self._open.pop)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with (
-            contextlib.closing(writer),
-            contextlib.suppress(OSError, EOFError, asyncio.LimitOverrunError),
-        ):
+        try:
             async with asyncio.timeout(_REQUEST_TIMEOUT_S):
                 request = await reader.readuntil(b"\r\n\r\n")
             method, _, rest = request.partition(b" ")
-            status, text = self._answer(method, rest.partition(b" ")[0].partition(b"?")[0])
-            head = (
-                f"HTTP/1.1 {status.value} {status.phrase}\r\nContent-Type: text/plain\r\n"
-                f"Content-Length: {len(text) + 1}\r\nAllow: GET, HEAD\r\nConnection: close\r\n\r\n"
-            )
-            if not writer.is_closing():
-                writer.write((head if method == b"HEAD" else f"{head}{text}\n").encode())
+            path = rest.partition(b" ")[0].partition(b"?")[0]
+            async with asyncio.timeout(_RESPONSE_TIMEOUT_S):
+                status, kind, body = await self._answer(method, path)
+                head = (
+                    f"HTTP/1.1 {status.value} {status.phrase}\r\nContent-Type: {kind}\r\n"
+                    f"Content-Length: {len(body)}\r\nAllow: GET, HEAD\r\nConnection: close\r\n\r\n"
+                )
+                if not writer.is_closing():
+                    # A client that does not read must time out, which frees its response.
+                    writer.transport.set_write_buffer_limits(0)
+                    writer.write(head.encode() + (b"" if method == b"HEAD" else body))
+                    await writer.drain()
+            writer.close()
+        except (OSError, EOFError, asyncio.LimitOverrunError):
+            writer.transport.abort()
 
-    def _answer(self, method: bytes, path: bytes) -> tuple[HTTPStatus, str]:
-        if path not in (b"/healthz", b"/readyz"):
-            return HTTPStatus.NOT_FOUND, "use /healthz or /readyz"
+    async def _answer(self, method: bytes, path: bytes) -> _Response:
+        if path not in (b"/healthz", b"/readyz", b"/metrics"):
+            return _text(HTTPStatus.NOT_FOUND, "use /healthz, /readyz or /metrics")
         if method not in (b"GET", b"HEAD"):
-            return HTTPStatus.METHOD_NOT_ALLOWED, "use GET"
+            return _text(HTTPStatus.METHOD_NOT_ALLOWED, "use GET")
+        if path == b"/metrics":
+            return await self._metrics()
         if path == b"/readyz" and (problem := self._problem()):
-            return HTTPStatus.SERVICE_UNAVAILABLE, problem
-        return HTTPStatus.OK, "ok"
+            return _text(HTTPStatus.SERVICE_UNAVAILABLE, problem)
+        return _text(HTTPStatus.OK, "ok")
+
+    async def _metrics(self) -> _Response:
+        if self.scrape is None:
+            return _text(HTTPStatus.SERVICE_UNAVAILABLE, self._problem())
+        try:
+            return HTTPStatus.OK, _METRICS, await self.scrape()
+        except Exception:
+            self._limiter.log(structlog.get_logger("coord.node").exception, "metrics.failed")
+            return _text(HTTPStatus.INTERNAL_SERVER_ERROR, "cannot collect metrics; see the log")
+
+
+def _text(status: HTTPStatus, text: str) -> _Response:
+    return status, _TEXT, f"{text}\n".encode()
+
+
+def _drop(task: asyncio.Task[None], writer: asyncio.StreamWriter) -> None:
+    writer.transport.abort()
+    task.cancel()

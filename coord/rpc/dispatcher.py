@@ -26,10 +26,11 @@ from coord.replication.port import (
 )
 from coord.rpc.access import Rules
 from coord.rpc.call import RETRY_AFTER_MS, Call, CallContext, Caller, Method, Route
+from coord.rpc.call_counts import CallCounts
 from coord.rpc.status import abort, like_etcd, replication_failure
 from coord.rpc.streams.answer_room import AnswerRoom
 from coord.runtime import errors
-from coord.runtime.errors import CallError
+from coord.runtime.errors import CallError, Code
 from coord.runtime.leader_view import LeaderView
 from coord.runtime.shares import Shares
 
@@ -92,6 +93,7 @@ class Dispatcher(grpc.GenericRpcHandler):
     ) -> None:
         self._node_id = node_id
         self.room = AnswerRoom()
+        self.counts = CallCounts()
         self._interceptors = tuple(interceptors)
         self._open = Shares(MAX_OPEN_CALLS)
         self._rates = (
@@ -187,8 +189,12 @@ class Dispatcher(grpc.GenericRpcHandler):
 
     async def serve(self, method: Method, call: Call) -> bytes | CallError:
         """Return the response to a call, or the error that ends it."""
+        began = time.perf_counter()
         try:
-            return await self._serve(method, call)
+            answer = await self._serve(method, call)
+        except asyncio.CancelledError:
+            self.counts.failed(method.path, call, began, Code.CANCELLED)
+            raise
         except CallError as error:
             failure = error
         except ReplicationError as error:
@@ -197,6 +203,10 @@ class Dispatcher(grpc.GenericRpcHandler):
             kind = f"call.failed {method.path}"
             self._limiter.log(self._log.exception, "call.failed", kind=kind, method=method.path)
             failure = errors.internal()
+        else:
+            self.counts.succeeded(method.path, call, began)
+            return answer
+        self.counts.failed(method.path, call, began, failure.code, failure.reason)
         if method.path.startswith(_ETCD_PATHS):
             failure = like_etcd(failure)
         if self._debug:

@@ -206,6 +206,7 @@ class RpcServer:
         gate = RestoreGate(self.state_machine, self._dispatcher, settings.leader_wait_ms)
         self.state_machine.on_restored(gate.on_restored)
         self.answers = self._dispatcher.room
+        self.call_counts = self._dispatcher.counts
         self.backend = self._make_backend()
         self._services = [make(self.backend) for make in services]
         self._methods = method_table(self.backend, self._services)

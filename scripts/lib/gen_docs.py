@@ -12,6 +12,7 @@ from scripts.lib import (
     gen_config_docs,
     gen_error_docs,
     gen_limit_docs,
+    gen_metric_docs,
 )
 
 FOLDER = Path(__file__).resolve().parents[2] / "docs" / "reference"
@@ -22,6 +23,7 @@ PAGES: dict[str, Callable[[], str]] = {
     "configuration.md": gen_config_docs.page,
     "errors.md": gen_error_docs.page,
     "limits.md": gen_limit_docs.page,
+    "metrics.md": gen_metric_docs.page,
 }
 
 

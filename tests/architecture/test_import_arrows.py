@@ -21,6 +21,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # The hash chain of the audit log, for nodes and clients.
     "coord.audit_chain": (),
     "coord.core": ("coord.audit_chain",),
+    "coord.histogram": (),
     "coord.pb": (),
     "coord.pointers": (),
     "coord.ratelimit": (),
@@ -37,7 +38,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.codec": ("coord.core", "coord.workflow"),
     "coord.wal": (),
     "coord.values": ("coord.wal",),
-    "coord.replication": ("coord.values", "coord.wal", "coord.ratelimit"),
+    "coord.replication": ("coord.histogram", "coord.values", "coord.wal", "coord.ratelimit"),
     # How a node drives the state machine, without gRPC.
     "coord.runtime": (
         "coord.core",
@@ -59,7 +60,16 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.wal",
     ),
     "coord.backup.stopped": ("coord.backup", "coord.recovery", "coord.runtime"),
+    "coord.metrics": (
+        "coord.core",
+        "coord.histogram",
+        "coord.replication",
+        "coord.rpc",
+        "coord.runtime",
+        "coord.security",
+    ),
     "coord.rpc": (
+        "coord.histogram",
         "coord.values",
         "coord.channels",
         "coord.clock",
@@ -73,6 +83,8 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     # The one place where everything is wired.
     "coord.node": (
+        "coord.histogram",
+        "coord.metrics",
         "coord.backup",
         "coord.values",
         "coord.channels",

@@ -141,7 +141,7 @@ def up(
     key_file: KeyFile = None,
 ) -> None:
     """Create the cluster if necessary, start it, and wait until it has a leader."""
-    cluster = LocalCluster(local.directory, nodes, base_port, secure=secure)
+    cluster = LocalCluster(local.directory, nodes, base_port, secure=secure, metrics=True)
     begun = time.monotonic()
     manifest = None if restore is None else _restore(cluster, restore, key_file)
     started = cluster.up()
@@ -150,7 +150,10 @@ def up(
     file = cluster.credentials_file
     if file is not None:
         lines.append(f"export COORD_CREDENTIALS={shlex.quote(str(file))}")
-    facts = {"started": started, "endpoints": cluster.endpoints, "credentials": file and str(file)}
+    facts: dict[str, Any] = {"started": started, "endpoints": cluster.endpoints}
+    facts["credentials"] = file and str(file)
+    facts["metrics"] = list(cluster.metrics_urls.values())
+    _note_metrics(local, cluster.metrics_urls)
     if manifest is None:
         local.report(facts, *lines)
     else:
@@ -205,12 +208,13 @@ def status(local: Local) -> None:
         for node in local.cluster.status()
     ]
     if local.out.is_json:
-        local.out.json({"nodes": rows})
+        local.out.json({"nodes": rows, "metrics": list(local.cluster.metrics_urls.values())})
         return
     local.out.table(
         ("node", "state", "role", "term", "applied", Column("pid", rank=1), "clients", "peers"),
         [["" if cell is None else cell for cell in row.values()] for row in rows],
     )
+    _note_metrics(local, local.cluster.metrics_urls)
 
 
 @command
@@ -244,7 +248,9 @@ def resume(local: Local, node: NodeId) -> None:
 @command
 def start(local: Local, node: SomeNode = "") -> None:
     """Start a node, or all nodes that are down."""
+    before = local.cluster.metrics_urls
     started = local.cluster.start(node or None)
+    _note_new_metrics(local, before)
     line = f"started {', '.join(started)}" if started else "already running"
     local.report({"started": started}, line)
 
@@ -253,7 +259,9 @@ def start(local: Local, node: SomeNode = "") -> None:
 def add(local: Local) -> None:
     """Add a node, and wait until it has caught up and votes."""
     begun = time.monotonic()
+    before = local.cluster.metrics_urls
     node = local.cluster.add()
+    _note_new_metrics(local, before)
     addresses = local.cluster.endpoints
     line = f"added {node}; it became a voter after {_seconds_since(begun)} s"
     local.report({"added": [node], "endpoints": addresses}, line, _export(addresses))
@@ -269,7 +277,9 @@ def remove(local: Local, node: NodeId) -> None:
 @command
 def restart(local: Local, node: SomeNode = "") -> None:
     """Restart a node gracefully, or all nodes one after another."""
+    before = local.cluster.metrics_urls
     local.cluster.restart(node or None)
+    _note_new_metrics(local, before)
     restarted = [node] if node else local.cluster.node_ids
     local.report({"restarted": restarted}, f"restarted {node or 'all nodes'}")
 
@@ -305,6 +315,17 @@ def credentials(local: Local) -> None:
     if file is None:
         raise LocalClusterError("the cluster is not secured: it needs no credentials")
     local.report({"credentials": str(file)}, str(file))
+
+
+def _note_metrics(local: Local, urls: Mapping[str, str]) -> None:
+    """Print the URLs to standard error, because scripts read the lines on standard output."""
+    if urls and not local.out.is_json:
+        note(f"metrics: {' '.join(urls.values())}")
+
+
+def _note_new_metrics(local: Local, before: Mapping[str, str]) -> None:
+    urls = local.cluster.metrics_urls
+    _note_metrics(local, {node: url for node, url in urls.items() if url != before.get(node)})
 
 
 def _export(addresses: Iterable[str]) -> str:

@@ -121,7 +121,7 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
         _look_behind_gang(ctx, queue, task.type, task.needs)
     arm(ctx, task)
     # One arrival becomes outdated and up to two go, so that no reader finds very many of them.
-    _drop_outdated(tables, queue, 2)
+    drop_outdated_arrivals(tables, queue, 2)
     return token
 
 
@@ -390,7 +390,7 @@ def keeps_key(task: Task) -> bool:
 
 def oldest_ready_since_ms(tables: TaskTables, queue: Queue) -> int | None:
     """Return when the longest-waiting ready task became ready, or None if there is none."""
-    _drop_outdated(tables, queue, len(queue.old_arrivals) + len(queue.arrivals))
+    drop_outdated_arrivals(tables, queue, len(queue.old_arrivals) + len(queue.arrivals))
     arrivals = queue.old_arrivals or queue.arrivals
     return arrivals[0] if arrivals else None
 
@@ -466,15 +466,17 @@ def sorted_index(queue: Queue, of: TaskState) -> SortedKeys[int]:
     raise InvariantViolation("a state whose tasks are kept in order", of)
 
 
-def _drop_outdated(tables: TaskTables, queue: Queue, at_most: int) -> None:
-    """Remove the leading arrivals whose tasks are no longer ready."""
+def drop_outdated_arrivals(tables: TaskTables, queue: Queue, at_most: int) -> bool:
+    """Remove the leading arrivals whose tasks are no longer ready. Return False if `at_most` were
+    removed, so that there may be more."""
     while at_most:
         arrivals = queue.old_arrivals or queue.arrivals
         if not arrivals or _is_current(tables, arrivals[0], arrivals[1]):
-            break
+            return True
         arrivals.popleft()
         arrivals.popleft()
         at_most -= 1
+    return False
 
 
 def _is_current(tables: TaskTables, since_ms: int, serial: int) -> bool:

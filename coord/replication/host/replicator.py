@@ -16,6 +16,7 @@ from random import Random
 
 import structlog
 
+from coord.histogram import Histogram
 from coord.ratelimit import LogLimiter
 from coord.replication.host.boot import OpenStorage, open_storage
 from coord.replication.host.callers import Callers
@@ -309,6 +310,11 @@ class PySyncObjReplicator:
     def on_fatal(self, callback: Callable[[BaseException], None]) -> None:
         """See `Replicator.on_fatal`."""
         self._fatal_callbacks.append(callback)
+
+    @property
+    def sync_times(self) -> Histogram | None:
+        """How long the writes to the log took, including their syncs. None before `start`."""
+        return None if self._log_storage is None else self._log_storage.sync_times
 
     @property
     def peer_port(self) -> int:

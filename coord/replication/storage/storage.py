@@ -20,6 +20,7 @@ from queue import SimpleQueue
 from threading import Thread
 from typing import Any, Generic, TypeVar
 
+from coord.histogram import Histogram
 from coord.replication.storage.operations import LogWriter, Numbered
 from coord.replication.storage.writes import WriteOp
 from coord.wal import DiskFullError
@@ -54,6 +55,7 @@ class LogStorage:
         self._blocked = False
         self._stopped = False
         self._worker = _LogWorker(writer, self._report)
+        self.sync_times = self._worker.sync_times
         self._worker.start()
 
     def write(self, sequence: int, operation: WriteOp) -> None:
@@ -122,6 +124,7 @@ class _LogWorker(Thread):
         self._pending: deque[Numbered] = deque()
         self._ending = False
         self.finished = False
+        self.sync_times = Histogram()
 
     def run(self) -> None:
         full = False
@@ -148,13 +151,14 @@ class _LogWorker(Thread):
     def _write(self) -> bool:
         """Write and sync the pending operations. Return whether the disk is full."""
         last = self._pending[-1][0]
-        vote, full = 0, False
+        vote, full, began = 0, False, time.perf_counter()
         try:
             self._writer.carry_out(self._pending)
         except DiskFullError:
             last = self._pending[0][0] - 1
             vote, full = self._writer.store_vote_ahead(self._pending), True
         self._writer.sync()
+        self.sync_times.observe(time.perf_counter() - began)
         self._report((last, vote, full))
         return full
 

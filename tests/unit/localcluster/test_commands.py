@@ -40,10 +40,11 @@ def run(
 
 
 @pytest.mark.slow
-def test_a_clusters_life(run: Run) -> None:
+def test_a_clusters_life(run: Run, tmp_path: Path) -> None:
     port = free_base_port(2)
-    code, out, _ = run("up", "--nodes", "2", "--base-port", str(port))
+    code, out, err = run("up", "--nodes", "2", "--base-port", str(port))
     assert code == 0
+    assert err.count("/metrics") == 2
     assert out.splitlines()[0].startswith("started n1, n2; leader ready after ")
     endpoints = f"127.0.0.1:{port},127.0.0.1:{port + 1}"
     assert out.splitlines()[1] == f"export COORD_ENDPOINTS={endpoints}"
@@ -60,6 +61,7 @@ def test_a_clusters_life(run: Run) -> None:
         "started": [],
         "endpoints": endpoints.split(","),
         "credentials": None,
+        "metrics": list(LocalCluster(tmp_path / "c").metrics_urls.values()),
     }
     assert run("start") == (0, "already running\n", "")
     assert run("pause", "n1") == (0, "paused n1\n", "")

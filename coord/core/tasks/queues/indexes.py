@@ -12,6 +12,9 @@ from coord.core.scheduling.needs import Needs, pinned_to
 SLICE_MS: Final = 60_000
 SLICES: Final = 5
 WINDOW_MS: Final = SLICES * SLICE_MS
+_TOTALS: Final = 12
+# Each bucket of `StartTimes.totals` but the last counts waits below one of these: 4 ms to 70 min.
+WAIT_BOUNDS_MS: Final[tuple[int, ...]] = tuple([4**power for power in range(1, _TOTALS)])
 
 
 class KeyedTasks:
@@ -85,11 +88,13 @@ class StartTimes:
 
     They are not replicated, and nothing stored depends on them: each node counts the claims that it
     applies, and starts again after a restart or a snapshot. A bucket is at most 25% wide, so a busy
-    queue has a few dozen."""
+    queue has a few dozen. `totals` and `waited_ms` are a coarser histogram of all claims."""
 
-    __slots__ = ("_counts", "_last", "_last_ends_ms", "_minutes")
+    __slots__ = ("_counts", "_last", "_last_ends_ms", "_minutes", "totals", "waited_ms")
 
     def __init__(self) -> None:
+        self.totals: list[int] = [0] * _TOTALS
+        self.waited_ms = 0
         self._minutes: list[int] = []
         self._counts: list[dict[int, int]] = []  # by bucket; of the minute at the same place
         self._last: dict[int, int] = {}  # those of the last minute
@@ -103,6 +108,8 @@ class StartTimes:
         shift = waited_ms.bit_length() - 3
         bucket = waited_ms if shift <= 0 else (shift << 2) + (waited_ms >> shift)
         self._last[bucket] = self._last.get(bucket, 0) + 1
+        self.totals[0 if shift < 0 else min((shift >> 1) + 1, _TOTALS - 1)] += 1
+        self.waited_ms += waited_ms
 
     def _begin(self, minute: int) -> None:
         self._last = {}

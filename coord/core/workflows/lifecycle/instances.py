@@ -279,6 +279,7 @@ def drop_if_unused(tables: FlowTables, stored: Stored) -> None:
             continue
         tables.size -= stored_size(one)
         tables.definitions.remove((one.namespace, one.digest))
+        tables.tally.remove_definition((one.namespace, one.definition.name))
         left += need_children(tables, one, -1)
 
 

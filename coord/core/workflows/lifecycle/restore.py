@@ -29,6 +29,7 @@ def rebuild(ctx: Context, tables: FlowTables) -> None:
             tables.versions.setdefault(name, []).append(stored.digest)
     for stored in by_version:
         need_children(tables, stored, 1)
+        tables.tally.add_definition((stored.namespace, stored.definition.name))
     for serial, workflow in tables.workflows.items():
         tables.stored(workflow).instances += 1
         if workflow.retention_ms:

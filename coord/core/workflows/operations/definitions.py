@@ -104,6 +104,7 @@ def _put(ctx: Context, tables: FlowTables, command: PutDefinition) -> Rejected |
         revision, source = ctx.next_revision(), command.source
         stored = Stored(*key, version, source, command.definition, revision, ctx.wall_ms)
         tables.definitions.insert(key, stored)
+        tables.tally.add_definition(name)
         tables.size += stored_size(stored)
         need_children(tables, stored, 1)
     tables.versions[name] = [*digests, command.digest]

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from heapq import merge
 from typing import Final, NamedTuple
 
+from coord.core.base.names import Name
 from coord.core.base.sorted_keys import SortedKeys
 from coord.core.workflows.definitions.model import FactValue
 from coord.core.workflows.state.records import Facts, Workflow, WorkflowState
@@ -68,6 +69,10 @@ class AttributeIndex:
         workflow.state = state
         for key in _state_keys(workflow, definition):
             self._keys.add((*key, workflow.serial))
+
+    def count_in_state(self, definition: Name, state: WorkflowState) -> int:
+        """Return the number of workflows of a definition that are in a state."""
+        return self._count((definition[0], definition[1], _STATE, int(state)))
 
     def find(
         self,

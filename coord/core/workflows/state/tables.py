@@ -66,6 +66,7 @@ from coord.core.workflows.state.rows import (
     encode_workflow,
 )
 from coord.core.workflows.state.search_index import AttributeIndex
+from coord.core.workflows.state.tally import Tally
 
 DefinitionKey = tuple[str, str]
 """(namespace, digest)"""
@@ -96,6 +97,7 @@ class FlowTables:
         "outcomes",
         "signals",
         "size",
+        "tally",
         "tasks",
         "versions",
         "waiting",
@@ -149,6 +151,7 @@ class FlowTables:
         # ---- derived
         self.by_name: ShardedDict[Name, int] = ShardedDict()  # the serials of workflows
         self.attributes = AttributeIndex()
+        self.tally = Tally()
         self.versions: dict[Name, list[str]] = {}  # digests by name of the definition, newest last
         self.halted: set[int] = set()  # workflows whose ready tasks nobody gets
         self.lines: Lines[LineName] = Lines()  # see `coord.core.workflows.lifecycle.keys`
@@ -195,7 +198,10 @@ class FlowTables:
             change = (workflow.state in TERMINAL) - (state in TERMINAL)
             versions = self.tasks.scheduling.versions
             versions.count(workflow.name[0], workflow.version, workflows=change)
-        self.attributes.enter_state(workflow, self.stored(workflow).definition.name, state)
+        definition = self.stored(workflow).definition.name
+        if state in TERMINAL and workflow.state not in TERMINAL:
+            self.tally.count_ending((workflow.name[0], definition), int(state))
+        self.attributes.enter_state(workflow, definition, state)
 
     def node_for_edit(self, workflow: Workflow, place: int) -> FlowNode:
         """Return a node of a workflow; makes its row if it has none."""

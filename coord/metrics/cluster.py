@@ -1,0 +1,55 @@
+"""The metrics of the replicated state as a whole.
+
+Only the leader exports them, so a sum over all nodes counts everything once."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.core.backups.state import backups_of
+from coord.core.workflows.state.tables import flow_tables
+from coord.metrics.families import Family, Gauge, Node
+
+
+def _backup_age_s(node: Node) -> float | None:
+    created_ms = backups_of(node.state).created_unix_ms
+    return max(0, node.backend.clock.wall_ms() - created_ms) / 1000 if created_ms else None
+
+
+CLUSTER: Final[tuple[Family, ...]] = (
+    Gauge("coord_revision", "The revision of the state.", lambda node: node.state.revision),
+    Gauge(
+        "coord_on_hold",
+        "1 while a restored cluster waits for `coord cluster resume`.",
+        lambda node: node.state.ctx.on_hold,
+    ),
+    Gauge("coord_sessions", "Open sessions.", lambda node: len(node.state.sessions)),
+    Gauge("coord_queues", "Queues.", lambda node: len(node.state.queues)),
+    Gauge(
+        "coord_tasks",
+        "Tasks, including finished ones that are retained.",
+        lambda node: len(node.state.tasks),
+    ),
+    Gauge(
+        "coord_workflows",
+        "Workflows, including finished ones that are retained.",
+        lambda node: len(flow_tables(node.state).by_name),
+    ),
+    Gauge("coord_keys", "Keys in the key-value store.", lambda node: len(node.state.kv)),
+    Gauge("coord_locks_held", "Locks that are held.", lambda node: len(node.state.locks)),
+    Gauge(
+        "coord_lock_waiters",
+        "Callers that wait for a lock.",
+        lambda node: len(node.state.waiters),
+    ),
+    Gauge(
+        "coord_backup_age_seconds",
+        "The age of the newest backup, scheduled or not. Absent before the first one.",
+        _backup_age_s,
+    ),
+    Gauge(
+        "coord_backup_interval_seconds",
+        "The interval between scheduled backups, or 0 without a schedule.",
+        lambda node: node.backend.backups.interval_ms / 1000,
+    ),
+)

@@ -1,0 +1,34 @@
+"""Connects a node's parts to its metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from coord.histogram import Histogram
+from coord.node.config import ServerConfig
+from coord.replication.host.replicator import PySyncObjReplicator
+from coord.rpc.server import RpcServer
+from coord.runtime.state_quota import DiskSpace
+
+if TYPE_CHECKING:
+    from coord.metrics.exporter import Exporter
+
+
+def make_exporter(
+    config: ServerConfig, server: RpcServer, is_ready: Callable[[], bool]
+) -> Exporter:
+    """Return the exporter of a node that has started."""
+    # A node without an HTTP port does not import prometheus_client.
+    from coord.metrics.exporter import Exporter
+    from coord.metrics.families import Node
+    from coord.metrics.groups import Naming
+
+    replicator = server.replicator
+    node = Node(server.backend, server.call_counts, replicator.status(), is_ready, Histogram())
+    if isinstance(replicator, PySyncObjReplicator) and config.data_dir is not None:
+        node.wal_syncs = replicator.sync_times
+        node.free_disk_bytes = DiskSpace(config.data_dir).free_bytes
+    # On a secured cluster, names are subject to access control, which the HTTP port lacks.
+    patterns = config.metrics_names or (("*",) if config.tls_dir is None else ())
+    return Exporter(node, Naming(patterns, config.metrics_max_names))

@@ -1,0 +1,225 @@
+# Alerts for coord. Each cluster needs its own `job` label. Test changes with:
+#   promtool test rules alerts_test.yml
+groups:
+  - name: coord-availability
+    rules:
+      - alert: CoordNoLeader
+        expr: max by (job) (coord_has_leader) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has no leader and accepts no writes."
+          runbook: docs/operations/alerts.md#coordnoleader
+
+      - alert: CoordClusterUnreachable
+        expr: |
+          group by (job) (max_over_time(coord_has_leader[6h]))
+          unless group by (job) (coord_has_leader)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of the cluster can be scraped."
+          runbook: docs/operations/alerts.md#coordclusterunreachable
+
+      - alert: CoordMemberDown
+        expr: max by (job, peer) (coord_raft_peer_connected) == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "No node can reach member {{ $labels.peer }}."
+          runbook: docs/operations/alerts.md#coordmemberdown
+
+      - alert: CoordScrapeFailing
+        expr: up == 0 and on (job, instance) max_over_time(coord_has_leader[6h])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot be scraped."
+          runbook: docs/operations/alerts.md#coordscrapefailing
+
+      - alert: CoordNodeNotReady
+        expr: coord_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} has not been ready for 10 minutes."
+          runbook: docs/operations/alerts.md#coordnodenotready
+
+      - alert: CoordFrequentLeaderChanges
+        expr: max by (job) (increase(coord_leader_changes_total[15m])) > 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader changes frequently."
+          runbook: docs/operations/alerts.md#coordfrequentleaderchanges
+
+      - alert: CoordOnHold
+        expr: max by (job) (coord_on_hold) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The restored cluster is still on hold and assigns no tasks."
+          runbook: docs/operations/alerts.md#coordonhold
+
+  - name: coord-performance
+    rules:
+      - alert: CoordRequestErrors
+        expr: |
+          sum by (job) (
+            rate(coord_requests_total{code=~"UNAVAILABLE|UNKNOWN|INTERNAL|DATA_LOSS"}[5m])
+            or rate(coord_requests_total{reason=~"BUSY|OUTCOME_UNKNOWN"}[5m])
+          ) / sum by (job) (rate(coord_requests_total[5m])) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of requests fail because of the cluster."
+          runbook: docs/operations/alerts.md#coordrequesterrors
+
+      - alert: CoordSlowRequests
+        expr: |
+          histogram_quantile(0.99,
+            sum by (job, le) (rate(coord_request_duration_seconds_bucket[5m]))
+          ) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1% of requests take longer than {{ $value | humanizeDuration }}."
+          runbook: docs/operations/alerts.md#coordslowrequests
+
+      - alert: CoordSlowWalSync
+        expr: histogram_quantile(0.99, rate(coord_wal_sync_duration_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow."
+          runbook: docs/operations/alerts.md#coordslowwalsync
+
+      - alert: CoordEventLoopLag
+        expr: histogram_quantile(0.99, rate(coord_event_loop_lag_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} is overloaded or starved of CPU."
+          runbook: docs/operations/alerts.md#coordeventlooplag
+
+  - name: coord-storage
+    rules:
+      - alert: CoordNodeAlarm
+        expr: coord_alarm{alarm!="BACKUP_FAILED"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.instance }} reports {{ $labels.alarm }}."
+          runbook: docs/operations/alerts.md#coordnodealarm
+
+      - alert: CoordQuotaNearlyFull
+        expr: max by (job, resource) (coord_quota_used_bytes / coord_quota_limit_bytes) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.resource }} quota is {{ $value | humanizePercentage }} full."
+          runbook: docs/operations/alerts.md#coordquotanearlyfull
+
+      - alert: CoordQuotaExceeded
+        expr: |
+          max by (job, resource) (
+            coord_quota_exceeded and on (job, instance) coord_is_leader == 1
+          ) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The {{ $labels.resource }} quota is used up, so new work is rejected."
+          runbook: docs/operations/alerts.md#coordquotaexceeded
+
+      - alert: CoordBackupFailing
+        expr: max by (job) (coord_alarm{alarm="BACKUP_FAILED"}) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled backups are failing."
+          runbook: docs/operations/alerts.md#coordbackupfailing
+
+      - alert: CoordBackupOverdue
+        expr: |
+          max by (job) (
+            (coord_backup_interval_seconds > 0)
+            unless (coord_backup_age_seconds < 2 * coord_backup_interval_seconds + 600)
+          )
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: "There is no recent backup."
+          runbook: docs/operations/alerts.md#coordbackupoverdue
+
+      - alert: CoordCertificateExpiresSoon
+        expr: coord_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires soon."
+          runbook: docs/operations/alerts.md#coordcertificateexpiressoon
+
+  - name: coord-work
+    rules:
+      - alert: CoordBacklogWithoutWorkers
+        expr: max by (job, ns, queue) (coord_queue_unserved_tasks) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} has tasks but no workers."
+          runbook: docs/operations/alerts.md#coordbacklogwithoutworkers
+
+      - alert: CoordBacklogOld
+        expr: |
+          max by (job, ns, queue) (
+            coord_queue_oldest_ready_age_seconds unless coord_queue_paused > 0
+          ) > 1800
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A task in queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }}."
+          runbook: docs/operations/alerts.md#coordbacklogold
+
+      - alert: CoordTasksDying
+        expr: |
+          sum by (job, ns, queue) (rate(coord_queue_died_total[15m]))
+          > 0.1 * sum by (job, ns, queue) (rate(coord_queue_completed_total[15m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tasks in queue {{ $labels.queue }} are failing permanently."
+          runbook: docs/operations/alerts.md#coordtasksdying
+
+      - alert: CoordWorkflowsFailing
+        expr: |
+          sum by (job, ns, workflow) (rate(coord_workflow_ended_total{state=~"failed|timed_out"}[15m]))
+          > 0.1 * sum by (job, ns, workflow) (rate(coord_workflow_ended_total[15m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Runs of workflow {{ $labels.workflow }} are failing."
+          runbook: docs/operations/alerts.md#coordworkflowsfailing
+
+      - alert: CoordBudgetNearlySpent
+        expr: max by (job, ns, limit) (coord_limit_budget_used_ratio) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Budget {{ $labels.limit }} is {{ $value | humanizePercentage }} spent."
+          runbook: docs/operations/alerts.md#coordbudgetnearlyspent
+
+      - alert: CoordCircuitBreakerOpen
+        expr: max by (job, ns, limit) (coord_limit_breaker_open) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The circuit breaker of {{ $labels.limit }} has been open for 10 minutes."
+          runbook: docs/operations/alerts.md#coordcircuitbreakeropen
+
+      - alert: CoordWorkerStuck
+        expr: coord_worker_stuck_slots > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Worker {{ $labels.instance }} has handlers that ignore their cancellation."
+          runbook: docs/operations/alerts.md#coordworkerstuck

@@ -1,0 +1,283 @@
+# Unit tests of alerts.yml: promtool test rules alerts_test.yml
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: CoordNoLeader fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_has_leader{job="c", instance="n1"}', values: 1 0x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="CoordNoLeader"}', value: 1}]
+
+  - name: CoordClusterUnreachable fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_has_leader{job="c", instance="n1"}', values: 1 stale}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="CoordClusterUnreachable"}', value: 1}]
+
+  - name: CoordMemberDown fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_raft_peer_connected{job="c", instance="n1", peer="n3"}', values: 0x10}
+      - {series: 'coord_raft_peer_connected{job="c", instance="n2", peer="n3"}', values: 0x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="CoordMemberDown"}', value: 1}]
+
+  - name: CoordScrapeFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_has_leader{job="c", instance="n1"}', values: 1 stale}
+      - {series: 'up{job="c", instance="n1"}', values: 1 0x10}
+      - {series: 'coord_has_leader{job="c", instance="n2"}', values: 1x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="CoordScrapeFailing"}', value: 1}]
+
+  - name: CoordNodeNotReady fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_ready{job="c", instance="n1"}', values: 0x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordNodeNotReady"}', value: 1}]
+
+  - name: CoordFrequentLeaderChanges fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_leader_changes_total{job="c", instance="n1"}', values: 1+1x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="CoordFrequentLeaderChanges"}', value: 1}]
+
+  - name: CoordOnHold fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_on_hold{job="c", instance="n1"}', values: 1x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{labels: '{alertname="CoordOnHold"}', value: 1}]
+
+  - name: CoordRequestErrors fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_requests_total{job="c", instance="n1", code="OK"}', values: 0+80x20}
+      - {series: 'coord_requests_total{job="c", instance="n1", code="RESOURCE_EXHAUSTED", reason="BUSY"}', values: 0+20x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordRequestErrors"}', value: 1}]
+
+  - name: CoordSlowRequests fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_request_duration_seconds_bucket{job="c", instance="n1", le="0.1"}', values: 0+10x40}
+      - {series: 'coord_request_duration_seconds_bucket{job="c", instance="n1", le="10.0"}', values: 0+20x40}
+      - {series: 'coord_request_duration_seconds_bucket{job="c", instance="n1", le="+Inf"}', values: 0+20x40}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordSlowRequests"}', value: 1}]
+
+  - name: CoordSlowWalSync fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_wal_sync_duration_seconds_bucket{job="c", instance="n1", le="0.1"}', values: 0+10x40}
+      - {series: 'coord_wal_sync_duration_seconds_bucket{job="c", instance="n1", le="10.0"}', values: 0+20x40}
+      - {series: 'coord_wal_sync_duration_seconds_bucket{job="c", instance="n1", le="+Inf"}', values: 0+20x40}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordSlowWalSync"}', value: 1}]
+
+  - name: CoordEventLoopLag fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_event_loop_lag_seconds_bucket{job="c", instance="n1", le="0.1"}', values: 0+10x40}
+      - {series: 'coord_event_loop_lag_seconds_bucket{job="c", instance="n1", le="10.0"}', values: 0+20x40}
+      - {series: 'coord_event_loop_lag_seconds_bucket{job="c", instance="n1", le="+Inf"}', values: 0+20x40}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordEventLoopLag"}', value: 1}]
+
+  - name: CoordNodeAlarm fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_alarm{job="c", instance="n1", alarm="DISK_FULL"}', values: 1x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: [{labels: '{alertname="CoordNodeAlarm"}', value: 1}]
+
+  - name: CoordQuotaNearlyFull fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_quota_used_bytes{job="c", instance="n1", resource="disk"}', values: 85x20}
+      - {series: 'coord_quota_limit_bytes{job="c", instance="n1", resource="disk"}', values: 100x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordQuotaNearlyFull"}', value: 1}]
+
+  - name: CoordQuotaExceeded fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_quota_exceeded{job="c", instance="n1", resource="memory"}', values: 1x10}
+      - {series: 'coord_is_leader{job="c", instance="n1"}', values: 1x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{alertname="CoordQuotaExceeded"}', value: 1}]
+
+  - name: CoordBackupFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_alarm{job="c", instance="n1", alarm="BACKUP_FAILED"}', values: 1x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples: [{labels: '{alertname="CoordBackupFailing"}', value: 1}]
+
+  - name: CoordBackupOverdue fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_backup_interval_seconds{job="c", instance="n1"}', values: 3600x40}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 33m
+        exp_samples: [{labels: '{alertname="CoordBackupOverdue"}', value: 1}]
+
+  - name: CoordCertificateExpiresSoon fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_certificate_expiry_timestamp_seconds{job="c", instance="n1", certificate="node"}', values: 600000x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordCertificateExpiresSoon"}', value: 1}]
+
+  - name: CoordBacklogWithoutWorkers fires across a failover
+    interval: 1m
+    input_series:
+      - {series: 'coord_queue_unserved_tasks{job="c", instance="n1", queue="q"}', values: 3 3 3 stale}
+      - {series: 'coord_queue_unserved_tasks{job="c", instance="n2", queue="q"}', values: _ _ _ 3x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples: [{labels: '{alertname="CoordBacklogWithoutWorkers"}', value: 1}]
+
+  - name: CoordBacklogOld fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_queue_oldest_ready_age_seconds{job="c", instance="n1", queue="q"}', values: 2000+60x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordBacklogOld"}', value: 1}]
+
+  - name: CoordTasksDying fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_queue_died_total{job="c", instance="n1", queue="q"}', values: 0+2x20}
+      - {series: 'coord_queue_completed_total{job="c", instance="n1", queue="q"}', values: 0+10x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="CoordTasksDying"}', value: 1}]
+
+  - name: CoordWorkflowsFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_workflow_ended_total{job="c", instance="n1", workflow="w", state="failed"}', values: 0+2x20}
+      - {series: 'coord_workflow_ended_total{job="c", instance="n1", workflow="w", state="completed"}', values: 0+8x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="CoordWorkflowsFailing"}', value: 1}]
+
+  - name: CoordBudgetNearlySpent fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_limit_budget_used_ratio{job="c", instance="n1", limit="l"}', values: 0.95x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: [{labels: '{alertname="CoordBudgetNearlySpent"}', value: 1}]
+
+  - name: CoordCircuitBreakerOpen fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_limit_breaker_open{job="c", instance="n1", limit="l"}', values: 1x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordCircuitBreakerOpen"}', value: 1}]
+
+  - name: CoordWorkerStuck fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_worker_stuck_slots{job="w", instance="w1"}', values: 1x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordWorkerStuck"}', value: 1}]
+
+  - name: an election and a member that only one node cannot reach are no incidents
+    interval: 1m
+    input_series:
+      - {series: 'coord_has_leader{job="c", instance="n1"}', values: 1x3 0 1x6}
+      - {series: 'coord_has_leader{job="c", instance="n2"}', values: 0x10}
+      - {series: 'coord_raft_peer_connected{job="c", instance="n1", peer="n3"}', values: 0x10}
+      - {series: 'coord_raft_peer_connected{job="c", instance="n2", peer="n3"}', values: 1x10}
+      - {series: 'up{job="other", instance="x"}', values: 0x10}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples: []
+
+  - name: callers' mistakes, paused queues and a follower's quota are no incidents
+    interval: 1m
+    input_series:
+      - {series: 'coord_requests_total{job="c", instance="n1", code="NOT_FOUND"}', values: 0+50x20}
+      - {series: 'coord_queue_oldest_ready_age_seconds{job="c", instance="n1", queue="q"}', values: 9000x20}
+      - {series: 'coord_queue_paused{job="c", instance="n1", queue="q"}', values: 1x20}
+      - {series: 'coord_quota_exceeded{job="c", instance="n2", resource="disk"}', values: 1x20}
+      - {series: 'coord_is_leader{job="c", instance="n2"}', values: 0x20}
+      - {series: 'coord_queue_died_total{job="c", instance="n1", queue="q"}', values: 7x20}
+      - {series: 'coord_queue_completed_total{job="c", instance="n1", queue="q"}', values: 9x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  - name: a recent backup, or no schedule, is no incident
+    interval: 1m
+    input_series:
+      - {series: 'coord_backup_interval_seconds{job="c", instance="n1"}', values: 3600x40}
+      - {series: 'coord_backup_age_seconds{job="c", instance="n1"}', values: 1200+60x40}
+      - {series: 'coord_backup_interval_seconds{job="d", instance="n1"}', values: 0x40}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples: []
+
+  - name: an old backup is overdue
+    interval: 1m
+    input_series:
+      - {series: 'coord_backup_interval_seconds{job="c", instance="n1"}', values: 3600x40}
+      - {series: 'coord_backup_age_seconds{job="c", instance="n1"}', values: 8000+60x40}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples: [{labels: '{alertname="CoordBackupOverdue"}', value: 1}]
