@@ -50,7 +50,7 @@ from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from agentnode.replay.threads import BlockingCall
 from coord import clock
-from coord.client import Client
+from coord.client import Client, Fence
 from coord.client.shielding import shielded
 from coord.client.sync import Client as BlockingClient
 from coord.pb.workflow_pb2 import Commit
@@ -93,6 +93,12 @@ class BaseContext:
     def logger(self) -> Any:
         """A structlog logger bound to the task, its workflow and the attempt."""
         return structlog.get_logger("agentnode.task").bind(**self._held.log_fields)
+
+    @property
+    def fence(self) -> Fence:
+        """Pass this as `fence=` to a key-value write, which then fails with StaleFencingTokenError
+        once this attempt has lost its task."""
+        return Fence.task(self.task_id, self.fencing_token)
 
     @property
     def checkpoint(self) -> bytes:

@@ -156,7 +156,9 @@ P = ParamSpec("P")
 Body = Callable[Concatenate[Remote, P], Awaitable[None]]
 
 
-def remote(app: typer.Typer, name: str) -> Callable[[Body[P]], Body[P]]:
+def remote(
+    app: typer.Typer, name: str, cls: type[PlainCommand] = PlainCommand
+) -> Callable[[Body[P]], Body[P]]:
     """Register an async function as a command. Its first parameter is the Remote. The others are
     its options and arguments, to which the common options are added, except those of the same
     name."""
@@ -179,7 +181,7 @@ def remote(app: typer.Typer, name: str) -> Callable[[Body[P]], Body[P]]:
         vars(command)["__signature__"] = inspect.Signature(keyword_only)
         command.__annotations__ = {p.name: p.annotation for p in parameters}
         command.__doc__ = body.__doc__
-        app.command(name, cls=PlainCommand)(command)
+        app.command(name, cls=cls)(command)
         return body
 
     return register

@@ -65,14 +65,10 @@ from coord.client.journal_types import (
 from coord.client.keys.leases import HeldLease, KeyLease, LeaseInfo
 from coord.client.keys.watch import Watch, WatchEvent
 from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
-from coord.client.locks import LockGrant
-from coord.client.output_types import (
-    OutputChunk,
-    OutputEnd,
-    OutputEvent,
-    OutputGap,
-    OutputReset,
-)
+from coord.client.locks import LockExplanation, LockGrant, LockSet, WaitLink
+from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset
+from coord.client.primitives.barriers import BarrierPass
+from coord.client.primitives.fences import Fence
 from coord.client.scheduling_types import (
     ActivityPoint,
     Blocker,
@@ -132,6 +128,7 @@ from coord.client.types import (
     ItemResult,
     KeyValue,
     KeyVersion,
+    LockHolder,
     LockInfo,
     LockWaiter,
     LostTask,
@@ -179,6 +176,7 @@ __all__ = [
     "BackupFailedError",
     "BackupInfo",
     "BackupStatus",
+    "BarrierPass",
     "Between",
     "Binding",
     "BlobInfo",
@@ -212,6 +210,7 @@ __all__ = [
     "FailedPreconditionError",
     "FairnessCharge",
     "FeatureLevel",
+    "Fence",
     "Gang",
     "Get",
     "Handover",
@@ -232,9 +231,12 @@ __all__ = [
     "LeaseInfo",
     "LimitInfo",
     "LimitKey",
+    "LockExplanation",
     "LockGrant",
+    "LockHolder",
     "LockInfo",
     "LockNotAcquiredError",
+    "LockSet",
     "LockWaiter",
     "LostTask",
     "Manifest",
@@ -304,6 +306,7 @@ __all__ = [
     "UpgradeResult",
     "User",
     "ValueLostError",
+    "WaitLink",
     "Watch",
     "WatchEvent",
     "Work",

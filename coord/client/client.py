@@ -21,6 +21,11 @@ from coord.client.keys.leases import Leases
 from coord.client.kv import Kv
 from coord.client.limits import Limits
 from coord.client.locks import Locks
+from coord.client.primitives.barriers import Barriers
+from coord.client.primitives.elections import Elections
+from coord.client.primitives.grants import Grants
+from coord.client.primitives.groups import Groups
+from coord.client.primitives.semaphores import Semaphores
 from coord.client.session import SessionKeeper, SessionOptions, Writer
 from coord.client.sessions import Sessions
 from coord.client.tasks.queues import Queues
@@ -114,7 +119,12 @@ class Client:
         self.limits = Limits(self._core)
         self.workers = Workers(self._core)
         self.deployments = Deployments(self._core)
-        self.locks = Locks(self._core)
+        grants = Grants(self._core)
+        self.locks = Locks(self._core, grants)
+        self.semaphores = Semaphores(self._core, grants)
+        self.barriers = Barriers(self._core, grants)
+        self.elections = Elections(self._core, grants)
+        self.groups = Groups(self._core, grants)
         self.kv = Kv(self._core)
         self.leases = Leases(self._core)
         self.blobs = Blobs(self._core)

@@ -14,6 +14,7 @@ from coord.client.context import ClientContext
 from coord.client.keys.watch import Subscription, Watch, key_value_of
 from coord.client.keys.watching import Watching
 from coord.client.kv_pages import can_be_paged, delete_in_pages, is_too_large, read_in_pages
+from coord.client.primitives.fences import Fences, fenced_txn
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import InvalidArgumentError
 from coord.client.transport.stale import Stale
@@ -28,7 +29,7 @@ PUT = ClientMethod(_SERVICE + "Put", pb.PutRequest, pb.PutResponse)
 DELETE_RANGE = ClientMethod(_SERVICE + "DeleteRange", pb.DeleteRangeRequest, pb.DeleteRangeResponse)
 TXN = ClientMethod(_SERVICE + "Txn", pb.TxnRequest, pb.TxnResponse)
 COMPACT = ClientMethod(_SERVICE + "Compact", pb.CompactionRequest, pb.CompactionResponse)
-HISTORY = ClientMethod(
+KEY_HISTORY = ClientMethod(
     "/coord.v1.Keys/History",
     key_history_pb2.KeyHistoryRequest,
     key_history_pb2.KeyHistoryResponse,
@@ -259,7 +260,7 @@ class Kv:
         while len(found) < limit:
             request.limit = limit - len(found)
             request.before_revision = found[-1].revision if found else before_revision
-            reply = await self._core.ask(HISTORY, request, deadline, stale)
+            reply = await self._core.ask(KEY_HISTORY, request, deadline, stale)
             for one in reply.versions:
                 found += [KeyVersion(one.revision, None if one.deleted else one.value, one.version)]
             if not reply.more:
@@ -267,20 +268,33 @@ class Kv:
         return found
 
     async def put(
-        self, key: Key, value: Key, *, lease: int = 0, timeout_ms: int | None = None
+        self,
+        key: Key,
+        value: Key,
+        *,
+        lease: int = 0,
+        fence: Fences | None = None,
+        timeout_ms: int | None = None,
     ) -> int:
         """Set a key and return the revision of the write."""
+        if fence is not None:
+            put = Put(key, value, lease)
+            return (await self.txn((), [put], fence=fence, timeout_ms=timeout_ms)).revision
         request = pb.PutRequest(key=to_bytes(key), value=to_bytes(value), lease=lease)
         deadline = self._core.deadline(timeout_ms)
         reply = await self._core.writer.write_with_metadata(PUT, request, deadline)
         return reply.header.revision
 
-    async def delete(self, key: Key, *, timeout_ms: int | None = None) -> bool:
+    async def delete(
+        self, key: Key, *, fence: Fences | None = None, timeout_ms: int | None = None
+    ) -> bool:
         """Delete a key. Returns False if it did not exist."""
-        result = await self.delete_range(key, timeout_ms=timeout_ms)
+        result = await self.delete_range(key, fence=fence, timeout_ms=timeout_ms)
         return result.deleted > 0
 
-    async def delete_prefix(self, prefix: Key, *, timeout_ms: int | None = None) -> int:
+    async def delete_prefix(
+        self, prefix: Key, *, fence: Fences | None = None, timeout_ms: int | None = None
+    ) -> int:
         """Delete all keys that start with `prefix`, and return how many were deleted.
 
         The deletion is atomic if it fits in one request; otherwise the keys are deleted in pages.
@@ -291,7 +305,8 @@ class Kv:
 
         async def delete(first: bytes, page_end: bytes) -> int:
             left_ms = max(1, deadline.remaining_ms)
-            return (await self.delete_range(first, page_end, timeout_ms=left_ms)).deleted
+            result = await self.delete_range(first, page_end, fence=fence, timeout_ms=left_ms)
+            return result.deleted
 
         async def read_keys(first: bytes, limit: int) -> RangeResult:
             left_ms = max(1, deadline.remaining_ms)
@@ -310,6 +325,7 @@ class Kv:
         range_end: Key = b"",
         *,
         prev_kv: bool = False,
+        fence: Fences | None = None,
         timeout_ms: int | None = None,
     ) -> DeleteResult:
         """Atomically delete one key, or the range from `key` up to but excluding `range_end`.
@@ -319,6 +335,10 @@ class Kv:
         request = pb.DeleteRangeRequest(
             key=to_bytes(key), range_end=to_bytes(range_end), prev_kv=prev_kv
         )
+        if fence is not None:
+            txn = pb.TxnRequest(success=[pb.RequestOp(request_delete_range=request)])
+            reply = await fenced_txn(self._core, fence, txn, timeout_ms)
+            return _delete(reply.responses[0].response_delete_range)
         deadline = self._core.deadline(timeout_ms)
         return _delete(await self._core.writer.write_with_metadata(DELETE_RANGE, request, deadline))
 
@@ -328,11 +348,18 @@ class Kv:
         success: Sequence[Op] = (),
         failure: Sequence[Op] = (),
         *,
+        fence: Fences | None = None,
         timeout_ms: int | None = None,
     ) -> TxnResult:
         """Atomically run the `success` operations if all comparisons are true, and the `failure`
-        operations otherwise."""
+        operations otherwise.
+
+        With `fence`, one `Fence` or a list, neither branch runs unless the task's lease or the
+        grant is still current; the call then raises StaleFencingTokenError. The other writes take
+        `fence` too."""
         request = _txn_message(Txn(tuple(compare), tuple(success), tuple(failure)))
+        if fence is not None:
+            return _txn(await fenced_txn(self._core, fence, request, timeout_ms))
         deadline = self._core.deadline(timeout_ms)
         return _txn(await self._core.writer.write_with_metadata(TXN, request, deadline))
 
@@ -342,6 +369,7 @@ class Kv:
         expected_mod_revision: int,
         value: Key,
         *,
+        fence: Fences | None = None,
         timeout_ms: int | None = None,
     ) -> bool:
         """Set a key only if its `mod_revision` equals `expected_mod_revision`. Pass 0 to require
@@ -349,6 +377,7 @@ class Kv:
         result = await self.txn(
             [Compare.mod_revision(key, "=", expected_mod_revision)],
             [Put(key, value)],
+            fence=fence,
             timeout_ms=timeout_ms,
         )
         return result.succeeded

@@ -431,17 +431,34 @@ class QueueInfo:
 
 @dataclass(frozen=True, slots=True)
 class LockWaiter:
-    """A session waiting for a lock. The waiter with the lowest `ticket` is next."""
+    """A session waiting for a lock. The waiter with the lowest `ticket` is next. `permits` is 0
+    if it waits for an exclusive lock."""
 
     session_id: int
     holder: str
     ticket: int = 0
+    permits: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class LockHolder:
+    """The holder of a lock or of permits, a leader, or a member of a group. `permits` is 0 for an
+    exclusive lock, and `remaining_ms` is 0 for a grant that lasts as long as its session."""
+
+    session_id: int
+    holder: str
+    fencing_token: int
+    permits: int = 0
+    value: bytes = b""
+    remaining_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class LockInfo:
-    """A held lock. `waiter_count` is the total number of waiters, and `waiters` lists the first
-    ones in queue order. Use `Locks.waiters` for the rest."""
+    """A lock, semaphore, election, group or barrier that is in use. `holders` and `waiters` list
+    the first ones, oldest first, and the counts are totals. `holder`, `session_id` and
+    `fencing_token` are those of the oldest holder. `limit` is the permits of a semaphore or the
+    parties of a barrier."""
 
     name: str
     held: bool
@@ -451,6 +468,12 @@ class LockInfo:
     remaining_ms: int
     waiters: tuple[LockWaiter, ...]
     waiter_count: int = 0
+    kind: str = "lock"
+    shared: bool = False
+    holders: tuple[LockHolder, ...] = ()
+    holder_count: int = 0
+    limit: int = 0
+    permits_used: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""The lock commands: requests to commands, replies to responses."""
+"""The commands of locks and fences: requests to commands, replies to responses."""
 
 from __future__ import annotations
 
@@ -6,18 +6,26 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
+from coord.codec import kv
 from coord.codec.lookup import Lookup, header_only
-from coord.codec.row import Kind, row_of
+from coord.codec.row import Counted, Kind, row_of
+from coord.core.base.limits import LIMITS
 from coord.core.base.request import Done
+from coord.core.fences import Fence, FencedTxn
+from coord.core.kv.transactions import KvTxnReply
 from coord.core.locks.commands import (
     AcquireLock,
     CancelLockWait,
+    JoinLock,
+    LeaveLock,
     LockReply,
     RefreshLock,
     ReleaseLock,
+    SetLockValue,
 )
 from coord.core.locks.queries import LockInfo
-from coord.pb import lock_pb2
+from coord.core.locks.state import Lock
+from coord.pb import etcd_rpc_pb2, fence_pb2, lock_pb2
 
 
 class LockKind(Kind):
@@ -27,6 +35,10 @@ class LockKind(Kind):
     RELEASE_LOCK = 31
     REFRESH_LOCK = 32
     CANCEL_LOCK_WAIT = 33
+    JOIN_LOCK = 340
+    LEAVE_LOCK = 341
+    SET_LOCK_VALUE = 342
+    FENCED_TXN = 343
 
 
 K = LockKind
@@ -42,21 +54,64 @@ def lock_info(lock: LockInfo) -> lock_pb2.LockInfo:
         fencing_token=lock.fencing_token,
         remaining_ms=lock.remaining_ms,
         waiters=[
-            lock_pb2.LockWaiter(session_id=session_id, holder=holder, ticket=ticket)
-            for session_id, holder, ticket in lock.waiters
+            lock_pb2.LockWaiter(
+                session_id=session_id, holder=holder, ticket=ticket, permits=permits
+            )
+            for session_id, holder, ticket, permits in lock.waiters
         ],
         waiter_count=lock.waiter_count,
+        kind=lock.kind,
+        holders=[lock_holder(share, remaining_ms) for share, remaining_ms in lock.shares],
+        holder_count=lock.share_count,
+        limit=lock.limit,
+        permits_used=lock.permits_used,
+    )
+
+
+def lock_holder(share: Lock, remaining_ms: int = 0) -> lock_pb2.LockHolder:
+    """Return a share as a message."""
+    return lock_pb2.LockHolder(
+        session_id=share.session_id,
+        holder=share.holder,
+        fencing_token=share.token,
+        permits=share.permits,
+        value=share.value,
+        remaining_ms=remaining_ms,
     )
 
 
 def _lock_reply(command: Any, reply: LockReply, lookup: Lookup) -> Message:
     if reply.acquired:
         return lock_pb2.AcquireLockResponse(acquired=True, fencing_token=reply.fencing_token)
-    return lock_pb2.AcquireLockResponse(lock=lock_info(lookup.lock(command.name)))
+    lock = lock_info(lookup.lock(command.name))
+    return lock_pb2.AcquireLockResponse(lock=lock, queued=reply.queued)
 
 
-def _lock_refreshed(command: Any, reply: Done, lookup: Lookup) -> Message:
-    return lock_pb2.RefreshLockResponse(ttl_ms=lookup.lock_ttl_ms(command.name))
+def _join_reply(command: JoinLock, reply: LockReply, lookup: Lookup) -> Message:
+    if not reply.acquired:
+        lock = lock_info(lookup.lock(command.name, command.kind))
+        return lock_pb2.AcquireLockResponse(lock=lock, queued=reply.queued)
+    share = lookup.grant(command.name, reply.fencing_token)
+    return lock_pb2.AcquireLockResponse(
+        acquired=True,
+        fencing_token=reply.fencing_token,
+        generation=0 if share is None else share.generation,
+    )
+
+
+def _lock_refreshed(command: RefreshLock, reply: Done, lookup: Lookup) -> Message:
+    lock = lookup.grant(command.name, command.fencing_token)
+    return lock_pb2.RefreshLockResponse(ttl_ms=0 if lock is None else lock.ttl_ms)
+
+
+def _fenced_txn(m: fence_pb2.FencedTxnRequest) -> FencedTxn:
+    fences = [Fence(one.task_id, one.name, one.fencing_token) for one in m.fences]
+    return FencedTxn(fences, kv.txn_of(m.txn))
+
+
+def _fenced_reply(command: FencedTxn, reply: KvTxnReply, lookup: Lookup) -> Message:
+    header = etcd_rpc_pb2.ResponseHeader(revision=reply.revision)
+    return fence_pb2.FencedTxnResponse(txn=kv.txn_response(reply, header))
 
 
 ROWS: Final = (
@@ -69,5 +124,16 @@ ROWS: Final = (
         CancelLockWait,
         request=lock_pb2.CancelWaitRequest,
         encode=header_only(lock_pb2.ReleaseLockResponse),
+    ),
+    row_of(K.JOIN_LOCK, JoinLock, encode=_join_reply, level=8),
+    row_of(K.LEAVE_LOCK, LeaveLock, level=8),
+    row_of(K.SET_LOCK_VALUE, SetLockValue, level=8),
+    row_of(
+        K.FENCED_TXN,
+        FencedTxn,
+        _fenced_txn,
+        _fenced_reply,
+        level=8,
+        counted=(Counted("fences", LIMITS.max_fences),),
     ),
 )

@@ -10,6 +10,7 @@ from google.protobuf.message import Message
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.values import Read, inline_only
 from coord.core.locks.queries import LockInfo, get_lock
+from coord.core.locks.state import Lock, find_grant, scope_of
 from coord.core.state import State
 from coord.core.tasks.attempts.retrying import attempts_allowed
 from coord.core.tasks.records import Task, serial_of
@@ -42,12 +43,11 @@ class StateLookup:
     def attempts_allowed(self, task: Task) -> int:
         return attempts_allowed(self.state.level, task)
 
-    def lock(self, name: str) -> LockInfo:
-        return get_lock(self.state, name, self.now_ms, namespace=self.namespace)
+    def lock(self, name: str, kind: str = "") -> LockInfo:
+        return get_lock(self.state, name, self.now_ms, namespace=scope_of(self.namespace, kind))
 
-    def lock_ttl_ms(self, name: str) -> int:
-        lock = self.state.locks.get((self.namespace, name))
-        return lock.ttl_ms if lock is not None else 0
+    def grant(self, name: str, fencing_token: int) -> Lock | None:
+        return find_grant(self.state.lock_tables, (self.namespace, name), fencing_token)
 
 
 class Lookup(Protocol):
@@ -72,12 +72,12 @@ class Lookup(Protocol):
         """Return the number of attempts that the task may have, as far as that is known."""
         ...
 
-    def lock(self, name: str) -> LockInfo:
+    def lock(self, name: str, kind: str = "") -> LockInfo:
         """Return the current state of a lock: its owner and the number of waiters."""
         ...
 
-    def lock_ttl_ms(self, name: str) -> int:
-        """Return the TTL of a held lock; 0 if it lasts as long as its session, or is not held."""
+    def grant(self, name: str, fencing_token: int) -> Lock | None:
+        """Return the exclusive lock or the share that is held under this token, or None."""
         ...
 
 

@@ -20,6 +20,7 @@ from coord.core.cluster.commands import CLUSTER
 from coord.core.conversion.domain import conversion_of
 from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
+from coord.core.fences import FENCES
 from coord.core.journal.commands import JOURNAL
 from coord.core.kv.domain import KV
 from coord.core.locks.commands import LOCKS
@@ -47,6 +48,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     DEPLOYMENTS,
     BACKUPS,
     BLOBS,
+    FENCES,
 )
 
 DOMAINS: Final[tuple[Domain, ...]] = (*_WITH_COMMANDS, conversion_of(_WITH_COMMANDS))

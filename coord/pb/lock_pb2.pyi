@@ -21,16 +21,20 @@ class AcquireLockRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., holder: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
 
 class AcquireLockResponse(_message.Message):
-    __slots__ = ("header", "acquired", "fencing_token", "lock")
+    __slots__ = ("header", "acquired", "fencing_token", "lock", "queued", "generation")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ACQUIRED_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     LOCK_FIELD_NUMBER: _ClassVar[int]
+    QUEUED_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.ResponseHeader
     acquired: bool
     fencing_token: int
     lock: LockInfo
-    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., acquired: bool = ..., fencing_token: _Optional[int] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ...) -> None: ...
+    queued: bool
+    generation: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., acquired: bool = ..., fencing_token: _Optional[int] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., queued: bool = ..., generation: _Optional[int] = ...) -> None: ...
 
 class ReleaseLockRequest(_message.Message):
     __slots__ = ("header", "name", "fencing_token")
@@ -77,17 +81,35 @@ class CancelWaitRequest(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., holder: _Optional[str] = ...) -> None: ...
 
 class LockWaiter(_message.Message):
-    __slots__ = ("session_id", "holder", "ticket")
+    __slots__ = ("session_id", "holder", "ticket", "permits")
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     TICKET_FIELD_NUMBER: _ClassVar[int]
+    PERMITS_FIELD_NUMBER: _ClassVar[int]
     session_id: int
     holder: str
     ticket: int
-    def __init__(self, session_id: _Optional[int] = ..., holder: _Optional[str] = ..., ticket: _Optional[int] = ...) -> None: ...
+    permits: int
+    def __init__(self, session_id: _Optional[int] = ..., holder: _Optional[str] = ..., ticket: _Optional[int] = ..., permits: _Optional[int] = ...) -> None: ...
+
+class LockHolder(_message.Message):
+    __slots__ = ("session_id", "holder", "fencing_token", "permits", "value", "remaining_ms")
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    PERMITS_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_MS_FIELD_NUMBER: _ClassVar[int]
+    session_id: int
+    holder: str
+    fencing_token: int
+    permits: int
+    value: bytes
+    remaining_ms: int
+    def __init__(self, session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., permits: _Optional[int] = ..., value: _Optional[bytes] = ..., remaining_ms: _Optional[int] = ...) -> None: ...
 
 class LockInfo(_message.Message):
-    __slots__ = ("name", "held", "session_id", "holder", "fencing_token", "remaining_ms", "waiters", "waiter_count")
+    __slots__ = ("name", "held", "session_id", "holder", "fencing_token", "remaining_ms", "waiters", "waiter_count", "kind", "holders", "holder_count", "limit", "permits_used")
     NAME_FIELD_NUMBER: _ClassVar[int]
     HELD_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
@@ -96,6 +118,11 @@ class LockInfo(_message.Message):
     REMAINING_MS_FIELD_NUMBER: _ClassVar[int]
     WAITERS_FIELD_NUMBER: _ClassVar[int]
     WAITER_COUNT_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    HOLDERS_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_COUNT_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PERMITS_USED_FIELD_NUMBER: _ClassVar[int]
     name: str
     held: bool
     session_id: int
@@ -104,17 +131,24 @@ class LockInfo(_message.Message):
     remaining_ms: int
     waiters: _containers.RepeatedCompositeFieldContainer[LockWaiter]
     waiter_count: int
-    def __init__(self, name: _Optional[str] = ..., held: bool = ..., session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., waiters: _Optional[_Iterable[_Union[LockWaiter, _Mapping]]] = ..., waiter_count: _Optional[int] = ...) -> None: ...
+    kind: str
+    holders: _containers.RepeatedCompositeFieldContainer[LockHolder]
+    holder_count: int
+    limit: int
+    permits_used: int
+    def __init__(self, name: _Optional[str] = ..., held: bool = ..., session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., waiters: _Optional[_Iterable[_Union[LockWaiter, _Mapping]]] = ..., waiter_count: _Optional[int] = ..., kind: _Optional[str] = ..., holders: _Optional[_Iterable[_Union[LockHolder, _Mapping]]] = ..., holder_count: _Optional[int] = ..., limit: _Optional[int] = ..., permits_used: _Optional[int] = ...) -> None: ...
 
 class GetLockRequest(_message.Message):
-    __slots__ = ("name", "max_waiters", "after_ticket")
+    __slots__ = ("name", "max_waiters", "after_ticket", "kind")
     NAME_FIELD_NUMBER: _ClassVar[int]
     MAX_WAITERS_FIELD_NUMBER: _ClassVar[int]
     AFTER_TICKET_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
     name: str
     max_waiters: int
     after_ticket: int
-    def __init__(self, name: _Optional[str] = ..., max_waiters: _Optional[int] = ..., after_ticket: _Optional[int] = ...) -> None: ...
+    kind: str
+    def __init__(self, name: _Optional[str] = ..., max_waiters: _Optional[int] = ..., after_ticket: _Optional[int] = ..., kind: _Optional[str] = ...) -> None: ...
 
 class GetLockResponse(_message.Message):
     __slots__ = ("header", "lock", "more_waiters")
@@ -127,14 +161,16 @@ class GetLockResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., more_waiters: bool = ...) -> None: ...
 
 class ListLocksRequest(_message.Message):
-    __slots__ = ("prefix", "limit", "after_name")
+    __slots__ = ("prefix", "limit", "after_name", "kind")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     AFTER_NAME_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     limit: int
     after_name: str
-    def __init__(self, prefix: _Optional[str] = ..., limit: _Optional[int] = ..., after_name: _Optional[str] = ...) -> None: ...
+    kind: str
+    def __init__(self, prefix: _Optional[str] = ..., limit: _Optional[int] = ..., after_name: _Optional[str] = ..., kind: _Optional[str] = ...) -> None: ...
 
 class ListLocksResponse(_message.Message):
     __slots__ = ("header", "locks", "more")
@@ -145,3 +181,133 @@ class ListLocksResponse(_message.Message):
     locks: _containers.RepeatedCompositeFieldContainer[LockInfo]
     more: bool
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., locks: _Optional[_Iterable[_Union[LockInfo, _Mapping]]] = ..., more: bool = ...) -> None: ...
+
+class JoinLockRequest(_message.Message):
+    __slots__ = ("header", "kind", "name", "holder", "ttl_ms", "wait_ms", "permits", "limit", "value")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    PERMITS_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    kind: str
+    name: str
+    holder: str
+    ttl_ms: int
+    wait_ms: int
+    permits: int
+    limit: int
+    value: bytes
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., holder: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., permits: _Optional[int] = ..., limit: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
+
+class LeaveLockRequest(_message.Message):
+    __slots__ = ("header", "kind", "name", "holder", "release")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    kind: str
+    name: str
+    holder: str
+    release: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., kind: _Optional[str] = ..., name: _Optional[str] = ..., holder: _Optional[str] = ..., release: bool = ...) -> None: ...
+
+class SetLockValueRequest(_message.Message):
+    __slots__ = ("header", "name", "fencing_token", "value")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    name: str
+    fencing_token: int
+    value: bytes
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., name: _Optional[str] = ..., fencing_token: _Optional[int] = ..., value: _Optional[bytes] = ...) -> None: ...
+
+class ObserveLockRequest(_message.Message):
+    __slots__ = ("kind", "name", "version", "wait_ms")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    name: str
+    version: str
+    wait_ms: int
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., version: _Optional[str] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+
+class ObserveLockResponse(_message.Message):
+    __slots__ = ("header", "holders", "version")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    HOLDERS_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    holders: _containers.RepeatedCompositeFieldContainer[LockHolder]
+    version: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., holders: _Optional[_Iterable[_Union[LockHolder, _Mapping]]] = ..., version: _Optional[str] = ...) -> None: ...
+
+class GrantId(_message.Message):
+    __slots__ = ("name", "fencing_token")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    fencing_token: int
+    def __init__(self, name: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
+
+class AwaitLossRequest(_message.Message):
+    __slots__ = ("session_id", "grants", "wait_ms")
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    GRANTS_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    session_id: int
+    grants: _containers.RepeatedCompositeFieldContainer[GrantId]
+    wait_ms: int
+    def __init__(self, session_id: _Optional[int] = ..., grants: _Optional[_Iterable[_Union[GrantId, _Mapping]]] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+
+class AwaitLossResponse(_message.Message):
+    __slots__ = ("header", "lost")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    LOST_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    lost: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lost: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ExplainLockRequest(_message.Message):
+    __slots__ = ("kind", "name")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    name: str
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class WaitLink(_message.Message):
+    __slots__ = ("kind", "name", "session_id", "holder", "fencing_token")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    name: str
+    session_id: int
+    holder: str
+    fencing_token: int
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., session_id: _Optional[int] = ..., holder: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
+
+class ExplainLockResponse(_message.Message):
+    __slots__ = ("header", "lock", "cycle", "incomplete")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    LOCK_FIELD_NUMBER: _ClassVar[int]
+    CYCLE_FIELD_NUMBER: _ClassVar[int]
+    INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    lock: LockInfo
+    cycle: _containers.RepeatedCompositeFieldContainer[WaitLink]
+    incomplete: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., lock: _Optional[_Union[LockInfo, _Mapping]] = ..., cycle: _Optional[_Iterable[_Union[WaitLink, _Mapping]]] = ..., incomplete: bool = ...) -> None: ...

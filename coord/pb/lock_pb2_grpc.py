@@ -59,6 +59,36 @@ class LocksStub(object):
                 request_serializer=coord_dot_v1_dot_lock__pb2.ListLocksRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_lock__pb2.ListLocksResponse.FromString,
                 _registered_method=True)
+        self.Join = channel.unary_unary(
+                '/coord.v1.Locks/Join',
+                request_serializer=coord_dot_v1_dot_lock__pb2.JoinLockRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_lock__pb2.AcquireLockResponse.FromString,
+                _registered_method=True)
+        self.Leave = channel.unary_unary(
+                '/coord.v1.Locks/Leave',
+                request_serializer=coord_dot_v1_dot_lock__pb2.LeaveLockRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_lock__pb2.ReleaseLockResponse.FromString,
+                _registered_method=True)
+        self.SetValue = channel.unary_unary(
+                '/coord.v1.Locks/SetValue',
+                request_serializer=coord_dot_v1_dot_lock__pb2.SetLockValueRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_lock__pb2.ReleaseLockResponse.FromString,
+                _registered_method=True)
+        self.Observe = channel.unary_unary(
+                '/coord.v1.Locks/Observe',
+                request_serializer=coord_dot_v1_dot_lock__pb2.ObserveLockRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_lock__pb2.ObserveLockResponse.FromString,
+                _registered_method=True)
+        self.AwaitLoss = channel.unary_unary(
+                '/coord.v1.Locks/AwaitLoss',
+                request_serializer=coord_dot_v1_dot_lock__pb2.AwaitLossRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_lock__pb2.AwaitLossResponse.FromString,
+                _registered_method=True)
+        self.Explain = channel.unary_unary(
+                '/coord.v1.Locks/Explain',
+                request_serializer=coord_dot_v1_dot_lock__pb2.ExplainLockRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_lock__pb2.ExplainLockResponse.FromString,
+                _registered_method=True)
 
 
 class LocksServicer(object):
@@ -97,6 +127,48 @@ class LocksServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Join(self, request, context):
+        """Like Acquire, for a shared lock and for the other kinds.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Leave(self, request, context):
+        """Undoes a Join whose outcome is unknown.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetValue(self, request, context):
+        """Changes the value of a leader or a member.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Observe(self, request, context):
+        """Returns the holders, after waiting for up to wait_ms until they differ from a known version.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AwaitLoss(self, request, context):
+        """Waits for up to wait_ms until the caller's session no longer has one of these grants.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Explain(self, request, context):
+        """Returns the holders and waiters, and a cycle of waits that blocks them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_LocksServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -124,6 +196,36 @@ def add_LocksServicer_to_server(servicer, server):
                     servicer.List,
                     request_deserializer=coord_dot_v1_dot_lock__pb2.ListLocksRequest.FromString,
                     response_serializer=coord_dot_v1_dot_lock__pb2.ListLocksResponse.SerializeToString,
+            ),
+            'Join': grpc.unary_unary_rpc_method_handler(
+                    servicer.Join,
+                    request_deserializer=coord_dot_v1_dot_lock__pb2.JoinLockRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_lock__pb2.AcquireLockResponse.SerializeToString,
+            ),
+            'Leave': grpc.unary_unary_rpc_method_handler(
+                    servicer.Leave,
+                    request_deserializer=coord_dot_v1_dot_lock__pb2.LeaveLockRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_lock__pb2.ReleaseLockResponse.SerializeToString,
+            ),
+            'SetValue': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetValue,
+                    request_deserializer=coord_dot_v1_dot_lock__pb2.SetLockValueRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_lock__pb2.ReleaseLockResponse.SerializeToString,
+            ),
+            'Observe': grpc.unary_unary_rpc_method_handler(
+                    servicer.Observe,
+                    request_deserializer=coord_dot_v1_dot_lock__pb2.ObserveLockRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_lock__pb2.ObserveLockResponse.SerializeToString,
+            ),
+            'AwaitLoss': grpc.unary_unary_rpc_method_handler(
+                    servicer.AwaitLoss,
+                    request_deserializer=coord_dot_v1_dot_lock__pb2.AwaitLossRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_lock__pb2.AwaitLossResponse.SerializeToString,
+            ),
+            'Explain': grpc.unary_unary_rpc_method_handler(
+                    servicer.Explain,
+                    request_deserializer=coord_dot_v1_dot_lock__pb2.ExplainLockRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_lock__pb2.ExplainLockResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -261,6 +363,168 @@ class Locks(object):
             '/coord.v1.Locks/List',
             coord_dot_v1_dot_lock__pb2.ListLocksRequest.SerializeToString,
             coord_dot_v1_dot_lock__pb2.ListLocksResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Join(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Locks/Join',
+            coord_dot_v1_dot_lock__pb2.JoinLockRequest.SerializeToString,
+            coord_dot_v1_dot_lock__pb2.AcquireLockResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Leave(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Locks/Leave',
+            coord_dot_v1_dot_lock__pb2.LeaveLockRequest.SerializeToString,
+            coord_dot_v1_dot_lock__pb2.ReleaseLockResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetValue(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Locks/SetValue',
+            coord_dot_v1_dot_lock__pb2.SetLockValueRequest.SerializeToString,
+            coord_dot_v1_dot_lock__pb2.ReleaseLockResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Observe(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Locks/Observe',
+            coord_dot_v1_dot_lock__pb2.ObserveLockRequest.SerializeToString,
+            coord_dot_v1_dot_lock__pb2.ObserveLockResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AwaitLoss(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Locks/AwaitLoss',
+            coord_dot_v1_dot_lock__pb2.AwaitLossRequest.SerializeToString,
+            coord_dot_v1_dot_lock__pb2.AwaitLossResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Explain(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Locks/Explain',
+            coord_dot_v1_dot_lock__pb2.ExplainLockRequest.SerializeToString,
+            coord_dot_v1_dot_lock__pb2.ExplainLockResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -23,6 +23,7 @@ from coord.node.node import Node
 from tests.integration.test_client_failover import configs
 from tests.support import (  # noqa: F401 - they add their samples to the others
     identity_samples,
+    primitive_samples,
     workflow_client_samples,
 )
 from tests.support.client_samples import READS, SAMPLES, Cluster, Face

@@ -201,10 +201,10 @@ def nodes_disagree(patch: pytest.MonkeyPatch) -> None:
 def lock_tokens_are_reused(patch: pytest.MonkeyPatch) -> None:
     grant = locks.grant
 
-    def same(ctx: Context, tables: LockTables, name: Any, holder: str, ttl_ms: int) -> int:
-        grant(ctx, tables, name, holder, ttl_ms)
-        tables.locks.edit(name).token = 1
-        return 1
+    def same(ctx: Context, tables: LockTables, to: Any) -> Any:
+        lock = grant(ctx, tables, to)
+        lock.token = 1
+        return lock
 
     patch.setattr(locks, "grant", same)
 

@@ -62,6 +62,19 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Locks/Refresh": ("worker", {"name": "l", "fencing_token": 1}),
     "coord.v1.Locks/Get": ("reader", {"name": "l"}),
     "coord.v1.Locks/List": ("reader", {}),
+    "coord.v1.Locks/Join": ("worker", {"name": "l", "permits": 1}),
+    "coord.v1.Locks/Leave": ("worker", {"name": "l"}),
+    "coord.v1.Locks/SetValue": ("worker", {"name": "l", "fencing_token": 1}),
+    "coord.v1.Locks/Observe": ("reader", {"name": "l"}),
+    "coord.v1.Locks/Explain": ("reader", {"name": "l"}),
+    "coord.v1.Locks/AwaitLoss": (KNOWN, {}),
+    "coord.v1.Fences/Txn": (
+        "worker",
+        {
+            "fences": [{"name": "l", "fencing_token": 1}],
+            "txn": {"success": [{"request_put": {"key": b"k"}}]},
+        },
+    ),
     "coord.v1.Journal/Write": (
         "worker",
         {"items": [{**TASK, "key": "k", "state": 1}]},

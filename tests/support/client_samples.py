@@ -751,6 +751,11 @@ READS: dict[str, tuple[Any, ...]] = {
     "locks.get": ("stale",),
     "locks.waiters": ("stale",),
     "locks.list": (),
+    **{
+        f"{part}.{method}": ("stale",)
+        for part in ("semaphores", "barriers", "elections", "groups")
+        for method in ("get", "list")
+    },
     "kv.get": ("stale",),
     "kv.get_prefix": ("stale",),
     "kv.range": ("stale", "stalf"),

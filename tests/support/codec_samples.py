@@ -23,6 +23,7 @@ from coord.core.blobs.commands import DeleteBlob, WriteBlob
 from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
+from coord.core.fences import Fence, FencedTxn
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
@@ -30,7 +31,15 @@ from coord.core.kv.lease_commands import GrantLease, RenewLease, RevokeLease
 from coord.core.kv.reads import KvRange, SortOrder, SortTarget
 from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvCompact, KvDelete, KvPut
-from coord.core.locks.commands import AcquireLock, CancelLockWait, RefreshLock, ReleaseLock
+from coord.core.locks.commands import (
+    AcquireLock,
+    CancelLockWait,
+    JoinLock,
+    LeaveLock,
+    RefreshLock,
+    ReleaseLock,
+    SetLockValue,
+)
 from coord.core.scheduling.commands import DeleteLimit, DrainWorker, PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.scheduling.versions import AppVersion
@@ -71,6 +80,7 @@ from coord.pb import (
     cluster_pb2,
     common_pb2,
     deployment_pb2,
+    fence_pb2,
     journal_pb2,
     lock_pb2,
     scheduling_pb2,
@@ -299,6 +309,36 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.REFRESH_LOCK: (
         lock_pb2.RefreshLockRequest(header=HEADER, name="l", fencing_token=3),
         RefreshLock("l", 3),
+    ),
+    K.JOIN_LOCK: (
+        lock_pb2.JoinLockRequest(
+            header=HEADER,
+            kind="semaphore",
+            name="l",
+            holder="h",
+            ttl_ms=500,
+            wait_ms=7,
+            permits=2,
+            limit=3,
+            value=b"v",
+        ),
+        JoinLock("semaphore", "l", "h", 500, 7, 2, 3, b"v"),
+    ),
+    K.LEAVE_LOCK: (
+        lock_pb2.LeaveLockRequest(header=HEADER, kind="group", name="l", holder="h", release=True),
+        LeaveLock("group", "l", "h", True),
+    ),
+    K.SET_LOCK_VALUE: (
+        lock_pb2.SetLockValueRequest(header=HEADER, name="l", fencing_token=3, value=b"v"),
+        SetLockValue("l", 3, b"v"),
+    ),
+    K.FENCED_TXN: (
+        fence_pb2.FencedTxnRequest(
+            header=HEADER,
+            fences=[{"task_id": "t1", "fencing_token": 2}, {"name": "l", "fencing_token": 3}],
+            txn={"success": [{"request_put": {"key": b"k", "value": b"v"}}]},
+        ),
+        FencedTxn([Fence("t1", "", 2), Fence("", "l", 3)], KvTxn([], [KvPut(b"k", b"v")], [])),
     ),
     K.CANCEL_LOCK_WAIT: (
         lock_pb2.CancelWaitRequest(header=HEADER, name="l", holder="h"),

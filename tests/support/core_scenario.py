@@ -37,6 +37,7 @@ from coord.core.journal.commands import JournalWritten, Written
 from coord.core.journal.queries import handover, journal_of
 from coord.core.journal.state import EntryState
 from coord.core.locks.queries import get_lock, list_locks
+from coord.core.locks.state import LockEvent
 from coord.core.machine import Machine
 from coord.core.scheduling.commands import (
     DrainWorker,
@@ -140,7 +141,9 @@ class CoreScenario:
         self._is_new = False
         self._note_sessions(applied)
         self._check(before)
-        trace = [_event_text(event) for event in applied.events]
+        trace = [
+            _event_text(event) for event in applied.events if type(event.kind) is not LockEvent
+        ]
         for reply in applied.replies:
             trace += _reply_lines(reply)
         return trace or ["ok nothing"]

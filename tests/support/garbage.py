@@ -21,6 +21,7 @@ from coord.pb import (
     cluster_pb2,
     deployment_pb2,
     etcd_rpc_pb2,
+    fence_pb2,
     journal_pb2,
     key_history_pb2,
     lock_pb2,
@@ -41,6 +42,7 @@ _FILES = (
     *(auth_pb2, cluster_pb2, deployment_pb2, etcd_rpc_pb2, journal_pb2, lock_pb2, output_pb2),
     blob_pb2,
     bulk_pb2,
+    fence_pb2,
     *(scheduling_pb2, session_pb2, stream_pb2, task_pb2, wait_pb2, work_pb2, workflow_pb2),
 )
 F = FieldDescriptor

@@ -164,6 +164,11 @@ def holder_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Tasks/Fail", {"items": [held]}),
         ("Tasks/Release", {"items": [held]}),
         ("Locks/Release", {"name": "lock", "fencing_token": k.lock_token}),
+        ("Locks/SetValue", {"name": "lock", "fencing_token": k.lock_token}),
+        (
+            "Locks/AwaitLoss",
+            {"session_id": k.session, "grants": [{"name": "lock", "fencing_token": k.lock_token}]},
+        ),
         ("Locks/Refresh", {"name": "lock", "fencing_token": k.lock_token}),
         (
             "Journal/Write",
@@ -215,6 +220,17 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Locks/Acquire", {"name": "lock"}),
         ("Locks/Get", {"name": "lock"}),
         ("Locks/List", {}),
+        ("Locks/Join", {"name": "lock", "permits": 1}),
+        ("Locks/Leave", {"name": "lock", "release": True}),
+        ("Locks/Observe", {"name": "lock"}),
+        ("Locks/Explain", {"name": "lock"}),
+        (
+            "Fences/Txn",
+            {
+                "fences": [{"name": "lock", "fencing_token": k.lock_token}],
+                "txn": {"success": [{"request_range": {"key": b"key"}}]},
+            },
+        ),
         ("Journal/Fork", {**task, "after": 1}),
         ("Journal/Read", {**task, "fencing_token": k.token}),
         ("Waits/Signal", {**task, "name": "s", "signal_id": "1"}),

@@ -14,12 +14,13 @@ from coord.core.base.access import ALL_NAMES
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Reason
 from coord.core.batch import Command
+from coord.core.fences import Fence, FencedTxn
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
 from coord.core.kv.transactions import KvOp, KvTxn
 from coord.core.kv.writes import KvDelete, KvPut
-from coord.core.locks.commands import AcquireLock
+from coord.core.locks.commands import AcquireLock, JoinLock, SetLockValue
 from coord.core.scheduling.commands import PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.sessions.commands import OpenSession
@@ -94,6 +95,13 @@ def puts(count: int) -> list[KvOp]:
 
 
 REQUESTS: dict[str, tuple[Ask, ...]] = {
+    "max_holders": (lambda n: JoinLock("semaphore", "s", "h", 0, 0, limit=n),),
+    "max_parties": (lambda n: JoinLock("barrier", "b", "h", 0, 1, limit=n),),
+    "max_holder_value_bytes": (
+        lambda n: JoinLock("group", "g", "h", 0, 0, value=b"v" * n),
+        lambda n: SetLockValue("g", 1, b"v" * n),
+    ),
+    "max_fences": (lambda n: FencedTxn([Fence("", "l", 1)] * n, KvTxn([], [], [])),),
     "max_name_bytes": (
         lambda n: PauseQueue("q" * n, True),
         lambda n: SubmitTasks([replace(SPEC, queue="q" * n)]),

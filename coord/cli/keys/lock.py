@@ -2,61 +2,77 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
-import signal
-import socket
-from contextlib import suppress
-from dataclasses import replace
+import shlex
+from contextlib import AbstractAsyncContextManager
+from dataclasses import asdict, replace
+from enum import StrEnum
 from typing import Annotated, Any
 
 import typer
 
-from coord.cli.exits import CommandError, require_posix
-from coord.cli.keys.under_lock import run_under
+from coord.cli.exits import USAGE, CommandError
+from coord.cli.keys.grants import (
+    ALL_NAMES,
+    DEFAULT_TTL_MS,
+    LONGEST_WAIT_MS,
+    WAITERS_SHOWN,
+    Command,
+    Name,
+    Prefix,
+    Token,
+    TtlMs,
+    WaitMs,
+    force_release,
+    keep,
+    lock_json,
+    this_process,
+    waiting_text,
+)
 from coord.cli.output import duration
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
-from coord.client import Client, LockInfo
+from coord.client import Client, LockExplanation, LockGrant, LockInfo, LockSet
 from coord.client.transport.errors import LockNotAcquiredError
-from coord.terminal.options import whole
+from coord.terminal.help import PlainCommand
+from coord.terminal.text import counted
 
 app = group("lock", "Locks with fencing tokens.")
 
-Name = Annotated[str, typer.Argument(metavar="NAME")]
-# This is practically for ever, and the most that the store allows.
-LONGEST_WAIT_MS = 86_400_000
-WAITERS_SHOWN = 10
 MOST_WAITERS = 10_000  # the most that one lock can have
-ALL_LOCKS = 1_000_000
+_SEPARATOR = "\0"  # no real argument can contain it
 
 
-@remote(app, "acquire")
+class _KeepsSeparator(PlainCommand):
+    """A command whose arguments show where `--` was, which the parser would drop."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        if "--" in args:
+            at = args.index("--") + 1
+            args = [*args[:at], _SEPARATOR, *args[at:]]
+        return super().parse_args(ctx, args)
+
+
+def _names_and_command(words: list[str]) -> tuple[list[str], list[str]]:
+    """Split the arguments at `--`. Without names before one, only the first word is a name."""
+    at = words.index(_SEPARATOR) if _SEPARATOR in words else 0
+    words = [word for word in words if word != _SEPARATOR]
+    if not words:
+        raise CommandError("missing argument NAME", USAGE)
+    return words[: at or 1], words[at or 1 :]
+
+
+@remote(app, "acquire", _KeepsSeparator)
 async def acquire(
     cli: Remote,
-    name: Name,
-    command: Annotated[
-        list[str] | None,
-        typer.Argument(metavar="[-- CMD...]", help="Command to run while holding the lock."),
-    ] = None,
-    wait_ms: Annotated[
-        int,
-        whole(
-            "--wait-ms",
-            high=LONGEST_WAIT_MS,
-            help="How long to wait for the lock; 0 tries once.",
-            show_default="a day",
-        ),
-    ] = LONGEST_WAIT_MS,
-    ttl_ms: Annotated[
-        int,
-        whole(
-            "--ttl-ms",
-            low=100,
-            high=LONGEST_WAIT_MS,
-            help="How long the lock outlives this process if it is killed.",
-        ),
-    ] = 15_000,
+    name: Annotated[
+        str, typer.Argument(metavar="NAME", help="Lock name. Further names can follow, before --.")
+    ],
+    command: Command = None,
+    shared: Annotated[
+        bool, typer.Option("--shared", help="Share the lock with other --shared holders.")
+    ] = False,
+    wait_ms: WaitMs = LONGEST_WAIT_MS,
+    ttl_ms: TtlMs = DEFAULT_TTL_MS,
 ) -> None:
     """Acquire a lock and hold it while CMD runs, or until Ctrl-C if there is no CMD.
 
@@ -64,47 +80,32 @@ async def acquire(
     this command exits with CMD's exit code. If the lock is lost or cannot be confirmed, CMD and its
     child processes get SIGTERM, then SIGKILL before another client can acquire the lock, and the
     exit code is 1. The same happens if this process is killed. The lock is released when CMD exits
-    or on Ctrl-C. Without CMD, the token is printed as soon as the lock is acquired."""
-    if command:
-        require_posix("running a command under a lock")
+    or on Ctrl-C. Without CMD, the token is printed as soon as the lock is acquired.
+
+    With several names before --, all locks are acquired, in an order that cannot deadlock.
+    COORD_FENCING_TOKENS is a JSON object with the token of each."""
+    names, command = _names_and_command([name, *(command or ())])
     async with cli.client(session_ttl_ms=ttl_ms) as client:
+        options: dict[str, Any] = {"holder": this_process(), "ttl_ms": ttl_ms, "wait_ms": wait_ms}
+        holding: AbstractAsyncContextManager[LockGrant | LockSet]
+        if len(names) == 1:
+            holding = client.locks.lock(names[0], shared=shared, **options)
+        else:
+            holding = client.locks.lock_all(names, shared=shared, **options)
         try:
-            async with client.locks.lock(
-                name, holder=this_process(), ttl_ms=ttl_ms, wait_ms=wait_ms
-            ) as grant:
-                if command:
-                    ended = await run_under(command, grant)
-                    if ended.for_the_lease:
-                        grant.lost.set()
-                    code = ended.code
-                else:
-                    code = await hold(cli, name, grant.fencing_token, grant.lost)
-                lost = grant.lost.is_set()
-        except LockNotAcquiredError:
-            raise CommandError(f"lock {name!r} {await holder_of(client, name)}") from None
-    if lost:
-        raise CommandError(
-            f"lock {name!r} was lost: it was released by another client, or could not be "
-            "confirmed in time"
-        )
+            code = await keep(cli, "lock", holding, command, ttl_ms)
+        except LockNotAcquiredError as error:
+            busy = names[0] if len(names) == 1 else error.metadata.get("name")
+            if busy is None:
+                raise
+            raise CommandError(f"lock {busy!r} {await holder_of(client, busy)}") from None
     raise typer.Exit(code)
 
 
 @remote(app, "release")
-async def release(
-    cli: Remote,
-    name: Name,
-    token: Annotated[
-        int, whole("--token", low=1, high=2**64 - 1, help="Fencing token of the holder.")
-    ],
-) -> None:
+async def release(cli: Remote, name: Name, token: Token) -> None:
     """Force the release of a lock that is held with this fencing token."""
-    async with cli.client() as client:
-        await client.locks.release_by_token(name, token)
-    if cli.out.is_json:
-        cli.out.json({"name": name, "released": True})
-    else:
-        cli.out.line(f"{name} released")
+    await force_release(cli, name, token)
 
 
 @remote(app, "get")
@@ -134,6 +135,7 @@ async def get(
             "holder": lock.holder,
             "session": lock.session_id if lock.held else "",
             "fencing token": lock.fencing_token if lock.held else "",
+            "shared by": holders_text(lock) if lock.shared else "",
             "expires in": duration(lock.remaining_ms) if lock.remaining_ms else "",
             "waiting": waiting_text(lock),
         }
@@ -143,14 +145,14 @@ async def get(
 @remote(app, "list")
 async def list_locks(
     cli: Remote,
-    prefix: Annotated[str, typer.Option(metavar="TEXT", help="Filter by name prefix.")] = "",
+    prefix: Prefix = "",
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
 ) -> None:
     """List the locks that are held or have waiters."""
     allowed = staleness(stale, max_stale_ms)
     async with cli.client() as client:
-        locks = await client.locks.list(prefix, ALL_LOCKS, stale=allowed)
+        locks = await client.locks.list(prefix, ALL_NAMES, stale=allowed)
     show_age(allowed)
     if cli.out.is_json:
         cli.out.json({"locks": [lock_json(lock) for lock in locks], **age_json(allowed)})
@@ -158,44 +160,93 @@ async def list_locks(
     cli.out.table(
         ("lock", "holder", "session", "token", "waiting"),
         [
-            (lock.name, lock.holder, lock.session_id, lock.fencing_token, lock.waiter_count)
+            (
+                lock.name,
+                _listed_holder(lock),
+                lock.session_id,
+                lock.fencing_token,
+                lock.waiter_count,
+            )
             for lock in locks
         ],
         "no locks are held or awaited",
     )
 
 
-async def hold(cli: Remote, name: str, token: int, lost: asyncio.Event) -> int:
-    """Keep the lock until a signal comes or the lock is lost."""
+class Kind(StrEnum):
+    """The kinds whose waiters have a blocker."""
+
+    LOCK = "lock"
+    SEMAPHORE = "semaphore"
+    ELECTION = "election"
+
+
+@remote(app, "explain")
+async def explain(
+    cli: Remote,
+    name: Name,
+    kind: Annotated[
+        Kind, typer.Option(metavar="lock|semaphore|election", help="What NAME is.")
+    ] = Kind.LOCK,
+) -> None:
+    """Show who blocks the waiters of a lock, and any deadlock cycle."""
+    async with cli.client() as client:
+        found = await client.locks.explain(name, kind=kind.value)
     if cli.out.is_json:
-        cli.out.json({"name": name, "acquired": True, "fencing_token": token})
-    else:
-        cli.out.line(f"{name} held with fencing token {token}; press Ctrl-C to release it")
-    cli.out.flush()
-    asked = asyncio.Event()
-    loop = asyncio.get_running_loop()
-    with suppress(NotImplementedError):  # on Windows, Ctrl-C cancels this task instead
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, asked.set)
-    await first_of(asked.wait(), lost.wait())
-    return 0
+        cycle = [asdict(link) for link in found.cycle]
+        cli.out.json({**lock_json(found.lock), "cycle": cycle, "complete": found.complete})
+        return
+    for line in _explanation(kind.value, found):
+        cli.out.line(line)
 
 
-async def first_of(*waits: Any) -> int:
-    """Wait for the first of these, cancel the others, and return its position."""
-    tasks = [asyncio.ensure_future(wait) for wait in waits]
-    try:
-        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        return next(i for i, task in enumerate(tasks) if task.done())
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+def _explanation(kind: str, found: LockExplanation) -> list[str]:
+    lock, cycle = found.lock, found.cycle
+    if not lock.held:
+        return [f"{kind.capitalize()} {lock.name} is free."]
+    lines = [f"{kind.capitalize()} {lock.name} is {'shared' if lock.shared else 'held'} by:"]
+    for one in lock.holders:
+        permits = f", {one.permits} of {lock.limit} permits" if lock.limit else ""
+        lines.append(
+            f"  {one.holder} (session {one.session_id}, token {one.fencing_token}{permits})"
+        )
+    if lock.holder_count > len(lock.holders):
+        lines.append(f"  and {lock.holder_count - len(lock.holders)} more")
+    if not lock.waiters:
+        return [*lines, "It has no waiters."]
+    lines.append(f"{counted(lock.waiter_count, 'waiter')}, in order: {waiting_text(lock)}")
+    if lock.shared and any(one.permits for one in lock.waiters):
+        writer = next((one for one in lock.waiters if not one.permits), None)
+        if writer is not None:
+            lines.append(f"Shared requests wait behind the exclusive request of {writer.holder}.")
+    if not cycle:
+        if found.complete:
+            return [*lines, "No deadlock."]
+        return [*lines, "No deadlock found, but the search was too large or lacked read access."]
+    lines.append("Deadlock cycle:" if len(cycle) > 1 else "Possible deadlock:")
+    for link, following in zip(cycle, (*cycle[1:], cycle[0]), strict=True):
+        lines.append(
+            f"  {link.holder} (session {link.session_id}) holds {link.kind} {link.name} "
+            f"and waits for {following.kind} {following.name}"
+        )
+    first = cycle[0]
+    return [
+        *lines,
+        "If a session's wait belongs to another of its tasks, the cycle can still resolve itself.",
+        f"To break it: coord {first.kind} release {shlex.quote(first.name)} "
+        f"--token {first.fencing_token}",
+    ]
 
 
-def this_process() -> str:
-    """Return the name of this process as a holder, for people."""
-    return f"{socket.gethostname()}:{os.getpid()}"
+def holders_text(lock: LockInfo) -> str:
+    shown = lock.holders[:WAITERS_SHOWN]
+    text = ", ".join(f"{one.holder or '-'} (token {one.fencing_token})" for one in shown)
+    more = lock.holder_count - len(shown)
+    return f"{text} and {more} more" if more > 0 else text
+
+
+def _listed_holder(lock: LockInfo) -> str:
+    return f"{lock.holder} (shared by {lock.holder_count})" if lock.shared else lock.holder
 
 
 async def holder_of(client: Client, name: str) -> str:
@@ -203,24 +254,3 @@ async def holder_of(client: Client, name: str) -> str:
     if lock is None or not lock.held:
         return "did not become free in time"
     return f"is held by {lock.holder or 'session'} ({lock.session_id})"
-
-
-def waiting_text(lock: LockInfo) -> str:
-    """Return the first waiters, and how many more there are."""
-    shown = lock.waiters[:WAITERS_SHOWN]
-    text = ", ".join(f"{one.holder or '-'} ({one.session_id})" for one in shown)
-    more = lock.waiter_count - len(shown)
-    return f"{text} and {more} more" if more > 0 else text
-
-
-def lock_json(lock: LockInfo) -> dict[str, Any]:
-    return {
-        "name": lock.name,
-        "held": lock.held,
-        "holder": lock.holder,
-        "session_id": lock.session_id,
-        "fencing_token": lock.fencing_token,
-        "remaining_ms": lock.remaining_ms,
-        "waiter_count": lock.waiter_count,
-        "waiters": [{"session_id": w.session_id, "holder": w.holder} for w in lock.waiters],
-    }

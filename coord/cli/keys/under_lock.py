@@ -4,6 +4,7 @@ somebody else may have the lock."""
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import shutil
 import signal
@@ -35,8 +36,8 @@ class Ended:
     for_the_lease: bool
 
 
-async def run_under(command: Sequence[str], grant: LockGrant) -> Ended:
-    """Run the command until it ends, or has to end."""
+async def run_under(command: Sequence[str], grant: LockGrant, tokens: Mapping[str, int]) -> Ended:
+    """Run the command until it ends, or has to end. `tokens` are those of all locks, by name."""
     check_executable(command[0])
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
@@ -45,7 +46,7 @@ async def run_under(command: Sequence[str], grant: LockGrant) -> Ended:
         with theirs:
             lease = _Lease(ours, grant, grace_s)
             lease.tell()
-            process = await _start(command, theirs, grace_s, _environment(grant))
+            process = await _start(command, theirs, grace_s, _environment(grant, tokens))
         telling = asyncio.create_task(lease.keep_telling())
         try:
             with signals_go_to(process):
@@ -111,9 +112,9 @@ async def _start(
     )
 
 
-def _environment(grant: LockGrant) -> dict[str, str]:
+def _environment(grant: LockGrant, tokens: Mapping[str, int]) -> dict[str, str]:
     own = {"COORD_FENCING_TOKEN": str(grant.fencing_token), "COORD_LOCK_NAME": grant.name}
-    return os.environ | own
+    return os.environ | own | {"COORD_FENCING_TOKENS": json.dumps(tokens)}
 
 
 @contextmanager

@@ -10,27 +10,31 @@ from collections.abc import Iterable, Mapping, Sequence
 from coord.client import client as _async
 from coord.client.sync.auth import Auth
 from coord.client.sync.backups import Backups
+from coord.client.sync.barriers import Barriers
 from coord.client.sync.blobs import Blobs
 from coord.client.sync.bulk import Bulk
 from coord.client.sync.by_hand.client import BlockingClient
 from coord.client.sync.by_hand.kv import Watch
 from coord.client.sync.by_hand.leases import HeldLease
-from coord.client.sync.by_hand.locks import LockGrant, LostSignal
+from coord.client.sync.by_hand.locks import LockGrant, LockSet, LostSignal
 from coord.client.sync.cluster import Cluster
 from coord.client.sync.deployments import Deployments
+from coord.client.sync.elections import Elections
+from coord.client.sync.groups import Groups
 from coord.client.sync.journal import Journal
 from coord.client.sync.kv import Kv
 from coord.client.sync.leases import Leases
 from coord.client.sync.limits import Limits
 from coord.client.sync.locks import Locks
 from coord.client.sync.queues import Queues
+from coord.client.sync.semaphores import Semaphores
 from coord.client.sync.sessions import Sessions
 from coord.client.sync.tasks import Tasks
 from coord.client.sync.workers import Workers
 from coord.client.sync.workflows import Workflows
 from coord.security.credentials import Given
 
-__all__ = ["Client", "HeldLease", "LockGrant", "LostSignal", "Watch"]
+__all__ = ["Client", "HeldLease", "LockGrant", "LockSet", "LostSignal", "Watch"]
 
 
 class Client(BlockingClient):
@@ -109,6 +113,10 @@ class Client(BlockingClient):
         self.workers = Workers(self._loop, self._inner.workers)
         self.deployments = Deployments(self._loop, self._inner.deployments)
         self.locks = Locks(self._loop, self._inner.locks)
+        self.semaphores = Semaphores(self._loop, self._inner.semaphores)
+        self.barriers = Barriers(self._loop, self._inner.barriers)
+        self.elections = Elections(self._loop, self._inner.elections)
+        self.groups = Groups(self._loop, self._inner.groups)
         self.kv = Kv(self._loop, self._inner.kv)
         self.leases = Leases(self._loop, self._inner.leases)
         self.blobs = Blobs(self._loop, self._inner.blobs)

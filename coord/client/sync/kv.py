@@ -10,6 +10,7 @@ from typing import Literal
 
 from coord.client import kv as _async
 from coord.client.kv import Compare, Key, Op, SortBy
+from coord.client.primitives.fences import Fences
 from coord.client.sync.by_hand.kv import Watch
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
@@ -121,20 +122,34 @@ class Kv:
             )
         )
 
-    def put(self, key: Key, value: Key, *, lease: int = 0, timeout_ms: int | None = None) -> int:
+    def put(
+        self,
+        key: Key,
+        value: Key,
+        *,
+        lease: int = 0,
+        fence: Fences | None = None,
+        timeout_ms: int | None = None,
+    ) -> int:
         """Set a key and return the revision of the write."""
-        return self._loop.run(self._inner.put(key, value, lease=lease, timeout_ms=timeout_ms))
+        return self._loop.run(
+            self._inner.put(key, value, lease=lease, fence=fence, timeout_ms=timeout_ms)
+        )
 
-    def delete(self, key: Key, *, timeout_ms: int | None = None) -> bool:
+    def delete(
+        self, key: Key, *, fence: Fences | None = None, timeout_ms: int | None = None
+    ) -> bool:
         """Delete a key. Returns False if it did not exist."""
-        return self._loop.run(self._inner.delete(key, timeout_ms=timeout_ms))
+        return self._loop.run(self._inner.delete(key, fence=fence, timeout_ms=timeout_ms))
 
-    def delete_prefix(self, prefix: Key, *, timeout_ms: int | None = None) -> int:
+    def delete_prefix(
+        self, prefix: Key, *, fence: Fences | None = None, timeout_ms: int | None = None
+    ) -> int:
         """Delete all keys that start with `prefix`, and return how many were deleted.
 
         The deletion is atomic if it fits in one request; otherwise the keys are deleted in pages.
         Use `delete_range` if it must be atomic."""
-        return self._loop.run(self._inner.delete_prefix(prefix, timeout_ms=timeout_ms))
+        return self._loop.run(self._inner.delete_prefix(prefix, fence=fence, timeout_ms=timeout_ms))
 
     def delete_range(
         self,
@@ -142,13 +157,16 @@ class Kv:
         range_end: Key = b"",
         *,
         prev_kv: bool = False,
+        fence: Fences | None = None,
         timeout_ms: int | None = None,
     ) -> DeleteResult:
         """Atomically delete one key, or the range from `key` up to but excluding `range_end`.
 
         A range with too many keys for one request is rejected (TOO_LARGE)."""
         return self._loop.run(
-            self._inner.delete_range(key, range_end, prev_kv=prev_kv, timeout_ms=timeout_ms)
+            self._inner.delete_range(
+                key, range_end, prev_kv=prev_kv, fence=fence, timeout_ms=timeout_ms
+            )
         )
 
     def txn(
@@ -157,19 +175,34 @@ class Kv:
         success: Sequence[Op] = (),
         failure: Sequence[Op] = (),
         *,
+        fence: Fences | None = None,
         timeout_ms: int | None = None,
     ) -> TxnResult:
         """Atomically run the `success` operations if all comparisons are true, and the `failure`
-        operations otherwise."""
-        return self._loop.run(self._inner.txn(compare, success, failure, timeout_ms=timeout_ms))
+        operations otherwise.
+
+        With `fence`, one `Fence` or a list, neither branch runs unless the task's lease or the
+        grant is still current; the call then raises StaleFencingTokenError. The other writes take
+        `fence` too."""
+        return self._loop.run(
+            self._inner.txn(compare, success, failure, fence=fence, timeout_ms=timeout_ms)
+        )
 
     def compare_and_set(
-        self, key: Key, expected_mod_revision: int, value: Key, *, timeout_ms: int | None = None
+        self,
+        key: Key,
+        expected_mod_revision: int,
+        value: Key,
+        *,
+        fence: Fences | None = None,
+        timeout_ms: int | None = None,
     ) -> bool:
         """Set a key only if its `mod_revision` equals `expected_mod_revision`. Pass 0 to require
         that the key does not exist."""
         return self._loop.run(
-            self._inner.compare_and_set(key, expected_mod_revision, value, timeout_ms=timeout_ms)
+            self._inner.compare_and_set(
+                key, expected_mod_revision, value, fence=fence, timeout_ms=timeout_ms
+            )
         )
 
     def watch(

@@ -7,15 +7,16 @@ from __future__ import annotations
 
 import builtins
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from coord.client import locks as _async
-from coord.client.sync.by_hand.locks import LockGrant, LostSignal
+from coord.client.locks import LockExplanation
+from coord.client.sync.by_hand.locks import LockGrant, LockSet, LostSignal
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stale import Stale
 from coord.client.types import LockInfo, LockWaiter
 
-__all__ = ["LockGrant", "Locks", "LostSignal"]
+__all__ = ["LockGrant", "LockSet", "Locks", "LostSignal"]
 
 
 class Locks:
@@ -25,6 +26,27 @@ class Locks:
         self._loop = loop
         self._inner = inner
 
+    def get(
+        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+    ) -> LockInfo | None:
+        """Return the first 100 holders and waiters of a name, or None if it has neither."""
+        return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
+
+    def list(
+        self,
+        prefix: str = "",
+        limit: int = 1_000,
+        after: str = "",
+        *,
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[LockInfo]:
+        """Return up to `limit` names that are in use and start with `prefix`, sorted and starting
+        after the name `after`."""
+        return self._loop.run(
+            self._inner.list(prefix, limit, after, stale=stale, timeout_ms=timeout_ms)
+        )
+
     def acquire(
         self,
         name: str,
@@ -32,6 +54,7 @@ class Locks:
         holder: str | None = None,
         ttl_ms: int = 0,
         wait_ms: int = 0,
+        shared: bool = False,
         timeout_ms: int | None = None,
     ) -> LockGrant | None:
         """Acquire a lock, waiting in its first-come, first-served queue for up to `wait_ms`.
@@ -41,10 +64,18 @@ class Locks:
         The lock is released when the session ends. With `ttl_ms`, it also expires unless you
         refresh it in time. `holder` distinguishes contenders within a session, and the current
         holder can acquire the lock again immediately. By default, each call uses a new holder made
-        of the client's name and a number."""
+        of the client's name and a number.
+
+        A `shared` lock can have many holders, but none alongside an exclusive one. A shared request
+        waits behind an earlier exclusive one, so readers cannot starve a writer."""
         found = self._loop.run(
             self._inner.acquire(
-                name, holder=holder, ttl_ms=ttl_ms, wait_ms=wait_ms, timeout_ms=timeout_ms
+                name,
+                holder=holder,
+                ttl_ms=ttl_ms,
+                wait_ms=wait_ms,
+                shared=shared,
+                timeout_ms=timeout_ms,
             )
         )
         return LockGrant(self._loop, found) if found is not None else None
@@ -57,19 +88,14 @@ class Locks:
     def release_by_token(
         self, name: str, fencing_token: int, *, timeout_ms: int | None = None
     ) -> None:
-        """Release a lock by its fencing token, for example one that another process acquired."""
+        """Release a lock by its fencing token, for example one that another process acquired. This
+        also works for a semaphore, an election and a group. The holder is notified."""
         self._loop.run(self._inner.release_by_token(name, fencing_token, timeout_ms=timeout_ms))
 
     def refresh(self, grant: LockGrant, *, timeout_ms: int | None = None) -> int:
         """Restart the TTL of a lock that has one, and return the TTL. Sets `grant.lost` if the
         cluster rejects the refresh."""
         return self._loop.run(self._inner.refresh(grant.inner, timeout_ms=timeout_ms))
-
-    def get(
-        self, name: str, *, stale: Stale | None = None, timeout_ms: int | None = None
-    ) -> LockInfo | None:
-        """Return a lock with its first 100 waiters, or None if it is not held."""
-        return self._loop.run(self._inner.get(name, stale=stale, timeout_ms=timeout_ms))
 
     def waiters(
         self,
@@ -86,20 +112,12 @@ class Locks:
             self._inner.waiters(name, limit, after, stale=stale, timeout_ms=timeout_ms)
         )
 
-    def list(
-        self,
-        prefix: str = "",
-        limit: int = 1_000,
-        after: str = "",
-        *,
-        stale: Stale | None = None,
-        timeout_ms: int | None = None,
-    ) -> builtins.list[LockInfo]:
-        """Return up to `limit` locks whose names start with `prefix`, sorted by name and starting
-        after the name `after`."""
-        return self._loop.run(
-            self._inner.list(prefix, limit, after, stale=stale, timeout_ms=timeout_ms)
-        )
+    def explain(
+        self, name: str, *, kind: str = "lock", timeout_ms: int | None = None
+    ) -> LockExplanation:
+        """Return who blocks the waiters of a lock, and any deadlock cycle that they are part of or
+        wait behind. `kind` can also be "semaphore" or "election"."""
+        return self._loop.run(self._inner.explain(name, kind=kind, timeout_ms=timeout_ms))
 
     @contextlib.contextmanager
     def lock(
@@ -109,6 +127,7 @@ class Locks:
         holder: str | None = None,
         ttl_ms: int = 0,
         wait_ms: int = 30_000,
+        shared: bool = False,
         timeout_ms: int | None = None,
     ) -> Iterator[LockGrant]:
         """Hold a lock for the duration of a `with` block. With `ttl_ms`, the client refreshes the
@@ -119,7 +138,40 @@ class Locks:
         cancellation."""
         with self._loop.entered(
             self._inner.lock(
-                name, holder=holder, ttl_ms=ttl_ms, wait_ms=wait_ms, timeout_ms=timeout_ms
+                name,
+                holder=holder,
+                ttl_ms=ttl_ms,
+                wait_ms=wait_ms,
+                shared=shared,
+                timeout_ms=timeout_ms,
             )
         ) as entered:
             yield LockGrant(self._loop, entered)
+
+    @contextlib.contextmanager
+    def lock_all(
+        self,
+        names: Iterable[str],
+        *,
+        holder: str | None = None,
+        ttl_ms: int = 0,
+        wait_ms: int = 30_000,
+        shared: bool | Collection[str] = False,
+        timeout_ms: int | None = None,
+    ) -> Iterator[LockSet]:
+        """Hold several locks for the duration of a `with` block. They are acquired in the order of
+        their names, so callers of this method cannot deadlock each other.
+
+        `shared` is True for all locks, or lists those to share. If they are not all acquired within
+        `wait_ms`, the others are released and LockNotAcquiredError is raised."""
+        with self._loop.entered(
+            self._inner.lock_all(
+                names,
+                holder=holder,
+                ttl_ms=ttl_ms,
+                wait_ms=wait_ms,
+                shared=shared,
+                timeout_ms=timeout_ms,
+            )
+        ) as entered:
+            yield LockSet(self._loop, entered)

@@ -4,7 +4,22 @@ from __future__ import annotations
 
 from coord.core.base.invariants import invariant
 from coord.core.base.names import Name
-from coord.core.locks.state import LOCK, LOCK_TIMER, LOCK_WAIT, WAIT_TIMER
+from coord.core.locks.state import (
+    BARRIER,
+    ELECTION,
+    LOCK,
+    LOCK_TIMER,
+    LOCK_WAIT,
+    SHARE,
+    SHARE_TIMER,
+    WAIT_TIMER,
+    grant_of,
+    kind_of,
+    limit_of,
+    public_name,
+    waiters_of,
+)
+from coord.core.locks.transitions import fits
 from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
 
@@ -12,7 +27,9 @@ from coord.core.state import State
 def check(state: State) -> None:
     """Check the invariants. Raises InvariantViolation."""
     _check_locks(state)
+    _check_shares(state)
     _check_waiters(state)
+    _check_admission(state)
     for session_id, session in state.sessions.items():
         _check_holdings(state, session_id, session)
 
@@ -30,14 +47,48 @@ def _check_locks(state: State) -> None:
         invariant(live, "held lock is not expired", lock)
 
 
+def _check_shares(state: State) -> None:
+    tables, ctx = state.lock_tables, state.ctx
+    used: dict[Name, int] = {}
+    for ident, share in tables.shares.items():
+        name, kind = share.name, kind_of(share.name)
+        invariant(ident == (name, share.token) and share.permits > 0, "share", share)
+        invariant(share.token <= share.mod_revision <= state.revision, "share revisions", share)
+        invariant(name not in state.locks, "an exclusive lock has no shares", share)
+        owner = state.sessions.get(share.session_id)
+        invariant(owner is not None and ident in held_by(owner, SHARE), "sharer is open", share)
+        token = tables.sharing.get((name, share.session_id, share.holder))
+        invariant(token == share.token, "a contender has one share", share)
+        armed = ctx.session_timers.deadline_of(SHARE_TIMER, ident)
+        invariant((armed or 0) == share.expires_at_ms, "share timer", (share, armed))
+        used[name] = used.get(name, 0) + share.permits
+        if kind != BARRIER:
+            limit = 1 if kind == ELECTION else share.limit or state.limits.max_holders
+            invariant(used[name] <= limit, "shares are within their limit", share)
+            invariant(share.limit == limit_of(tables, name), "sharers agree on the limit", share)
+    invariant(used == tables.permits_used, "permits in use", (used, tables.permits_used))
+    invariant(len(tables.sharing) == len(tables.shares), "every sharer has a share", tables.sharing)
+    size = sum([len(one.value) for one in tables.shares.values()])
+    size += sum([len(one.value) for one in tables.waiters.values()])
+    invariant(size == tables.value_bytes, "bytes of values", (size, tables.value_bytes))
+
+
+def _check_admission(state: State) -> None:
+    tables = state.lock_tables
+    queues = {name for name, _ in state.waiters}
+    ready = {name for name in queues if fits(state.ctx, tables, next(waiters_of(tables, name)))}
+    invariant(ready == tables.admitting, "no waiter is forgotten", (ready, tables.admitting))
+
+
 def _check_waiters(state: State) -> None:
     for ident, waiter in state.waiters.items():
         invariant(ident == (waiter.lock, waiter.ticket), "waiter", waiter)
         invariant(waiter.ticket <= state.revision, "ticket is a past revision", waiter)
-        lock = state.locks.get(waiter.lock)
-        invariant(lock is not None, "only a held lock has waiters", waiter)
+        tables, name = state.lock_tables, waiter.lock
+        blocked = name in state.locks or name in tables.permits_used or kind_of(name) == BARRIER
+        invariant(blocked or name in tables.admitting, "only a held lock has waiters", waiter)
         who = (waiter.session_id, waiter.holder)
-        owns = lock is not None and (lock.session_id, lock.holder) == who
+        owns = grant_of(tables, name, waiter.session_id, waiter.holder) is not None
         invariant(not owns, "the owner does not wait", waiter)
         session = state.sessions.get(waiter.session_id)
         known = session is not None and ident in held_by(session, LOCK_WAIT)
@@ -58,8 +109,11 @@ def _check_holdings(state: State, session_id: int, session: Session) -> None:
         invariant(owned, "session owns its locks", (session_id, name))
     for ident in held_by(session, LOCK_WAIT):
         invariant(ident in state.waiters, "session waits where it says", (session_id, ident))
-    names = [*held_by(session, LOCK), *(lock for lock, _ in held_by(session, LOCK_WAIT))]
-    within = all(name[0] == session.namespace for name in names)
+    for ident in held_by(session, SHARE):
+        invariant(ident in state.lock_tables.shares, "session has its shares", (session_id, ident))
+    idents = [*held_by(session, LOCK_WAIT), *held_by(session, SHARE)]
+    names = [*held_by(session, LOCK), *[name for name, _ in idents]]
+    within = all(public_name(name)[0] == session.namespace for name in names)
     invariant(within, "locks of a session are in its namespace", (session_id, names))
 
 

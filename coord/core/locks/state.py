@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from enum import Enum
 from typing import Any, Final
 
 from coord.core.base.limits import Limits
@@ -13,15 +14,45 @@ from coord.core.sessions.state import SessionTables
 
 LOCK_TIMER: Final = 2  # ident: lock name
 WAIT_TIMER: Final = 3  # ident: (lock name, ticket)
+SHARE_TIMER: Final = 340  # ident: (name, token)
 
 # Waits are released before locks: a lock must not pass to another holder of the same session.
 LOCK_WAIT: Final = 1  # key: (lock name, ticket)
 LOCK: Final = 2  # key: lock name
+SHARE: Final = 340  # key: (name, token)
+
+PLAIN: Final = "lock"
+SEMAPHORE: Final = "semaphore"
+ELECTION: Final = "election"
+GROUP: Final = "group"
+BARRIER: Final = "barrier"
+KINDS: Final[tuple[str, ...]] = (PLAIN, SEMAPHORE, ELECTION, GROUP, BARRIER)
+
+
+class LockEvent(Enum):
+    """The events for holders and observers. Waiters have theirs in `EventKind`."""
+
+    ENDED = 1  # subject: the decimal fencing token of a grant
+    HOLDERS_CHANGED = 2  # subject: a name whose shares changed
+
+
+def scope_of(namespace: str, kind: str) -> str:
+    """Return the first part of the keys of one kind. Namespaces cannot contain a slash."""
+    return f"{namespace}/{kind}" if kind and kind != PLAIN else namespace
+
+
+def kind_of(name: Name) -> str:
+    return name[0].partition("/")[2] or PLAIN
+
+
+def public_name(name: Name) -> Name:
+    """Return a name without its kind, as access rules see it."""
+    return (name[0].partition("/")[0], name[1])
 
 
 @dataclass(slots=True)
 class Lock:
-    """A held lock. The record exists exactly while the lock is held."""
+    """An exclusive lock or a share. The record exists exactly while it is held."""
 
     name: Name
     session_id: int
@@ -29,12 +60,17 @@ class Lock:
     token: int  # the revision that granted it
     ttl_ms: int  # 0: ends with its session only
     expires_at_ms: int  # 0: ends with its session only
+    # ---- shares only
+    permits: int = 0  # 0: exclusive
+    limit: int = 0
+    value: bytes = b""
+    mod_revision: int = 0
+    generation: int = 0  # barriers: the first token of the round
 
 
 @dataclass(slots=True)
 class Waiter:
-    """A waiter in the queue of a held lock. Tickets are revisions, so their order is that of
-    arrival."""
+    """A waiter in a queue. Tickets are revisions, so their order is that of arrival."""
 
     lock: Name
     ticket: int
@@ -42,6 +78,9 @@ class Waiter:
     holder: str
     ttl_ms: int
     leaves_at_ms: int
+    permits: int = 0  # 0: waits for the exclusive lock
+    limit: int = 0
+    value: bytes = b""
 
 
 def encode_lock(_: Name, lock: Lock) -> Row:
@@ -60,8 +99,18 @@ def decode_lock(row: GivenRow) -> tuple[Name, Lock]:
     return name, Lock(name, *row[1:])
 
 
+def encode_share(_: tuple[Name, int], s: Lock) -> Row:
+    return (*encode_lock(s.name, s), s.permits, s.limit, s.value, s.mod_revision, s.generation)
+
+
+def decode_share(row: GivenRow) -> tuple[tuple[Name, int], Lock]:
+    name, share = decode_lock(row)
+    return (name, share.token), share
+
+
 def encode_waiter(_: tuple[Name, int], w: Waiter) -> Row:
-    return (name_row(w.lock), w.ticket, w.session_id, w.holder, w.ttl_ms, w.leaves_at_ms)
+    row = (name_row(w.lock), w.ticket, w.session_id, w.holder, w.ttl_ms, w.leaves_at_ms)
+    return (*row, w.permits, w.limit, w.value) if w.permits else row
 
 
 def decode_waiter(row: GivenRow) -> tuple[tuple[Name, int], Waiter]:
@@ -70,9 +119,19 @@ def decode_waiter(row: GivenRow) -> tuple[tuple[Name, int], Waiter]:
 
 
 class LockTables:
-    """The held locks and their waiters."""
+    """The exclusive locks, the shares and the waiters."""
 
-    __slots__ = ("locks", "sessions", "waiters", "waiting")
+    __slots__ = (
+        "admitting",
+        "locks",
+        "permits_used",
+        "sessions",
+        "shares",
+        "sharing",
+        "value_bytes",
+        "waiters",
+        "waiting",
+    )
 
     def __init__(self, sessions: SessionTables) -> None:
         self.sessions = sessions
@@ -81,12 +140,19 @@ class LockTables:
         self.waiters: Table[tuple[Name, int], Waiter] = Table(
             "waiters", encode_waiter, decode_waiter, place=60
         )
+        self.shares: Table[tuple[Name, int], Lock] = Table(
+            "lock_shares", encode_share, decode_share, place=340
+        )
         # ---- derived
+        self.sharing: dict[tuple[Name, int, str], int] = {}  # (name, session, holder) -> token
+        self.permits_used: dict[Name, int] = {}  # never 0
+        self.admitting: set[Name] = set()  # the names whose first waiter can get its grant
+        self.value_bytes = 0  # of shares and waiters
         self.waiting: dict[tuple[Name, int, str], int] = {}  # (lock, session, holder) -> ticket
 
     def tables(self) -> list[Table[Any, Any]]:
         """Return the tables with rows."""
-        return [self.locks, self.waiters]
+        return [self.locks, self.waiters, self.shares]
 
 
 def make_tables(limits: Limits, parts: Mapping[str, Any]) -> LockTables:
@@ -97,11 +163,13 @@ def make_tables(limits: Limits, parts: Mapping[str, Any]) -> LockTables:
 
 LOCK_BYTES: Final = 550
 WAITER_BYTES: Final = 900
+SHARE_BYTES: Final = 900
 
 
 def tables_size(tables: LockTables) -> int:
     """Return the size of all held locks and their waiters."""
-    return len(tables.locks) * LOCK_BYTES + len(tables.waiters) * WAITER_BYTES
+    held = len(tables.locks) * LOCK_BYTES + len(tables.shares) * SHARE_BYTES
+    return held + len(tables.waiters) * WAITER_BYTES + tables.value_bytes
 
 
 def waiters_of(tables: LockTables, name: Name, after_ticket: int = 0) -> Iterator[Waiter]:
@@ -115,3 +183,44 @@ _LAST_TICKET: Final = 1 << 64
 
 def waiter_count(tables: LockTables, name: Name) -> int:
     return tables.waiters.rank((name, _LAST_TICKET)) - tables.waiters.rank((name, 0))
+
+
+def shares_of(tables: LockTables, name: Name) -> Iterator[Lock]:
+    """Yield the shares of a name, oldest first."""
+    return tables.shares.records(tables.shares.keys_between((name, 0), (name, _LAST_TICKET)))
+
+
+def share_count(tables: LockTables, name: Name) -> int:
+    return tables.shares.rank((name, _LAST_TICKET)) - tables.shares.rank((name, 0))
+
+
+def grant_of(tables: LockTables, name: Name, session_id: int, holder: str) -> Lock | None:
+    """Return the exclusive lock or the share that a contender has of a name."""
+    lock = tables.locks.get(name)
+    if lock is not None:
+        return lock if lock.session_id == session_id and lock.holder == holder else None
+    token = tables.sharing.get((name, session_id, holder))
+    return None if token is None else tables.shares[name, token]
+
+
+def find_grant(tables: LockTables, name: Name, token: int) -> Lock | None:
+    """Return the grant of any kind that has this public name and token. Tokens are revisions, so
+    there is at most one."""
+    lock = tables.locks.get(name)
+    if lock is not None and lock.token == token:
+        return lock
+    for kind in KINDS:
+        share = tables.shares.get(((scope_of(name[0], kind), name[1]), token))
+        if share is not None:
+            return share
+    return None
+
+
+def limit_of(tables: LockTables, name: Name) -> int:
+    """Return the limit that the users of a name have agreed on, or 0. Participants that have passed
+    a barrier no longer count."""
+    first = next(waiters_of(tables, name), None)
+    if first is not None:
+        return first.limit
+    share = next(shares_of(tables, name), None)
+    return 0 if share is None or share.generation else share.limit

@@ -1,12 +1,17 @@
 """How locks are granted, renewed and passed on.
 
+Only the first waiter of a queue can get a grant, and a newcomer only if the queue is empty, so
+readers cannot starve a writer. An exclusive lock passes to an exclusive waiter in the step in which
+its hold ends (release, TTL, end of the session). Any other change only notes, in `review`, that the
+first waiter can continue. `admit` grants right after the request, and in later entries if there are
+more waiters than one entry may serve.
 
-A lock record exists exactly while the lock is held, and only then can it have waiters. When the
-hold ends (release, TTL, end of the session), the lock passes to the first waiter in the same step,
-so nobody can overtake the queue. The token is the revision of the grant, so the tokens of a lock
-strictly increase."""
+The token is the revision of the grant, so the tokens of a name strictly increase."""
 
 from __future__ import annotations
+
+from heapq import nsmallest
+from itertools import islice
 
 from coord.core.base.access import Thing, Verb
 from coord.core.base.context import Context
@@ -19,48 +24,174 @@ from coord.core.base.refusal import (
 )
 from coord.core.base.request import EventKind
 from coord.core.locks.state import (
+    BARRIER,
+    ELECTION,
     LOCK,
     LOCK_TIMER,
     LOCK_WAIT,
+    SHARE,
+    SHARE_TIMER,
     WAIT_TIMER,
     Lock,
+    LockEvent,
     LockTables,
     Waiter,
+    find_grant,
+    kind_of,
+    public_name,
+    waiter_count,
     waiters_of,
 )
 from coord.core.sessions.liveness import is_open
 from coord.core.sessions.state import SessionEnd, known_session
 
 
-def grant(ctx: Context, tables: LockTables, name: Name, holder: str, ttl_ms: int) -> int:
-    """Grant a free lock to the calling session, and return its token."""
-    session_id, token = ctx.session_id, ctx.next_revision()
-    lock = Lock(name, session_id, holder, token, ttl_ms, 0)
-    tables.locks.insert(name, lock)
-    tables.sessions.hold(session_id, LOCK, name)
+def grant(ctx: Context, tables: LockTables, to: Waiter, generation: int = 0) -> Lock:
+    """Grant what a contender asks for. It must be free, and the contender in no queue."""
+    name = to.lock
+    lock = Lock(name, to.session_id, to.holder, ctx.next_revision(), to.ttl_ms, 0)
+    if to.permits:
+        lock.permits, lock.limit, lock.value = to.permits, to.limit, to.value
+        lock.mod_revision, lock.generation = lock.token, generation
+        tables.shares.insert((name, lock.token), lock)
+        _index_share(tables, lock)
+        ctx.announce(LockEvent.HOLDERS_CHANGED, name)
+    else:
+        tables.locks.insert(name, lock)
+        tables.sessions.hold(lock.session_id, LOCK, name)
     renew(ctx, lock)
-    return token
+    return lock
+
+
+def _index_share(tables: LockTables, share: Lock) -> None:
+    name = share.name
+    tables.sessions.hold(share.session_id, SHARE, (name, share.token))
+    tables.sharing[name, share.session_id, share.holder] = share.token
+    tables.permits_used[name] = tables.permits_used.get(name, 0) + share.permits
+    tables.value_bytes += len(share.value)
+
+
+def edit(tables: LockTables, lock: Lock) -> Lock:
+    """Return an exclusive lock or a share for a change in place."""
+    if lock.permits:
+        return tables.shares.edit((lock.name, lock.token))
+    return tables.locks.edit(lock.name)
 
 
 def renew(ctx: Context, lock: Lock) -> None:
-    """Set the expiry of a lock that has a TTL. `lock` must be new or come from `edit`."""
+    """Set the expiry of a grant that has a TTL. `lock` must be new or come from `edit`."""
+    timer = SHARE_TIMER if lock.permits else LOCK_TIMER
+    ident = (lock.name, lock.token) if lock.permits else lock.name
     if lock.ttl_ms:
         lock.expires_at_ms = ctx.session_ms + lock.ttl_ms
-        ctx.session_timers.arm(LOCK_TIMER, lock.name, lock.expires_at_ms)
+        ctx.session_timers.arm(timer, ident, lock.expires_at_ms)
     else:
         lock.expires_at_ms = 0
-        ctx.session_timers.disarm(LOCK_TIMER, lock.name)
+        ctx.session_timers.disarm(timer, ident)
+
+
+def is_live(ctx: Context, tables: LockTables, lock: Lock) -> bool:
+    """Return whether neither the TTL nor the session of a grant has expired."""
+    over = 0 < lock.expires_at_ms <= ctx.session_ms
+    return not over and is_open(ctx, tables.sessions, lock.session_id)
 
 
 def check_held(ctx: Context, tables: LockTables, name: Name, token: int) -> Rejected | None:
-    """Return why the caller cannot use a token of a lock, or None. For those who neither hold the
-    lock nor may manage it, nobody holds it."""
-    lock = tables.locks.get(name)
+    """Return why the caller cannot use a token of a public name, or None. For those who neither
+    hold the grant nor may manage it, nobody holds it."""
+    lock = find_grant(tables, name, token) or tables.locks.get(name)
     if lock is None or not _may_use(ctx, tables, lock):
+        if lock is None and name in tables.permits_used:
+            return stale_token(("lock", name[1]), token, 0)
         return refuse(Reason.LOCK_NOT_HELD, ("name", name[1]))
     if lock.token != token:
         return stale_token(("lock", name[1]), token, lock.token)
     return None
+
+
+def held(tables: LockTables, name: Name, token: int) -> Lock:
+    """Return the grant that `check_held` has accepted."""
+    lock = find_grant(tables, name, token)
+    assert lock is not None
+    return lock
+
+
+def release(ctx: Context, tables: LockTables, lock: Lock) -> None:
+    """End an exclusive lock or a share."""
+    if lock.permits:
+        end_share(ctx, tables, (lock.name, lock.token))
+    else:
+        pass_on(ctx, tables, lock.name)
+
+
+def end_share(ctx: Context, tables: LockTables, ident: tuple[Name, int]) -> None:
+    """End the share (name, token)."""
+    share = tables.shares.remove(ident)
+    name = share.name
+    tables.sessions.let_go(share.session_id, SHARE, ident)
+    del tables.sharing[name, share.session_id, share.holder]
+    tables.permits_used[name] -= share.permits
+    if not tables.permits_used[name]:
+        del tables.permits_used[name]
+    tables.value_bytes -= len(share.value)
+    ctx.session_timers.disarm(SHARE_TIMER, ident)
+    ctx.next_revision()
+    ctx.emit(LockEvent.ENDED, str(share.token))
+    ctx.announce(LockEvent.HOLDERS_CHANGED, name)
+    review(ctx, tables, name)
+
+
+def end_held_share(
+    ctx: Context, tables: LockTables, ident: tuple[Name, int], why: SessionEnd
+) -> None:
+    """End a share because its session ends."""
+    end_share(ctx, tables, ident)
+
+
+def fits(ctx: Context, tables: LockTables, contender: Waiter) -> bool:
+    """Return whether a contender can get its grant, provided that nobody is ahead of it."""
+    name = contender.lock
+    if name in tables.locks:
+        return False
+    kind, used = kind_of(name), tables.permits_used.get(name, 0)
+    if kind == BARRIER:
+        return waiter_count(tables, name) >= contender.limit
+    if not contender.permits or kind == ELECTION:
+        return not used
+    return used + contender.permits <= (contender.limit or ctx.limits.max_holders)
+
+
+def review(ctx: Context, tables: LockTables, name: Name) -> None:
+    """Note whether the first waiter of a name can get its grant."""
+    head = next(waiters_of(tables, name), None)
+    if head is not None and fits(ctx, tables, head):
+        tables.admitting.add(name)
+    else:
+        tables.admitting.discard(name)
+
+
+def admit(ctx: Context, tables: LockTables, budget: int) -> int:
+    """Give waiters their grants until the budget is used up, and return how much of it was used. A
+    barrier's round is never split, so the last one may exceed the budget."""
+    if budget <= 0:
+        return 0
+    done = 0
+    for name in nsmallest(budget, tables.admitting):
+        while done < budget and name in tables.admitting:
+            done += _admit_next(ctx, tables, name)
+    return min(done, budget)
+
+
+def _admit_next(ctx: Context, tables: LockTables, name: Name) -> int:
+    count, generation = 1, 0
+    if kind_of(name) == BARRIER:
+        count, generation = next(waiters_of(tables, name)).limit, ctx.revision + 1
+    for waiter in list(islice(waiters_of(tables, name), count)):
+        _drop_waiter(ctx, tables, waiter)
+        token = grant(ctx, tables, waiter, generation).token
+        ctx.emit_to(EventKind.LOCK_GRANTED, name, token, waiter.session_id, waiter.holder)
+    review(ctx, tables, name)
+    return count
 
 
 def _may_use(ctx: Context, tables: LockTables, lock: Lock) -> bool:
@@ -68,17 +199,22 @@ def _may_use(ctx: Context, tables: LockTables, lock: Lock) -> bool:
     if caller is None:
         return True
     session = tables.sessions.sessions[lock.session_id]
-    return session.belongs_to(caller) or caller.may(Verb.MANAGE, Thing.LOCK, lock.name)
+    return session.belongs_to(caller) or caller.may(Verb.MANAGE, Thing.LOCK, public_name(lock.name))
 
 
 def pass_on(ctx: Context, tables: LockTables, name: Name) -> None:
-    """Take the lock from its owner and give it to the first waiter; without waiters, free it."""
+    """Take an exclusive lock from its owner, and pass it to the first waiter if that wants it
+    exclusively."""
     tables.sessions.let_go(tables.locks[name].session_id, LOCK, name)
     ctx.next_revision()
+    if ctx.level >= 8:
+        ctx.emit(LockEvent.ENDED, str(tables.locks[name].token))
     first = next(waiters_of(tables, name), None)
-    if first is None:
+    if first is None or first.permits:
         tables.locks.remove(name)
         ctx.session_timers.disarm(LOCK_TIMER, name)
+        if first is not None:
+            review(ctx, tables, name)
         return
     lock = tables.locks.edit(name)
     _drop_waiter(ctx, tables, first)
@@ -99,24 +235,32 @@ def pass_on_held(ctx: Context, tables: LockTables, name: Name, why: SessionEnd) 
 def settle_lock(ctx: Context, tables: LockTables, name: Name) -> None:
     """Pass on the lock until it has a valid owner or is free. Each step takes a waiter from the
     queue, so this ends."""
-    while (lock := tables.locks.get(name)) is not None:
-        over = 0 < lock.expires_at_ms <= ctx.session_ms
-        if not over and is_open(ctx, tables.sessions, lock.session_id):
-            return
+    while (lock := tables.locks.get(name)) is not None and not is_live(ctx, tables, lock):
         pass_on(ctx, tables, name)
 
 
-def enter_queue(
-    ctx: Context, tables: LockTables, name: Name, holder: str, ttl_ms: int, wait_ms: int
-) -> int:
-    """Add the calling session to the queue of a lock, and return its ticket."""
-    session_id, ticket = ctx.session_id, ctx.next_revision()
-    waiter = Waiter(name, ticket, session_id, holder, ttl_ms, 0)
-    tables.waiters.insert((name, ticket), waiter)
-    tables.waiting[name, session_id, holder] = ticket
-    tables.sessions.hold(session_id, LOCK_WAIT, (name, ticket))
+def settle_token(ctx: Context, tables: LockTables, name: Name, token: int) -> None:
+    """End the grant with this public name and token if it is overdue."""
+    settle_lock(ctx, tables, name)
+    share = find_grant(tables, name, token)
+    if share is not None and not is_live(ctx, tables, share):
+        release(ctx, tables, share)
+
+
+def enter_queue(ctx: Context, tables: LockTables, waiter: Waiter, wait_ms: int) -> int:
+    """Add a contender to its queue, and return its ticket."""
+    waiter.ticket = ctx.next_revision()
+    tables.waiters.insert((waiter.lock, waiter.ticket), waiter)
+    _index_waiter(tables, waiter)
     set_leaving(ctx, waiter, wait_ms)
-    return ticket
+    review(ctx, tables, waiter.lock)
+    return waiter.ticket
+
+
+def _index_waiter(tables: LockTables, waiter: Waiter) -> None:
+    tables.waiting[waiter.lock, waiter.session_id, waiter.holder] = waiter.ticket
+    tables.sessions.hold(waiter.session_id, LOCK_WAIT, (waiter.lock, waiter.ticket))
+    tables.value_bytes += len(waiter.value)
 
 
 def set_leaving(ctx: Context, waiter: Waiter, wait_ms: int) -> None:
@@ -133,6 +277,7 @@ def leave_queue(ctx: Context, tables: LockTables, name: Name, ticket: int) -> No
     ctx.emit_to(
         EventKind.LOCK_WAIT_ENDED, name, waiter.session_id, waiter.session_id, waiter.holder
     )
+    review(ctx, tables, name)
 
 
 def end_wait(ctx: Context, tables: LockTables, ident: tuple[Name, int]) -> None:
@@ -152,6 +297,7 @@ def _drop_waiter(ctx: Context, tables: LockTables, waiter: Waiter) -> None:
     tables.waiters.remove(ident)
     del tables.waiting[waiter.lock, waiter.session_id, waiter.holder]
     tables.sessions.let_go(waiter.session_id, LOCK_WAIT, ident)
+    tables.value_bytes -= len(waiter.value)
     ctx.session_timers.disarm(WAIT_TIMER, ident)
 
 
@@ -162,8 +308,16 @@ def rebuild(ctx: Context, tables: LockTables) -> None:
         tables.sessions.hold(lock.session_id, LOCK, lock.name)
         if lock.expires_at_ms:
             ctx.session_timers.arm(LOCK_TIMER, lock.name, lock.expires_at_ms)
+    for ident, share in tables.shares.items():
+        known_session(tables.sessions, share.session_id)
+        _index_share(tables, share)
+        if share.expires_at_ms:
+            ctx.session_timers.arm(SHARE_TIMER, ident, share.expires_at_ms)
+    previous: Name | None = None
     for ident, waiter in tables.waiters.items():
         known_session(tables.sessions, waiter.session_id)
-        tables.sessions.hold(waiter.session_id, LOCK_WAIT, ident)
-        tables.waiting[waiter.lock, waiter.session_id, waiter.holder] = waiter.ticket
+        _index_waiter(tables, waiter)
         ctx.session_timers.arm(WAIT_TIMER, ident, waiter.leaves_at_ms)
+        if waiter.lock != previous:
+            previous = waiter.lock
+            review(ctx, tables, previous)

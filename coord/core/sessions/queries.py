@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.base.request import Labels
-from coord.core.locks.state import LOCK
+from coord.core.locks.state import LOCK, SHARE
 from coord.core.sessions.state import Session, held_by
 from coord.core.state import State
 from coord.core.tasks.records import TASK
@@ -62,7 +62,7 @@ def session_info(state: State, session: Session, now_ms: int) -> SessionInfo:
         ttl_ms=session.ttl_ms,
         remaining_ms=max(0, session.expires_at_ms - now_ms),
         tasks_held=len(held_by(session, TASK)),
-        locks_held=len(held_by(session, LOCK)),
+        locks_held=len(held_by(session, LOCK)) + len(held_by(session, SHARE)),
         create_revision=session.session_id,
         opened_unix_ms=session.opened_wall_ms,
         stuck=session.stuck,

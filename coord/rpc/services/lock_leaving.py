@@ -13,12 +13,14 @@ from collections.abc import Container
 from typing import Final, NamedTuple
 
 import structlog
+from google.protobuf.message import Message
 
 from coord.codec.locks import LockKind
 from coord.core.base.names import Name
 from coord.core.base.request import RequestId
 from coord.core.batch import Reply
-from coord.core.locks.commands import CancelLockWait
+from coord.core.locks.commands import CancelLockWait, LeaveLock
+from coord.core.locks.state import PLAIN, kind_of, public_name
 from coord.pb import lock_pb2 as pb
 from coord.replication.port import ReplicationError
 from coord.rpc.services.context import Backend
@@ -88,14 +90,21 @@ class LockLeaving:
 
     def _propose(self, contender: Contender) -> asyncio.Future[Reply]:
         """Remove a waiter on behalf of the node: its user may have no rights any more."""
-        (namespace, name), session_id, holder = contender
-        raw = pb.CancelWaitRequest(
-            header={"session_id": session_id}, name=name, holder=holder
-        ).SerializeToString()
+        lock, session_id, holder = contender
+        (namespace, name), kind = public_name(lock), kind_of(lock)
+        header = {"session_id": session_id}
+        request: Message
+        command: CancelLockWait | LeaveLock
+        if kind == PLAIN:  # every feature level knows this command
+            number, command = LockKind.CANCEL_LOCK_WAIT, CancelLockWait(name, holder)
+            request = pb.CancelWaitRequest(header=header, name=name, holder=holder)
+        else:
+            number, command = LockKind.LEAVE_LOCK, LeaveLock(kind, name, holder, release=False)
+            request = pb.LeaveLockRequest(header=header, kind=kind, name=name, holder=holder)
         return self._backend.proposer.submit(
-            LockKind.CANCEL_LOCK_WAIT,
-            raw,
-            CancelLockWait(name, holder),
+            number,
+            request.SerializeToString(),
+            command,
             namespace=namespace,
             request_id=RequestId(session_id, 0, 0),
         )

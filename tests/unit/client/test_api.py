@@ -67,10 +67,9 @@ async def test_both_facades_have_the_same_methods_and_signatures() -> None:
             if name == "__init__" and ours is not async_client.Client:
                 continue
             assert shape(signature) == shape(found[name]), f"{ours.__name__}.{name}"
-            if name != "lock":
-                own, other = signature.return_annotation, found[name].return_annotation
-                own = own.replace("AsyncGenerator[", "Iterator[")
-                assert own.replace("builtins.", "") == other.replace("builtins.", "")
+            own, other = signature.return_annotation, found[name].return_annotation
+            own = own.replace("AsyncGenerator[", "Iterator[").replace("AsyncIterator[", "Iterator[")
+            assert own.replace("builtins.", "") == other.replace("builtins.", "")
 
 
 def test_the_state_of_a_task_is_shown_as_a_word() -> None:

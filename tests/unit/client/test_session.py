@@ -17,8 +17,8 @@ from coord.client import (
     UnavailableError,
 )
 from coord.client.kv import PUT
-from coord.client.locks import ACQUIRE, REFRESH, RELEASE_LOCK
 from coord.client.lost import LostEvent
+from coord.client.primitives.methods import ACQUIRE, REFRESH, RELEASE_LOCK
 from coord.client.session import KEEP_ALIVE, OPEN_SESSION, WINDOW, Session
 from coord.client.sync import client as sync
 from coord.client.transport.errors import BusyError

@@ -17,7 +17,7 @@ from coord.client import (
     UnavailableError,
 )
 from coord.client.kv import PUT
-from coord.client.locks import ACQUIRE
+from coord.client.primitives.methods import ACQUIRE
 from coord.client.tasks.tasks import SUBMIT
 from coord.client.tasks.waiting import WAIT_TASKS
 from coord.client.transport.stream import CALLS_PATH, CallStream

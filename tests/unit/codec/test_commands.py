@@ -15,6 +15,7 @@ from coord.codec.row import KindError, KindRow
 from coord.core.base.limits import LIMITS
 from coord.core.batch import Command
 from coord.core.domains import DOMAINS
+from coord.core.fences import FENCES
 from coord.core.kv.reads import KvRange
 from coord.core.locks.commands import LOCKS
 from coord.core.sessions.commands import OpenSession
@@ -63,7 +64,7 @@ def test_kinds_cover_every_command_exactly_once() -> None:
 )
 def test_rows_that_do_not_fit_the_core_are_told(rows: tuple[KindRow, ...], said: str) -> None:
     with pytest.raises(KindError, match=said):
-        table_of([rows], [LOCKS])
+        table_of([rows], [LOCKS, FENCES])
 
 
 def test_numbers_are_for_ever() -> None:
@@ -92,6 +93,10 @@ def test_numbers_are_for_ever() -> None:
         "RELEASE_LOCK": 31,
         "REFRESH_LOCK": 32,
         "CANCEL_LOCK_WAIT": 33,
+        "JOIN_LOCK": 340,
+        "LEAVE_LOCK": 341,
+        "SET_LOCK_VALUE": 342,
+        "FENCED_TXN": 343,
         "KV_PUT": 50,
         "KV_DELETE": 51,
         "KV_TXN": 52,

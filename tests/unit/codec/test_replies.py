@@ -206,7 +206,7 @@ def test_locks_show_who_holds_them(encoder: ReplyEncoder, machine: Machine) -> N
     reply = run(machine, refresh, one)
     data = encoder.encode(K.REFRESH_LOCK, refresh, reply, lookup)
     assert lock_pb2.RefreshLockResponse.FromString(data).ttl_ms == 900
-    assert lookup.lock_ttl_ms("free") == 0
+    assert lookup.grant("free", 1) is None
 
 
 # ---- etcd

@@ -6,9 +6,10 @@ import asyncio
 import contextlib
 
 from coord.client import locks as _async
+from coord.client.primitives.fences import Fence
 from coord.client.sync.loop import BlockingLoop
 
-__all__ = ["LockGrant", "LostSignal"]
+__all__ = ["LockGrant", "LockSet", "LostSignal"]
 
 
 class LostSignal:
@@ -58,3 +59,16 @@ class LockGrant:
     @property
     def ttl_ms(self) -> int:
         return self.inner.ttl_ms
+
+    @property
+    def fence(self) -> Fence:
+        return self.inner.fence
+
+
+class LockSet:
+    """Several locks that are held together. See `coord.client.LockSet`."""
+
+    def __init__(self, loop: BlockingLoop, inner: _async.LockSet) -> None:
+        self.grants = {name: LockGrant(loop, grant) for name, grant in inner.grants.items()}
+        self.lost = LostSignal(loop, inner.lost)
+        self.fence = inner.fence

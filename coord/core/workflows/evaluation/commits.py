@@ -11,7 +11,7 @@ from typing import Final
 from coord.core.base.access import Thing, Verb, verb_at
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected, denied, limit_exceeded
-from coord.core.locks.transitions import check_held, pass_on
+from coord.core.locks.transitions import check_held, held, release
 from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.tasks.commands.shared import limits_in
@@ -249,8 +249,8 @@ def carry_out(ctx: Context, tables: FlowTables, task: Task, commit: Commit, by: 
     """Record what was checked. The task ends right after that."""
     if not is_handler(task):
         _record(ctx, tables, task, commit, by)
-    for name, _ in commit.releases:
-        pass_on(ctx, tables.locks, ctx.name(name))
+    for name, token in commit.releases:
+        release(ctx, tables.locks, held(tables.locks, ctx.name(name), token))
 
 
 def _record(ctx: Context, tables: FlowTables, task: Task, commit: Commit, by: By) -> None:

@@ -192,8 +192,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "snapshot-without-the-waiters",
         "coord/core/locks/state.py",
-        "return [self.locks, self.waiters]",
-        "return [self.locks]",
+        "return [self.locks, self.waiters, self.shares]",
+        "return [self.locks, self.shares]",
         _MACHINE,
     ),
     mutant(

@@ -1,0 +1,183 @@
+"""What the commands for locks, semaphores, elections, groups and barriers share."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import socket
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import replace
+from typing import Annotated, Any
+
+import typer
+
+from coord.cli.exits import CommandError, require_posix
+from coord.cli.keys.under_lock import run_under
+from coord.cli.remote import Remote
+from coord.client import LockGrant, LockHolder, LockInfo, LockSet
+from coord.terminal.options import whole
+
+Name = Annotated[str, typer.Argument(metavar="NAME")]
+# This is practically for ever, and the most that the store allows.
+LONGEST_WAIT_MS = 86_400_000
+WAITERS_SHOWN = 10
+ALL_NAMES = 1_000_000
+DEFAULT_TTL_MS = 15_000
+
+Command = Annotated[
+    list[str] | None,
+    typer.Argument(metavar="[-- CMD...]", help="Command to run while holding the grant."),
+]
+WaitMs = Annotated[
+    int,
+    whole(
+        "--wait-ms",
+        high=LONGEST_WAIT_MS,
+        help="How long to wait; 0 tries once.",
+        show_default="a day",
+    ),
+]
+TtlMs = Annotated[
+    int,
+    whole(
+        "--ttl-ms",
+        low=100,
+        high=LONGEST_WAIT_MS,
+        help="How long the grant outlives this process if it is killed.",
+    ),
+]
+Token = Annotated[int, whole("--token", low=1, high=2**64 - 1, help="Fencing token of the holder.")]
+Prefix = Annotated[str, typer.Option(metavar="TEXT", help="Filter by name prefix.")]
+Value = Annotated[
+    str, typer.Option(metavar="TEXT", help="Text that observers see, such as an address.")
+]
+
+
+async def keep(
+    cli: Remote,
+    kind: str,
+    holding: AbstractAsyncContextManager[LockGrant | LockSet],
+    command: Sequence[str] | None,
+    ttl_ms: int,
+) -> int:
+    """Hold a grant while a command runs, or until a signal without one. Return the exit code."""
+    if command:
+        require_posix("running a command under a lock")
+    async with holding as held:
+        grants = list(held.grants.values()) if isinstance(held, LockSet) else [held]
+        tokens = {one.name: one.fencing_token for one in grants}
+        if command:
+            ended = await run_under(
+                command, replace(grants[0], lost=held.lost, ttl_ms=ttl_ms), tokens
+            )
+            if ended.for_the_lease:
+                for one in grants:
+                    one.lost.set()
+            code = ended.code
+        else:
+            code = await hold(cli, tokens, held.lost)
+        lost = [one.name for one in grants if one.lost.is_set()]
+    if lost:
+        raise CommandError(
+            f"{kind} {lost[0]!r} was lost: it was released by another client, or could not be "
+            "confirmed in time"
+        )
+    return code
+
+
+async def hold(cli: Remote, tokens: Mapping[str, int], lost: asyncio.Event) -> int:
+    """Keep the grants until a signal comes or one is lost."""
+    for name, token in tokens.items():
+        if cli.out.is_json:
+            show = cli.out.json if len(tokens) == 1 else cli.out.json_line
+            show({"name": name, "acquired": True, "fencing_token": token})
+        else:
+            cli.out.line(f"{name} held with fencing token {token}; press Ctrl-C to release it")
+    cli.out.flush()
+    asked = asyncio.Event()
+    loop = asyncio.get_running_loop()
+    with suppress(NotImplementedError):  # on Windows, Ctrl-C cancels this task instead
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(number, asked.set)
+    await first_of(asked.wait(), lost.wait())
+    return 0
+
+
+async def first_of(*waits: Any) -> int:
+    """Wait for the first of these, cancel the others, and return its position."""
+    tasks = [asyncio.ensure_future(wait) for wait in waits]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return next(i for i, task in enumerate(tasks) if task.done())
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def this_process() -> str:
+    """Return the name of this process as a holder, for people."""
+    return f"{socket.gethostname()}:{os.getpid()}"
+
+
+async def force_release(cli: Remote, name: str, token: int) -> None:
+    async with cli.client() as client:
+        await client.locks.release_by_token(name, token)
+    if cli.out.is_json:
+        cli.out.json({"name": name, "released": True})
+    else:
+        cli.out.line(f"{name} released")
+
+
+def waiting_text(lock: LockInfo) -> str:
+    """Return the first waiters, and how many more there are."""
+    shown = lock.waiters[:WAITERS_SHOWN]
+    text = ", ".join(f"{one.holder or '-'} ({one.session_id})" for one in shown)
+    more = lock.waiter_count - len(shown)
+    return f"{text} and {more} more" if more > 0 else text
+
+
+def value_text(holder: LockHolder) -> str:
+    return holder.value.decode(errors="backslashreplace")
+
+
+def holder_json(holder: LockHolder) -> dict[str, Any]:
+    return {
+        "holder": holder.holder,
+        "session_id": holder.session_id,
+        "fencing_token": holder.fencing_token,
+        "permits": holder.permits,
+        "value": value_text(holder),
+    }
+
+
+def show_holders(cli: Remote, holders: Sequence[LockHolder], last: str, empty: str = "") -> None:
+    """Print a table of holders, whose last column is "permits" or "value"."""
+    cli.out.table(
+        ("holder", "session", "token", last),
+        [
+            (one.holder, one.session_id, one.fencing_token, holder_json(one)[last])
+            for one in holders
+        ],
+        empty,
+    )
+
+
+def lock_json(lock: LockInfo) -> dict[str, Any]:
+    return {
+        "name": lock.name,
+        "held": lock.held,
+        "holder": lock.holder,
+        "session_id": lock.session_id,
+        "fencing_token": lock.fencing_token,
+        "remaining_ms": lock.remaining_ms,
+        "waiter_count": lock.waiter_count,
+        "waiters": [{"session_id": w.session_id, "holder": w.holder} for w in lock.waiters],
+        "shared": lock.shared,
+        "holder_count": lock.holder_count,
+        "holders": [holder_json(one) for one in lock.holders],
+        "limit": lock.limit,
+        "permits_used": lock.permits_used,
+    }

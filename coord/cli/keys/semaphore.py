@@ -1,0 +1,87 @@
+"""`coord semaphore`."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from coord.cli.exits import CommandError
+from coord.cli.keys.grants import (
+    ALL_NAMES,
+    DEFAULT_TTL_MS,
+    LONGEST_WAIT_MS,
+    Command,
+    Name,
+    Prefix,
+    Token,
+    TtlMs,
+    WaitMs,
+    force_release,
+    keep,
+    lock_json,
+    show_holders,
+    this_process,
+    waiting_text,
+)
+from coord.cli.remote import Remote, group, remote
+from coord.terminal.options import whole
+
+app = group("semaphore", "Semaphores that limit concurrent access.")
+
+
+@remote(app, "acquire")
+async def acquire(
+    cli: Remote,
+    name: Name,
+    limit: Annotated[int, whole("--limit", low=1, high=2**32 - 1, help="Total number of permits.")],
+    command: Command = None,
+    permits: Annotated[int, whole("--permits", low=1, high=2**32 - 1, help="Permits to take.")] = 1,
+    wait_ms: WaitMs = LONGEST_WAIT_MS,
+    ttl_ms: TtlMs = DEFAULT_TTL_MS,
+) -> None:
+    """Take permits and hold them while CMD runs, or until Ctrl-C if there is no CMD.
+
+    CMD runs as it does under `coord lock acquire`."""
+    async with cli.client(session_ttl_ms=ttl_ms) as client:
+        holding = client.semaphores.hold(
+            name, limit, permits=permits, holder=this_process(), wait_ms=wait_ms
+        )
+        code = await keep(cli, "semaphore", holding, command, ttl_ms)
+    raise typer.Exit(code)
+
+
+@remote(app, "release")
+async def release(cli: Remote, name: Name, token: Token) -> None:
+    """Force the release of the permits that are held with this fencing token."""
+    await force_release(cli, name, token)
+
+
+@remote(app, "get")
+async def get(cli: Remote, name: Name) -> None:
+    """Show the holders and the waiters of a semaphore."""
+    async with cli.client() as client:
+        found = await client.semaphores.get(name)
+    if found is None:
+        raise CommandError(f"semaphore {name!r} has no holders and no waiters")
+    if cli.out.is_json:
+        cli.out.json(lock_json(found))
+        return
+    used = f"{found.permits_used} of {found.limit}"
+    cli.out.facts({"semaphore": name, "permits in use": used, "waiting": waiting_text(found)})
+    show_holders(cli, found.holders, "permits")
+
+
+@remote(app, "list")
+async def list_semaphores(cli: Remote, prefix: Prefix = "") -> None:
+    """List the semaphores that have holders or waiters."""
+    async with cli.client() as client:
+        found = await client.semaphores.list(prefix, ALL_NAMES)
+    if cli.out.is_json:
+        cli.out.json({"semaphores": [lock_json(one) for one in found]})
+        return
+    cli.out.table(
+        ("semaphore", "in use", "limit", "waiting"),
+        [(one.name, one.permits_used, one.limit, one.waiter_count) for one in found],
+        "no semaphores are in use",
+    )

@@ -1,0 +1,1 @@
+"""Semaphores, barriers, elections and groups, and the grants that they share with locks."""
