@@ -34,7 +34,7 @@ from coord.runtime.errors import CallError, Code
 from coord.runtime.leader_view import LeaderView
 from coord.runtime.shares import Shares
 
-_ETCD_PATHS: Final = "/etcdserverpb."
+_ETCD_PATHS: Final = ("/etcdserverpb.", "/v3lockpb.", "/v3electionpb.")
 _MAX_MESSAGE_CHARS: Final = 1_000
 # The pauses between attempts while no node serves the call. A change of leadership ends a pause.
 _LOOK_AGAIN_S: Final = 0.05

@@ -14,8 +14,6 @@ from coord.rpc.call import Method, Service
 from coord.rpc.services.context import Backend
 from coord.rpc.services.old_readers import guarded
 
-_NOT_SERVED = ("/v3lockpb.", "/v3electionpb.")
-
 
 class UnservedMethodError(Exception):
     """Nothing serves a method of the proto files: a bug, reported at startup."""
@@ -29,8 +27,7 @@ def method_table(backend: Backend, services: Iterable[Service]) -> dict[str, Met
         if row.path
     }
     methods.update({one.path: guarded(one) for service in services for one in service.methods()})
-    unary = {path for path, one in PROTO_METHODS.items() if not one.client_streaming}
-    unary = {path for path in unary if not path.startswith(_NOT_SERVED)}
+    unary = {path for path, one in PROTO_METHODS.items() if not one.server_streaming}
     if unserved := unary - methods.keys():
         raise UnservedMethodError(
             f"nothing serves {', '.join(sorted(unserved))}: name the method in the `Access.action` "

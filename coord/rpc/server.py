@@ -36,6 +36,8 @@ from coord.rpc.etcd.auth import EtcdAuthService
 from coord.rpc.etcd.cluster import EtcdClusterService
 from coord.rpc.etcd.kv import EtcdKvService
 from coord.rpc.etcd.leases import EtcdLeaseService, KeepAliveStreams
+from coord.rpc.etcd.locks import EtcdLockService
+from coord.rpc.etcd.observers import ObserveStreams
 from coord.rpc.etcd.watch.service import WatchStreams
 from coord.rpc.forwarding import Forwarder, NodeChannels
 from coord.rpc.health import Health
@@ -104,6 +106,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     EtcdKvService,
     EtcdAuthService,
     EtcdLeaseService,
+    EtcdLockService,
     EtcdClusterService,
 )
 STREAMS: Final[tuple[MakeStream, ...]] = (
@@ -113,6 +116,7 @@ STREAMS: Final[tuple[MakeStream, ...]] = (
     BackupStreams,
     WatchStreams,
     KeepAliveStreams,
+    ObserveStreams,
 )
 INTERCEPTORS: Final[tuple[Interceptor, ...]] = ()
 """What looks at each call before it is served."""

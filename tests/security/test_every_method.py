@@ -174,6 +174,12 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "etcdserverpb.Lease/LeaseRevoke": ("worker", {"ID": 1}),
     "etcdserverpb.Lease/LeaseTimeToLive": ("reader", {"ID": 1}),
     "etcdserverpb.Lease/LeaseLeases": ("reader", {}),
+    "v3lockpb.Lock/Lock": ("worker", {"name": b"l", "lease": 1}),
+    "v3lockpb.Lock/Unlock": ("worker", {"key": b"l/1"}),
+    "v3electionpb.Election/Campaign": ("worker", {"name": b"e", "lease": 1}),
+    "v3electionpb.Election/Proclaim": ("worker", {"leader": {"key": b"e/1"}}),
+    "v3electionpb.Election/Resign": ("worker", {"leader": {"key": b"e/1"}}),
+    "v3electionpb.Election/Leader": ("reader", {"name": b"e"}),
     "etcdserverpb.Cluster/MemberList": (KNOWN, {}),
     "etcdserverpb.Maintenance/Status": (KNOWN, {}),
 }
@@ -190,6 +196,7 @@ STREAMING: Final = {
     "coord.v1.Work/Work",
     "coord.v1.Output/Follow",
     "etcdserverpb.Watch/Watch",
+    "v3electionpb.Election/Observe",
     "etcdserverpb.Lease/LeaseKeepAlive",
 }
 
@@ -220,7 +227,7 @@ async def reason_for(person: Person, path: str, session_id: int = 0) -> str:
 
 
 def test_every_method_has_a_row() -> None:
-    methods = {path[1:]: method.client_streaming for path, method in PROTO_METHODS.items()}
+    methods = {path[1:]: method.server_streaming for path, method in PROTO_METHODS.items()}
     unary = {path for path, is_stream in methods.items() if not is_stream}
     assert unary - METHODS.keys() == set(), "say here which role may call it"
     assert METHODS.keys() - unary == set()

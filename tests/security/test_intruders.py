@@ -60,6 +60,7 @@ STREAMS: Final = {
     "/coord.v1.Work/Work",
     "/coord.v1.Output/Follow",
     "/etcdserverpb.Watch/Watch",
+    "/v3electionpb.Election/Observe",
 }
 REFUSALS: Final = {
     "PERMISSION_DENIED",

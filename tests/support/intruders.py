@@ -21,6 +21,8 @@ Fields = dict[str, Any]
 
 
 def path_of(method: str) -> str:
+    if method.startswith("v3"):
+        return f"/{method}"
     is_etcd = method.startswith(("KV/", "Lease/"))
     return f"/etcdserverpb.{method}" if is_etcd else f"/coord.v1.{method}"
 
@@ -333,4 +335,10 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Lease/LeaseKeepAlive", {"ID": 7}),
         ("Lease/LeaseTimeToLive", {"ID": 7, "keys": True}),
         ("Lease/LeaseLeases", {}),
+        ("v3lockpb.Lock/Lock", {"name": b"key", "lease": 7}),
+        ("v3lockpb.Lock/Unlock", {"key": b"key"}),
+        ("v3electionpb.Election/Campaign", {"name": b"key"}),
+        ("v3electionpb.Election/Proclaim", {"leader": {"key": b"key"}}),
+        ("v3electionpb.Election/Resign", {"leader": {"key": b"key"}}),
+        ("v3electionpb.Election/Leader", {"name": b"key"}),
     ]
