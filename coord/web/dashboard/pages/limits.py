@@ -1,0 +1,114 @@
+"""Named limits: their slots, rates, budgets and circuit breakers."""
+
+from __future__ import annotations
+
+import re
+from decimal import Decimal
+from typing import Final
+
+from coord.client import Breaker, Budget, LimitInfo, Rate
+from coord.web.dashboard.reading import optional, paged
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.settings_form import duration_in, duration_text, fingerprint, require_seen
+from coord.web.dashboard.visit import BadInput, Done, Visit
+
+section = Section()
+
+_KEYS: Final = 50
+_PERCENT: Final = re.compile(r"\d{1,3}(\.\d)?", re.ASCII)
+
+
+@section.page("limits", title="Limits", refresh_ms=3_000)
+async def limits(visit: Visit) -> dict[str, object]:
+    shown, context = paged(visit, "limits", await visit.client.limits.list(), lambda one: one.name)
+    return context | {"limits": shown}
+
+
+@section.page("limit", title="Limit", nav="limits", refresh_ms=3_000)
+async def limit(visit: Visit) -> dict[str, object]:
+    name, after = visit.required("name"), visit.text("after") or None
+    info = await visit.client.limits.get(name)
+    keys = await visit.client.limits.keys(name, most=_KEYS + 1, after=after) if info.by else []
+    more = len(keys) > _KEYS
+    return {
+        "title": name,
+        "limit": info,
+        "form": _form(info),
+        "seen": fingerprint(_form(info)),
+        "keys": keys[:_KEYS],
+        "next_url": visit.url("limit", name=name, after=keys[_KEYS - 1].key) if more else "",
+        "first_url": visit.url("limit", name=name) if after else "",
+    }
+
+
+@section.action("limit/pause")
+async def pause(visit: Visit) -> str:
+    name, keys = visit.required("name"), visit.all("key")
+    for_ms = duration_in(visit, "duration", "Duration") or None
+    await visit.client.limits.pause(name, for_ms, key=keys[0] if keys else None)
+    return f"Paused {'one key of ' if keys else ''}limit {name}."
+
+
+@section.action("limit/create")
+async def create(visit: Visit) -> Done:
+    name = visit.required("name")
+    if await optional(visit.client.limits.get(name)) is not None:
+        raise BadInput(f"Limit {name} already exists. Open it to change it.")
+    await _set(visit, name)
+    return Done(f"Created limit {name}.", goto=visit.url("limit", name=name))
+
+
+@section.action("limit/change")
+async def change(visit: Visit) -> str:
+    name = visit.required("name")
+    require_seen(visit, _form(await visit.client.limits.get(name)))
+    await _set(visit, name)
+    return f"Changed limit {name}."
+
+
+async def _set(visit: Visit, name: str) -> None:
+    count, amount = visit.number("rate"), visit.number("budget")
+    period_ms = duration_in(visit, "rate_period", "Rate period") or 1_000
+    budget_ms = duration_in(visit, "budget_period", "Budget period")
+    await visit.client.limits.set(
+        name,
+        slots=visit.number("slots"),
+        rate=None if count is None else Rate(count, period_ms, visit.number("burst") or 0),
+        budget=None if amount is None else Budget(amount, budget_ms),
+        breaker=_breaker(visit),
+        by=visit.text("by"),
+    )
+
+
+def _breaker(visit: Visit) -> Breaker | None:
+    percent = visit.text("failures").strip()
+    if not percent:
+        return None
+    if not _PERCENT.fullmatch(percent):
+        raise BadInput("Breaker failure rate: enter a percentage, such as 50 or 12.5.")
+    return Breaker(
+        int(Decimal(percent) * 10),
+        visit.number("min_calls", high=2**32 - 1) or 20,
+        duration_in(visit, "open", "Stays open for") or 30_000,
+        duration_in(visit, "window", "Window") or 60_000,
+    )
+
+
+def _form(info: LimitInfo) -> dict[str, object]:
+    """Return the values of the form's fields. Parts that the limit lacks are omitted."""
+    values: dict[str, object] = {"by": info.by}
+    if info.slots is not None:
+        values["slots"] = info.slots
+    if rate := info.rate:
+        values |= {"rate": rate.count, "rate_period": duration_text(rate.period_ms)}
+        values["burst"] = rate.burst or ""
+    if budget := info.budget:
+        values |= {"budget": budget.amount, "budget_period": duration_text(budget.period_ms)}
+    if breaker := info.breaker:
+        values |= {
+            "failures": f"{breaker.failures_permille / 10:g}",
+            "min_calls": breaker.min_calls,
+            "open": duration_text(breaker.open_ms),
+            "window": duration_text(breaker.window_ms),
+        }
+    return values

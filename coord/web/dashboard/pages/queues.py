@@ -1,0 +1,69 @@
+"""Queues: their depth and rates, why their tasks wait, and their settings."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any
+
+from coord.client import OrderPolicy, QueueInfo, RetentionPolicy
+from coord.web.dashboard import explain
+from coord.web.dashboard.reading import optional, paged
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.settings_form import duration_in, duration_text, fingerprint, require_seen
+from coord.web.dashboard.visit import Visit
+
+section = Section()
+
+
+@section.page("queues", title="Queues", refresh_ms=3_000)
+async def queues(visit: Visit) -> dict[str, object]:
+    client = visit.client
+    shown, context = paged(visit, "queues", await client.queues.list(), lambda one: one.queue)
+    stats = await asyncio.gather(*(optional(client.queues.stats(one.queue)) for one in shown))
+    return context | {"rows": [row for row in zip(shown, stats, strict=True) if row[1]]}
+
+
+@section.page("queue", title="Queue", nav="queues", refresh_ms=3_000)
+async def queue(visit: Visit) -> dict[str, object]:
+    name, client = visit.required("name"), visit.client
+    info, stats = await asyncio.gather(client.queues.get(name), client.queues.stats(name))
+    return {
+        "title": name,
+        "queue": info,
+        "stats": stats,
+        "chain": await explain.queue_chain(visit, name) if info.ready else [],
+        "ageing": duration_text(info.ageing_ms),
+        "seen": fingerprint(_settings(info)),
+    }
+
+
+@section.action("queue/pause")
+async def pause(visit: Visit) -> str:
+    name = visit.required("queue")
+    await visit.client.queues.pause(name)
+    return f"Paused queue {name}."
+
+
+@section.action("queue/change")
+async def change(visit: Visit) -> str:
+    name = visit.required("queue")
+    wanted: dict[str, Any] = {
+        "quota_tasks": visit.number("quota_tasks", 0),
+        "quota_bytes": visit.number("quota_bytes", 0),
+        "policy": RetentionPolicy(visit.number("policy") or 0),
+        "retries_per_minute": visit.number("retries_per_minute", 0),
+        "order": OrderPolicy(visit.number("order") or 0),
+        "ageing_ms": duration_in(visit, "ageing", "Ageing"),
+    }
+    current = _settings(await visit.client.queues.get(name))
+    require_seen(visit, current)
+    changes = {key: value for key, value in wanted.items() if value != current[key]}
+    if not changes:
+        return "Nothing was changed."
+    await visit.client.queues.configure(name, **changes)
+    return f"Changed queue {name}."
+
+
+def _settings(info: QueueInfo) -> dict[str, object]:
+    names = ("quota_tasks", "quota_bytes", "policy", "retries_per_minute", "order", "ageing_ms")
+    return {name: getattr(info, name) for name in names}
