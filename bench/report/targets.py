@@ -34,6 +34,7 @@ from bench.scenarios import (
     agent_storage,
     backup,
     blobs,
+    dashboard,
     fairness,
     floor,
     limits,
@@ -65,6 +66,7 @@ MAP = ("workflows", workflows.MAP, "of_plain")
 APPROVALS = ("approvals", workflows.approvals_row(100_000), "bytes_each")
 BLOCKED = ("limits", limits.BLOCKED_ROW, "times_slower")
 BACKUP_IDLE, BACKUP_BUSY, RESTORE = [(backup.NAME, row) for row in backup.rows(1_000_000)]
+SLOWEST_PAGE, OPEN_TABS = [(dashboard.NAME, row) for row in dashboard.rows(1_000_000)]
 
 Measured = Callable[[Figures], float | None]
 
@@ -295,6 +297,10 @@ CLAIMS: tuple[Claim, ...] = (
     _value(0, "Backup of 1,000,000 tasks: node growth", (*BACKUP_IDLE, "node_growth_mb"), 32, "MB"),
     _value(0, "Backup of 1,000,000 tasks: command", (*BACKUP_IDLE, "command_mb"), 100, "MB"),
     _value(0, "Restore of 1,000,000 tasks", (*RESTORE, "seconds"), 30, "s"),
+    _value(0, "Slowest dashboard page, 1,000,000 tasks", (*SLOWEST_PAGE, "max_ms"), 1_000, "ms"),
+    _value(
+        0, "Throughput with ten open tabs", (*OPEN_TABS, "of_throughput"), 0.95, "x", at_most=False
+    ),
     _failover("median", "gap_p50_ms", 150),
     _failover("worst", "gap_worst_ms", 500),
     _value(0, "Elections in 5 minutes of saturation", SATURATED, 0, ""),

@@ -319,10 +319,12 @@ class Workflows:
         first: int = 0,
         limit: int | None = None,
         task: ClaimedTask | TaskHandle | None = None,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> Iterator[bytes | None]:
-        """Like `results`, but yield the results and keep only one page in memory at a time."""
+        """Like `results`, but yield the results and keep only one page in memory at a time.
+        `omit_large` works as in `get`."""
         yield from self._loop.iterate(
             self._inner.each_result(
                 workflow_id,
@@ -330,6 +332,7 @@ class Workflows:
                 first=first,
                 limit=limit,
                 task=task,
+                omit_large=omit_large,
                 stale=stale,
                 timeout_ms=timeout_ms,
             )

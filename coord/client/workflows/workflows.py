@@ -57,7 +57,7 @@ from coord.client.workflows.upgrading import Upgrade
 from coord.client.workflows.waiting import Waiter
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
-from coord.pointers import MARK, MAX_INLINE_BYTES
+from coord.pointers import MARK, MAX_INLINE_BYTES, TOO_LARGE_TO_SHOW
 from coord.workflow.bundle import Bundle
 
 _SERVICE = "/coord.v1.Workflows/"
@@ -328,10 +328,12 @@ class Workflows(Controls):
         first: int = 0,
         limit: int | None = None,
         task: ClaimedTask | TaskHandle | None = None,
+        omit_large: bool = False,
         stale: Stale | None = None,
         timeout_ms: int | None = None,
     ) -> AsyncGenerator[bytes | None]:
-        """Like `results`, but yield the results and keep only one page in memory at a time."""
+        """Like `results`, but yield the results and keep only one page in memory at a time.
+        `omit_large` works as in `get`."""
         if not node:
             shown = await self.get(
                 workflow_id, without_nodes=True, omit_large=True, stale=stale, timeout_ms=timeout_ms
@@ -353,7 +355,9 @@ class Workflows(Controls):
             reply = await self._core.read(NODE_RESULTS, request, timeout_ms, stale=stale)
             for position, one in enumerate(reply.results, first):
                 result = one.result if one.HasField("result") else None
-                if result is not None and MARK in result:
+                if result is not None and MARK in result and omit_large:
+                    result = TOO_LARGE_TO_SHOW
+                elif result is not None and MARK in result:
                     owner = Owner(workflow_id=workflow_id)
                     if task is not None:
                         owner = Owner(task.task_id, "", task.fencing_token, node, position)

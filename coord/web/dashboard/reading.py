@@ -40,3 +40,15 @@ def paged(
         "next_url": visit.url(page, search=search, start=end) if end < len(found) else "",
         "first_url": visit.url(page, search=search) if start else "",
     }
+
+
+async def readable(
+    visit: Visit, listing: Awaitable[list[T]], get: Callable[[str], Awaitable[T]]
+) -> tuple[list[T], bool]:
+    """Return all rows. If the user may read only some, return the one that the query's `search`
+    names, and True."""
+    try:
+        return await listing, False
+    except PermissionDeniedError:
+        named = await optional(get(name)) if (name := visit.text("search")) else None
+        return [] if named is None else [named], True

@@ -30,10 +30,10 @@ _MAX_PROSE_BYTES: Final = 200_000
 
 class Evidence(NamedTuple):
     """The first results of a node that an approval follows: each as bytes, or as text if it is a
-    JSON string. None is a result that is too large to load here."""
+    JSON string."""
 
     node: WorkflowNode
-    results: list[bytes | str | None]
+    results: list[bytes | str]
 
 
 @section.page("approvals", title="Approvals", refresh_ms=5_000)
@@ -61,7 +61,7 @@ async def approval(visit: Visit) -> dict[str, object]:
     upstream = [one for one in workflow.nodes if one.name in after]
     shown = [_evidence(visit, workflow, one) for one in upstream[:_SHOWN_NODES]]
     return {
-        "title": f"{pending.node} of {pending.workflow_id}",
+        "title": f"{pending.workflow_id}: {pending.node}",
         "pending": pending,
         "workflow": workflow,
         "evidence": await asyncio.gather(*shown),
@@ -113,14 +113,18 @@ async def _pending(visit: Visit) -> PendingDecision:
     raise NotFoundError(
         f"Node {node} of workflow {workflow_id} is not waiting for a decision. It may have been "
         "decided or cancelled, or it may have timed out.",
-        "NODE_NOT_OPEN",
+        "NOT_FOUND",
     )
 
 
 async def _evidence(visit: Visit, workflow: Workflow, node: WorkflowNode) -> Evidence:
-    read = visit.client.workflows.results(workflow.workflow_id, node.name, limit=_SHOWN_RESULTS)
-    results = await optional(read) if node.state is NodeState.DONE else None
-    return Evidence(node, [_readable(one) for one in results or () if one])
+    async def read() -> list[bytes | str]:
+        results = visit.client.workflows.each_result(
+            workflow.workflow_id, node.name, limit=_SHOWN_RESULTS, omit_large=True
+        )
+        return [_readable(one) async for one in results if one]
+
+    return Evidence(node, (await optional(read()) or []) if node.state is NodeState.DONE else [])
 
 
 def _readable(result: bytes) -> bytes | str:

@@ -10,6 +10,7 @@ from typing import Final
 from coord.client import Compare, Delete, KeyValue, KeyVersion, NotFoundError, Put
 from coord.client.kv import prefix_end
 from coord.web.dashboard.diff import diff
+from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
@@ -26,13 +27,15 @@ _VERSIONS: Final = 15
 @section.page("keys", title="Keys", refresh_ms=0)
 async def keys(visit: Visit) -> dict[str, object]:
     prefix, contains = visit.text("prefix"), visit.text("contains")
-    found, resume = await _search(visit, prefix.encode(), contains.encode())
+    searched = await optional(_search(visit, prefix.encode(), contains.encode()))
+    found, resume = searched or ([], b"")
     query = {"prefix": prefix, "contains": contains}
     values = await _values(visit, found)
     return query | {
         "rows": [(one, _name(one.key), _url(visit, one.key), values.get(one.key)) for one in found],
         "next_url": visit.url("keys", **query, start=resume.hex()) if resume else "",
         "first_url": visit.url("keys", **query) if visit.text("start") else "",
+        "denied": searched is None,
         "max_scanned": _MAX_SCANNED,
     }
 
@@ -49,7 +52,8 @@ async def key(visit: Visit) -> dict[str, object]:
     # An older version is compared with the current one, which shows what a revert would do.
     view = visit.text("view") or ("change" if chosen == current else "revert")
     is_known = previous is not None or chosen.version == 1
-    old = current.value if view == "revert" else previous and previous.value
+    base = current if view == "revert" else previous
+    old = None if base is None else base.value
     is_compared = view == "revert" or (view == "change" and is_known)
 
     def url(**query: object) -> str:

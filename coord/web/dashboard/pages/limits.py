@@ -7,7 +7,7 @@ from decimal import Decimal
 from typing import Final
 
 from coord.client import Breaker, Budget, LimitInfo, Rate
-from coord.web.dashboard.reading import optional, paged
+from coord.web.dashboard.reading import optional, paged, readable
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.settings_form import duration_in, duration_text, fingerprint, require_seen
 from coord.web.dashboard.visit import BadInput, Done, Visit
@@ -20,8 +20,9 @@ _PERCENT: Final = re.compile(r"\d{1,3}(\.\d)?", re.ASCII)
 
 @section.page("limits", title="Limits", refresh_ms=3_000)
 async def limits(visit: Visit) -> dict[str, object]:
-    shown, context = paged(visit, "limits", await visit.client.limits.list(), lambda one: one.name)
-    return context | {"limits": shown}
+    found, denied = await readable(visit, visit.client.limits.list(), visit.client.limits.get)
+    shown, context = paged(visit, "limits", found, lambda one: one.name)
+    return context | {"denied": denied, "limits": shown}
 
 
 @section.page("limit", title="Limit", nav="limits", refresh_ms=3_000)

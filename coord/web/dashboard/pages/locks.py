@@ -6,6 +6,7 @@ from typing import Final
 
 from coord.client import LockInfo
 from coord.web.dashboard import explain
+from coord.web.dashboard.reading import optional
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import Visit
 
@@ -17,11 +18,13 @@ _LISTED: Final = 50
 @section.page("locks", title="Locks", refresh_ms=3_000)
 async def locks(visit: Visit) -> dict[str, object]:
     prefix, after = visit.text("prefix"), visit.text("after")
-    found = await visit.client.locks.list(prefix, _LISTED + 1, after)
+    found = await optional(visit.client.locks.list(prefix, _LISTED + 1, after))
+    denied, found = found is None, found or []
     more = len(found) > _LISTED
     return {
         "locks": found[:_LISTED],
         "prefix": prefix,
+        "denied": denied,
         "next_url": visit.url("locks", prefix=prefix, after=found[_LISTED - 1].name)
         if more
         else "",
@@ -49,12 +52,13 @@ def _chain(info: LockInfo | None) -> list[explain.Link]:
         return []
     first = info.waiters[0]
     until = "stops refreshing it" if info.remaining_ms else "loses its session"
+    fields = {"name": info.name, "token": info.fencing_token}
+    warning = "The holder may still be working. Release its lock anyway?"
     return [
-        explain.Link(
-            first.holder or f"Session {first.session_id}", "is next in line for the lock."
-        ),
+        explain.Link(first.holder or f"Session {first.session_id}", "It is next in line."),
         explain.Link(
             info.holder or f"Session {info.session_id}",
-            f"holds it until it releases the lock or {until}.",
+            f"It holds the lock until it releases it or {until}.",
+            remedies=[explain.Remedy("Release", "lock/release", fields, confirm=warning)],
         ),
     ]

@@ -7,7 +7,7 @@ from typing import Any
 
 from coord.client import OrderPolicy, QueueInfo, RetentionPolicy
 from coord.web.dashboard import explain
-from coord.web.dashboard.reading import optional, paged
+from coord.web.dashboard.reading import optional, paged, readable
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.settings_form import duration_in, duration_text, fingerprint, require_seen
 from coord.web.dashboard.visit import Visit
@@ -18,9 +18,13 @@ section = Section()
 @section.page("queues", title="Queues", refresh_ms=3_000)
 async def queues(visit: Visit) -> dict[str, object]:
     client = visit.client
-    shown, context = paged(visit, "queues", await client.queues.list(), lambda one: one.queue)
+    found, denied = await readable(visit, client.queues.list(), client.queues.get)
+    shown, context = paged(visit, "queues", found, lambda one: one.queue)
     stats = await asyncio.gather(*(optional(client.queues.stats(one.queue)) for one in shown))
-    return context | {"rows": [row for row in zip(shown, stats, strict=True) if row[1]]}
+    return context | {
+        "denied": denied,
+        "rows": [row for row in zip(shown, stats, strict=True) if row[1]],
+    }
 
 
 @section.page("queue", title="Queue", nav="queues", refresh_ms=3_000)

@@ -40,7 +40,7 @@ async def test_the_overview_charts_work_over_time() -> None:
         assert "Completed: 0 now, 2 at most. Submitted: 0 now, 6 at most." in throughput
         assert "Ready: 20 now, 20 at most." in backlog
         assert cells(page, "n1")[1] == "leader"
-        assert cells(page, "mail")[1:] == ["waiting", "20", "0", "11 s"]
+        assert cells(page, "mail")[1:] == ["backlog", "20", "0", "11 s"]
         assert "Kill the leader" not in page.text
 
 
@@ -186,6 +186,21 @@ async def test_the_audit_log_is_verified_and_paged(monkeypatch) -> None:
 
             monkeypatch.setattr(Auth, "audit", tampered)
             assert f"chain is broken at record {broken}." in (await d.get(whole)).text
+
+
+async def test_a_user_with_narrow_rights_can_search_for_their_names() -> None:
+    async with dashboard(roles=["worker"]) as d:
+        client, things = d.cluster.client, ("queue", "limit", "lock", "key")
+        await client.auth.put_role("team", [f"read {thing}:team*" for thing in things])
+        await client.tasks.submit("team")
+        await client.limits.set("team", slots=1)
+        await client.locks.acquire("team")
+        await client.kv.put("team", "value")
+        await d.log_in_as("team")
+        assert "you may not read all queues" in (await d.get("/")).text
+        for thing in things:
+            assert "You may not" in (await d.get(f"{thing}s")).text
+            assert cells(await d.get(f"{thing}s", search="team", prefix="team"), "team")
 
 
 async def test_hostile_text_stays_text_and_a_reader_cannot_act() -> None:
