@@ -31,6 +31,7 @@ nav:
           - guides/values.md
           - guides/large-values.md
           - guides/retries.md
+          - guides/tracing.md
           - guides/bulk.md
           - guides/steps.md
           - guides/side-effects.md

@@ -21,6 +21,7 @@ import typer
 
 from agentnode.base import identity, logs
 from agentnode.base.ports import CoordError, is_worth_repeating
+from agentnode.base.tracing import start_export
 from agentnode.config import DEFAULT_DRAIN_TIMEOUT_MS, DEFAULT_LEASE_TTL_MS, WorkerConfig
 from agentnode.errors import ClusterUnreachableError, LoadError, WorkerRefusedError
 from agentnode.process.app import serve
@@ -425,6 +426,7 @@ def _serve(runner: Runner, config: WorkerConfig, process: Process) -> None:
         raise typer.Exit(asyncio.run(_supervise(config.name, process)))
     on_start = _serve_metrics(config, process)
     identity.keep(process.origin)
+    start_export()  # after the handlers are loaded, because they may set up their own provider
     try:
         in_process = isinstance(runner, RegistryRunner)
         if in_process:

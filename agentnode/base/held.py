@@ -11,11 +11,15 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import TYPE_CHECKING
 
 from agentnode.base.ports import ClaimedTask
 from agentnode.base.spending import Spending
 from agentnode.errors import TaskCancelledError
 from coord import clock
+
+if TYPE_CHECKING:
+    from coord.tracing.spans import Span
 
 _MAX_MARGIN_S = 1.0
 
@@ -61,6 +65,7 @@ class HeldTask:
 
     # Learns of renewals that the event loop was too busy to read. Any thread may call it.
     catch_up: Callable[[], None] | None = None
+    span: Span | None = None  # of the attempt, if this process traces
 
     def __init__(self, claim: ClaimedTask, *, lease_start: float) -> None:
         self.claim = claim

@@ -133,9 +133,9 @@ class ChildCall(Generic[R]):
 
         draw.__name__ = f"child {name}"
         try:
-            return step_of(draw, [self.kind.arguments])
+            return step_of(draw, [self.kind.arguments])._replace(internal=True)
         except PermanentError:  # only their annotations say how to serialize them
-            return step_of(draw, [self.kind.payload])
+            return step_of(draw, [self.kind.payload])._replace(internal=True)
 
     def _key(self, what: str) -> str:
         self._calls[what] += 1
@@ -144,7 +144,7 @@ class ChildCall(Generic[R]):
     async def _step(self, what: str, act: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
         on_loop = self._on_loop
         function = act if on_loop is None else lambda: on_loop(act())
-        call = Call(Kind.STEP, self._key(what), True, Any, function)
+        call = Call(Kind.STEP, self._key(what), True, Any, function, internal=True)
         return await self._observe(call, self._run.origin())
 
     async def _observe(self, call: Call, origin: Origin) -> Any:

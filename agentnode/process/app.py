@@ -20,9 +20,11 @@ from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.worker import Worker
 from coord.client import Client
 from coord.client.transport.endpoints import VARIABLE
+from coord.tracing.export import flush
 
 EXIT_RESTART = 75  # as EX_TEMPFAIL: a supervisor starts it again
 _PARENT_CHECK_S = 1.0
+_LAST_SPANS_S = 2.0
 _SESSION_TTL_MS = 15_000
 
 
@@ -70,6 +72,7 @@ async def serve(
                 await worker.run()
         finally:
             watcher.cancel()
+    flush(_LAST_SPANS_S)  # the event loop has nothing left to do
     if worker.wants_restart:
         sys.stderr.flush()
         restart()

@@ -47,6 +47,17 @@ class Call(NamedTuple):
     function: Callable[..., Any] | None = None
     args: Sequence[Any] = ()
     kwargs: Mapping[str, Any] = _NO_KEYWORDS
+    internal: bool = False  # made by the SDK, so it does not appear in traces
+
+    @property
+    def span_name(self) -> str:
+        """The function's name, or the key if the function has no meaningful one."""
+        function = self.function
+        while isinstance(function, functools.partial):
+            function = function.func
+        name = str(getattr(function, "__name__", None) or type(function).__name__)
+        is_own = str(getattr(function, "__module__", "")).startswith("agentnode.")
+        return self.identity if self.named and (is_own or name == "<lambda>") else name
 
     def __str__(self) -> str:
         unhashed = self.named or self.kind is Kind.WAIT

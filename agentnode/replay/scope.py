@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 from contextvars import ContextVar, Token
+from typing import Protocol
 
+from agentnode.base.held import HeldTask
 from agentnode.base.limits import note_step
+from agentnode.base.tracing import call_span
 from agentnode.replay.calls import Call
 from agentnode.replay.slots import Slot
+
+
+class _Run(Protocol):
+    held: HeldTask
 
 
 class Scope:
     """A step or effect whose function is running, as a context manager. Tasks that the function
     starts inherit it. `owner` tells the runs apart when one handler calls another directly."""
 
-    __slots__ = ("_token", "call", "owner", "running", "slot")
+    __slots__ = ("_span", "_token", "call", "owner", "running", "slot")
 
-    def __init__(self, owner: object, call: Call, slot: Slot) -> None:
+    def __init__(self, owner: _Run, call: Call, slot: Slot) -> None:
         self.owner = owner
         self.call = call
         self.slot = slot
@@ -25,10 +32,17 @@ class Scope:
         self.running = True
         note_step(runs=True)
         self._token: Token[Scope | None] = _current.set(self)
+        held, call, span = self.owner.held, self.call, None
+        if held.span is not None:  # a replayed call has no scope, and so no span
+            name = "" if call.internal else call.span_name
+            span = call_span(held, call.kind, name, call.identity if call.named else "")
+        self._span = None if span is None else span.__enter__()
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         self.running = False
+        if self._span is not None:
+            self._span.__exit__(kind, error)
         if kind is not GeneratorExit:  # an abandoned coroutine is closed in another context
             _current.reset(self._token)
 

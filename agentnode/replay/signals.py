@@ -37,7 +37,9 @@ async def next_event(
         try:
             return event_of(entry, returns)
         except PermanentError as error:
-            refusal = Call(Kind.STEP, f"{entry.key}:refused", True, Any, _refuse, [error])
+            refusal = Call(
+                Kind.STEP, f"{entry.key}:refused", True, Any, _refuse, [error], internal=True
+            )
         await DurableCall(run, refusal, origin).step()
         key = f"{entry.key}:again"
 

@@ -44,6 +44,7 @@ from agentnode.base.durations import Duration, to_ms
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Done, Failed, Outcome, Stopped, bounded, from_exception
 from agentnode.base.ports import ClaimedTask, CoordError
+from agentnode.base.tracing import trace_variables
 from agentnode.base.values import no_constant
 from agentnode.errors import Overloaded, PermanentError, TaskCancelledError
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices
@@ -126,7 +127,7 @@ class ExecRunner:
                 lambda: output,
                 *self.command,
                 start_new_session=True,
-                env=await self._environment(context),
+                env={**await self._environment(context), **trace_variables(held)},
             )
         except TaskCancelledError:
             return Stopped()

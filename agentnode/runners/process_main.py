@@ -26,6 +26,7 @@ from agentnode.base.held import CancelReason, HeldTask
 from agentnode.base.lending import Lender
 from agentnode.base.outcome import Done, Failed, Outcome, give_up_locks
 from agentnode.base.ports import ClaimedTask, JournalEntry, JournalResult, JournalWrite, NewToken
+from agentnode.base.tracing import continued, start_export
 from agentnode.errors import LoadError
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
@@ -40,9 +41,11 @@ from coord.client import Client
 from coord.client.tasks.emitting import Emitter
 from coord.pb.output_pb2 import EmitItem
 from coord.pb.task_pb2 import ItemResult
+from coord.tracing.export import flush
 
 _EXIT_ORPHANED = 70
 _FLUSH_S = 5.0
+_SPANS_S = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,7 +249,10 @@ async def serve(fd: int, lease_fd: int, registry: Registry | LoadError) -> None:
         worker = _Worker(writer, held)
         listening = asyncio.ensure_future(_listen(reader, worker, held))
         with guarded():
-            outcome = await _attempt(held, worker, registry)
+            with continued(held):
+                outcome = await _attempt(held, worker, registry)
+            if held.span is not None:  # after a lost lease, the process is killed with the outcome
+                await asyncio.to_thread(flush, _SPANS_S if claim.lost_leases else 0)
             await worker.finish(held, outcome)
             if isinstance(outcome, Done) and outcome.locks:  # the worker commits meanwhile
                 loop = asyncio.get_running_loop()
@@ -263,6 +269,7 @@ def main() -> None:
         registry = load_registry(reference)
     except LoadError as error:
         registry = error
+    start_export(quiet=True)  # the worker has reported any problem
     with asyncio.Runner(loop_factory=new_loop) as runner:
         runner.run(serve(int(fd), int(lease_fd), registry))
 

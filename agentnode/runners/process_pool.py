@@ -22,6 +22,7 @@ from agentnode.base.exit_status import how_it_ended
 from agentnode.base.held import HeldTask
 from agentnode.base.outcome import Failed, Outcome, Stopped
 from agentnode.base.ports import Charges, CoordError
+from agentnode.base.tracing import claim_for_subprocess
 from agentnode.handler.context import ContextServices
 from agentnode.handler.registry import Registry
 from agentnode.replay.waits import Suspension, suspend
@@ -95,7 +96,7 @@ class _Apart:
         news = asyncio.ensure_future(self._tell_news())
         self._process.busy = True
         try:
-            claim = wire.claim_to_json(self._held.claim)
+            claim = wire.claim_to_json(claim_for_subprocess(self._held))
             self._process.say({"claim": claim, "arrived_s": self._held.arrived_s})
             self._held.on_end_by(self._tell_end)
             self._held.on_cancel(self._cancel)

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import nullcontext
 from typing import Any, Protocol, cast
 
 import structlog
@@ -39,6 +40,7 @@ from agentnode.base.ports import (
     WorkersApi,
     WorkflowsApi,
 )
+from agentnode.base.tracing import attempt_span, note_ending
 from agentnode.config import WorkerConfig
 from agentnode.errors import ClusterUnreachableError, WorkerRefusedError
 from agentnode.handler.charging import Reporter
@@ -50,9 +52,11 @@ from agentnode.worker.offer import Offer
 from agentnode.worker.settlement import Ending, Settlement
 from coord import clock
 from coord.client import Client
+from coord.tracing.active import active_tracer
 
 # The time for giving tasks back, on top of the time in which handlers clean up.
 _GIVE_BACK_S = 3.0
+_UNTRACED = nullcontext()
 
 AttemptObserver = Callable[[HeldTask, Ending, float], None]
 """Receives each attempt that has ended, with its duration in seconds."""
@@ -289,7 +293,9 @@ class Worker:
         """Handle a task from its arrival until its slot is free."""
         handler = None
         try:
-            handler = await self._run_and_settle(held, services)
+            tracer = active_tracer()
+            with _UNTRACED if tracer is None else attempt_span(tracer, held, self._config.name):
+                handler = await self._run_and_settle(held, services)
             if handler is not None and not handler.done():
                 await self._wait_for_stuck(held, handler)
                 await self._charges.report(held)
@@ -358,6 +364,8 @@ class Worker:
                 self.on_attempt(held, ending, loop.time() - started_at)
             facts = {**about, "elapsed_ms": elapsed_ms, **ending.facts}
             self._log.log(ending.level, ending.event, **facts)
+            if held.span is not None:
+                note_ending(held.span, ending.event, facts)
             return handler
         finally:
             self._heartbeats.remove(held)

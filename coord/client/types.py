@@ -182,6 +182,10 @@ class ClaimedTask(NamedTuple):
     feature_level: int = 0  # the cluster's feature level, or 0 if it is below 8
     cluster_time_ms: int = 0  # when the node answered the claim; 0 below feature level 8
     claimed_unix_ms: int = 0  # the same moment on the cluster's wall clock
+    traceparent: str = ""  # the W3C trace context of the submitter, if it had one
+    tracestate: str = ""
+    trace_seed: int = 0  # identifies the run if there is no `traceparent`
+    queued_ms: int = 0  # how long the task was ready before this claim
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,6 +278,8 @@ class Task:
     """The input of a workflow task, as JSON. Set only by `Tasks.get`."""
     since_unix_ms: int = field(default=0, compare=False)
     """When the task entered its state. Set only by `Tasks.get`."""
+    trace_id: str = ""
+    """The trace that the task or its workflow was submitted in, if any."""
 
     @property
     def finished(self) -> bool:

@@ -150,6 +150,7 @@ class Workflow:
     forked_at: str = ""  # for a fork, the node at which it was forked
     resumes: int = 0  # how many times it was resumed after ending
     stuck: str = ""  # describes the exhausted budget or parked task that blocks it
+    trace_id: str = ""  # the trace that it was started in, if any
 
     @property
     def finished(self) -> bool:

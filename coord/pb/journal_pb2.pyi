@@ -122,18 +122,20 @@ class ReadJournalResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., entries: _Optional[_Iterable[_Union[JournalEntry, _Mapping]]] = ..., more: bool = ...) -> None: ...
 
 class ForkTaskRequest(_message.Message):
-    __slots__ = ("header", "task_id", "after", "payload", "idempotency_key")
+    __slots__ = ("header", "task_id", "after", "payload", "idempotency_key", "trace")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
     IDEMPOTENCY_KEY_FIELD_NUMBER: _ClassVar[int]
+    TRACE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     task_id: str
     after: int
     payload: bytes
     idempotency_key: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., after: _Optional[int] = ..., payload: _Optional[bytes] = ..., idempotency_key: _Optional[str] = ...) -> None: ...
+    trace: _common_pb2.TraceContext
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., after: _Optional[int] = ..., payload: _Optional[bytes] = ..., idempotency_key: _Optional[str] = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ...) -> None: ...
 
 class ForkTaskResponse(_message.Message):
     __slots__ = ("header", "task_id", "revision", "existed")

@@ -101,20 +101,22 @@ ERROR_CLASS_TRANSIENT: ErrorClass
 ERROR_CLASS_OVERLOAD: ErrorClass
 
 class SubmitRequest(_message.Message):
-    __slots__ = ("header", "tasks", "refuse_infeasible", "gang", "parent", "version")
+    __slots__ = ("header", "tasks", "refuse_infeasible", "gang", "parent", "version", "traces")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TASKS_FIELD_NUMBER: _ClassVar[int]
     REFUSE_INFEASIBLE_FIELD_NUMBER: _ClassVar[int]
     GANG_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    TRACES_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     tasks: _containers.RepeatedCompositeFieldContainer[_task_spec_pb2.TaskSpec]
     refuse_infeasible: bool
     gang: bool
     parent: _task_spec_pb2.Parent
     version: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: bool = ..., gang: bool = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ...) -> None: ...
+    traces: _containers.RepeatedCompositeFieldContainer[_common_pb2.TraceContext]
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[_task_spec_pb2.TaskSpec, _Mapping]]] = ..., refuse_infeasible: bool = ..., gang: bool = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., version: _Optional[str] = ..., traces: _Optional[_Iterable[_Union[_common_pb2.TraceContext, _Mapping]]] = ...) -> None: ...
 
 class SubmittedTask(_message.Message):
     __slots__ = ("task_id", "revision", "existed")
@@ -185,7 +187,7 @@ class Gang(_message.Message):
     def __init__(self, task_id: _Optional[str] = ..., index: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class ClaimedTask(_message.Message):
-    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "resources", "gang", "handover", "workflow", "payload_form", "feature_level", "cluster_time_ms", "claimed_unix_ms", "has_pointers")
+    __slots__ = ("task_id", "queue", "type", "payload", "fencing_token", "attempt", "max_attempts", "lease_ttl_ms", "checkpoint", "priority", "labels", "attempt_timeout_ms", "progress_timeout_ms", "lost_leases", "resources", "gang", "handover", "workflow", "payload_form", "feature_level", "cluster_time_ms", "claimed_unix_ms", "has_pointers", "trace", "trace_seed", "queued_ms")
     class LabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -223,6 +225,9 @@ class ClaimedTask(_message.Message):
     CLUSTER_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     CLAIMED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     HAS_POINTERS_FIELD_NUMBER: _ClassVar[int]
+    TRACE_FIELD_NUMBER: _ClassVar[int]
+    TRACE_SEED_FIELD_NUMBER: _ClassVar[int]
+    QUEUED_MS_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     queue: str
     type: str
@@ -246,7 +251,10 @@ class ClaimedTask(_message.Message):
     cluster_time_ms: int
     claimed_unix_ms: int
     has_pointers: bool
-    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: bool = ...) -> None: ...
+    trace: _common_pb2.TraceContext
+    trace_seed: int
+    queued_ms: int
+    def __init__(self, task_id: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., payload: _Optional[bytes] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., lease_ttl_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., priority: _Optional[int] = ..., labels: _Optional[_Mapping[str, str]] = ..., attempt_timeout_ms: _Optional[int] = ..., progress_timeout_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., resources: _Optional[_Mapping[str, int]] = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., handover: _Optional[_Union[_journal_pb2.Handover, _Mapping]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., payload_form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ..., feature_level: _Optional[int] = ..., cluster_time_ms: _Optional[int] = ..., claimed_unix_ms: _Optional[int] = ..., has_pointers: bool = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ..., trace_seed: _Optional[int] = ..., queued_ms: _Optional[int] = ...) -> None: ...
 
 class ClaimResponse(_message.Message):
     __slots__ = ("header", "tasks")
@@ -409,7 +417,7 @@ class ReleaseResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ...) -> None: ...
 
 class TaskInfo(_message.Message):
-    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives", "input", "since_unix_ms")
+    __slots__ = ("task_id", "spec", "state", "attempt", "create_revision", "mod_revision", "fencing_token", "session_id", "worker", "lease_remaining_ms", "checkpoint", "progress_permille", "result", "last_error", "ready_in_ms", "submitted_unix_ms", "finished_unix_ms", "lost_leases", "overloads", "payload_dropped", "gang", "waits_for", "workflow", "relatives", "input", "since_unix_ms", "trace_id")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -436,6 +444,7 @@ class TaskInfo(_message.Message):
     RELATIVES_FIELD_NUMBER: _ClassVar[int]
     INPUT_FIELD_NUMBER: _ClassVar[int]
     SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    TRACE_ID_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     spec: _task_spec_pb2.TaskSpec
     state: TaskState
@@ -462,7 +471,8 @@ class TaskInfo(_message.Message):
     relatives: _task_spec_pb2.Relatives
     input: bytes
     since_unix_ms: int
-    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ..., since_unix_ms: _Optional[int] = ...) -> None: ...
+    trace_id: str
+    def __init__(self, task_id: _Optional[str] = ..., spec: _Optional[_Union[_task_spec_pb2.TaskSpec, _Mapping]] = ..., state: _Optional[_Union[TaskState, str]] = ..., attempt: _Optional[int] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., fencing_token: _Optional[int] = ..., session_id: _Optional[int] = ..., worker: _Optional[str] = ..., lease_remaining_ms: _Optional[int] = ..., checkpoint: _Optional[bytes] = ..., progress_permille: _Optional[int] = ..., result: _Optional[bytes] = ..., last_error: _Optional[str] = ..., ready_in_ms: _Optional[int] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., lost_leases: _Optional[int] = ..., overloads: _Optional[int] = ..., payload_dropped: bool = ..., gang: _Optional[_Union[Gang, _Mapping]] = ..., waits_for: _Optional[_Iterable[str]] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowPart, _Mapping]] = ..., relatives: _Optional[_Union[_task_spec_pb2.Relatives, _Mapping]] = ..., input: _Optional[bytes] = ..., since_unix_ms: _Optional[int] = ..., trace_id: _Optional[str] = ...) -> None: ...
 
 class GetTaskRequest(_message.Message):
     __slots__ = ("task_id", "omit_payload", "accept_pointers")

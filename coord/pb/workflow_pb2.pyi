@@ -514,7 +514,7 @@ class WorkflowNode(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[NodeState, str]] = ..., task_ids: _Optional[_Iterable[str]] = ..., attempts: _Optional[int] = ..., facts: _Optional[_Mapping[str, FactValue]] = ..., error: _Optional[str] = ..., total: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., live: _Optional[int] = ..., workflow_id: _Optional[str] = ..., iteration: _Optional[int] = ..., after: _Optional[_Iterable[_Union[Edge, _Mapping]]] = ..., join: _Optional[int] = ..., kind: _Optional[str] = ..., added_by: _Optional[str] = ..., asks: _Optional[int] = ..., decisions: _Optional[_Mapping[str, bool]] = ..., quorum: _Optional[int] = ..., question: _Optional[str] = ...) -> None: ...
 
 class WorkflowInfo(_message.Message):
-    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "version", "no_result", "node_count", "nodes_ended", "handlers", "concurrency_key", "fairness_key", "queued", "blocks_key", "input", "forked_from", "forked_at", "resumes", "stuck")
+    __slots__ = ("id", "name", "digest", "state", "nodes", "result", "error", "started_unix_ms", "ended_unix_ms", "deadline_unix_ms", "parent_id", "started_by", "attributes", "create_revision", "mod_revision", "output", "has_results", "version", "no_result", "node_count", "nodes_ended", "handlers", "concurrency_key", "fairness_key", "queued", "blocks_key", "input", "forked_from", "forked_at", "resumes", "stuck", "trace_id")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -553,6 +553,7 @@ class WorkflowInfo(_message.Message):
     FORKED_AT_FIELD_NUMBER: _ClassVar[int]
     RESUMES_FIELD_NUMBER: _ClassVar[int]
     STUCK_FIELD_NUMBER: _ClassVar[int]
+    TRACE_ID_FIELD_NUMBER: _ClassVar[int]
     id: str
     name: str
     digest: str
@@ -584,7 +585,8 @@ class WorkflowInfo(_message.Message):
     forked_at: str
     resumes: int
     stuck: str
-    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: bool = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: bool = ..., blocks_key: bool = ..., input: _Optional[bytes] = ..., forked_from: _Optional[str] = ..., forked_at: _Optional[str] = ..., resumes: _Optional[int] = ..., stuck: _Optional[str] = ...) -> None: ...
+    trace_id: str
+    def __init__(self, id: _Optional[str] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., state: _Optional[_Union[WorkflowState, str]] = ..., nodes: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., deadline_unix_ms: _Optional[int] = ..., parent_id: _Optional[str] = ..., started_by: _Optional[str] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., create_revision: _Optional[int] = ..., mod_revision: _Optional[int] = ..., output: _Optional[str] = ..., has_results: bool = ..., version: _Optional[str] = ..., no_result: _Optional[str] = ..., node_count: _Optional[int] = ..., nodes_ended: _Optional[int] = ..., handlers: _Optional[_Iterable[_Union[WorkflowNode, _Mapping]]] = ..., concurrency_key: _Optional[str] = ..., fairness_key: _Optional[str] = ..., queued: bool = ..., blocks_key: bool = ..., input: _Optional[bytes] = ..., forked_from: _Optional[str] = ..., forked_at: _Optional[str] = ..., resumes: _Optional[int] = ..., stuck: _Optional[str] = ..., trace_id: _Optional[str] = ...) -> None: ...
 
 class PutDefinitionRequest(_message.Message):
     __slots__ = ("header", "definition")
@@ -667,7 +669,7 @@ class DeleteDefinitionResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class StartWorkflowRequest(_message.Message):
-    __slots__ = ("header", "id", "definition", "input", "attributes", "retention_ms", "version", "parent")
+    __slots__ = ("header", "id", "definition", "input", "attributes", "retention_ms", "version", "parent", "trace")
     class AttributesEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -683,6 +685,7 @@ class StartWorkflowRequest(_message.Message):
     RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     PARENT_FIELD_NUMBER: _ClassVar[int]
+    TRACE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     definition: str
@@ -691,7 +694,8 @@ class StartWorkflowRequest(_message.Message):
     retention_ms: int
     version: _deployment_pb2.AppVersion
     parent: _task_spec_pb2.Parent
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., definition: _Optional[str] = ..., input: _Optional[bytes] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., retention_ms: _Optional[int] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ...) -> None: ...
+    trace: _common_pb2.TraceContext
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., definition: _Optional[str] = ..., input: _Optional[bytes] = ..., attributes: _Optional[_Mapping[str, FactValue]] = ..., retention_ms: _Optional[int] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., parent: _Optional[_Union[_task_spec_pb2.Parent, _Mapping]] = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ...) -> None: ...
 
 class StartWorkflowResponse(_message.Message):
     __slots__ = ("header", "id", "existed")
@@ -1015,7 +1019,7 @@ class RedriveWorkflowResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., redriven: _Optional[int] = ...) -> None: ...
 
 class ForkWorkflowRequest(_message.Message):
-    __slots__ = ("header", "id", "node", "new_id", "input", "definition", "version", "values")
+    __slots__ = ("header", "id", "node", "new_id", "input", "definition", "version", "values", "trace")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -1024,6 +1028,7 @@ class ForkWorkflowRequest(_message.Message):
     DEFINITION_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     VALUES_FIELD_NUMBER: _ClassVar[int]
+    TRACE_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     id: str
     node: str
@@ -1032,7 +1037,8 @@ class ForkWorkflowRequest(_message.Message):
     definition: str
     version: _deployment_pb2.AppVersion
     values: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., new_id: _Optional[str] = ..., input: _Optional[bytes] = ..., definition: _Optional[str] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., values: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    trace: _common_pb2.TraceContext
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., id: _Optional[str] = ..., node: _Optional[str] = ..., new_id: _Optional[str] = ..., input: _Optional[bytes] = ..., definition: _Optional[str] = ..., version: _Optional[_Union[_deployment_pb2.AppVersion, _Mapping]] = ..., values: _Optional[_Iterable[bytes]] = ..., trace: _Optional[_Union[_common_pb2.TraceContext, _Mapping]] = ...) -> None: ...
 
 class SupplyValuesRequest(_message.Message):
     __slots__ = ("workflow", "kind", "node", "at", "values")

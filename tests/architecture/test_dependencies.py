@@ -30,6 +30,7 @@ DISTRIBUTIONS = {
 OPTIONAL = {
     "boto3": {"coord.backup.s3"},
     "botocore": {"coord.backup.s3"},
+    "opentelemetry": {"coord.tracing.export", "coord.tracing.spans"},
     "pytest": {"coord.pytest_plugin", "chaos.testing"},
     "pytest-asyncio": {"coord.pytest_plugin"},
     "resvg-py": {"chaos.report.png"},

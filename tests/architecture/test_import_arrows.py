@@ -20,6 +20,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord": (),
     # The hash chain of the audit log, for nodes and clients.
     "coord.audit_chain": (),
+    "coord.tracing": (),
     "coord.core": ("coord.audit_chain",),
     "coord.histogram": (),
     "coord.pb": (),
@@ -112,6 +113,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # What all commands share at a terminal.
     "coord.terminal": (),
     "coord.client": (
+        "coord.tracing",
         "coord.backup",
         "coord.audit_chain",
         "coord.channels",
@@ -160,6 +162,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.workflow",
     ),
     "agentnode": (
+        "coord.tracing",
         "coord.client",
         "coord.clock",
         "coord.node.grpc_io",

@@ -108,6 +108,8 @@ K_DROP = task_pb2.RetentionPolicy.RETENTION_POLICY_DROP_RESULTS_OLDEST
 IDENTITY = RequestId(5, 9, 8)
 _HASH = bytes(range(32))
 
+_TRACE = {"traceparent": f"00-{'a' * 32}-{'b' * 16}-01", "tracestate": "k=v"}
+_TRACE_VALUE = " ".join(_TRACE.values())
 _SPEC = task_pb2.TaskSpec(
     queue="q",
     payload=b"\x00\xffp",
@@ -937,6 +939,28 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
             header=HEADER, id="w", node="a", version=deployment_pb2.AppVersion(name="2")
         ),
         ForkWorkflow("w", "a", version=AppVersion("2")),
+    ),
+    (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(
+            header=HEADER, tasks=[task_pb2.TaskSpec(queue="r")], traces=[_TRACE]
+        ),
+        SubmitTasks([TaskSpec("r", b"")], traces=(_TRACE_VALUE,)),
+    ),
+    (
+        K.START_WORKFLOW,
+        workflow_pb2.StartWorkflowRequest(header=HEADER, definition="d", trace=_TRACE),
+        StartWorkflow("", "d", b"", trace=_TRACE_VALUE),
+    ),
+    (
+        K.FORK_WORKFLOW,
+        workflow_pb2.ForkWorkflowRequest(header=HEADER, id="w", node="a", trace=_TRACE),
+        ForkWorkflow("w", "a", trace=_TRACE_VALUE),
+    ),
+    (
+        K.FORK_TASK,
+        journal_pb2.ForkTaskRequest(header=HEADER, task_id="t1", trace=_TRACE),
+        ForkTask("t1", 0, trace=_TRACE_VALUE),
     ),
 ]
 """Those that came with feature level 8."""

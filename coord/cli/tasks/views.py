@@ -62,6 +62,7 @@ def task_json(task: Task) -> dict[str, Any]:
         "mod_revision": task.mod_revision,
         "submitted_unix_ms": task.submitted_unix_ms,
         "finished_unix_ms": task.finished_unix_ms,
+        **({"trace_id": task.trace_id} if task.trace_id else {}),
     }
 
 
@@ -94,6 +95,7 @@ def task_facts(task: Task) -> dict[str, object]:
         "lease expires in": duration(task.lease_remaining_ms) if claimed else "",
         "progress": f"{task.progress_permille / 10:g} %" if task.progress_permille else "",
         "idempotency key": task.idempotency_key,
+        "trace": task.trace_id,
         "labels": pairs_text(task.labels),
         "requires": ", ".join(spec.requires),
         "resources": pairs_text(spec.resources),

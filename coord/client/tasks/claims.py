@@ -243,7 +243,7 @@ class ClaimLine:
 
 def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> ClaimedTask:
     """Return the task in the form that users see."""
-    labels, resources = task.labels, task.resources
+    labels, resources, seed = task.labels, task.resources, task.trace_seed
     return ClaimedTask(
         task.task_id,
         task.queue,
@@ -269,6 +269,10 @@ def claimed_task(task: pb.ClaimedTask, session_id: int, claimed_at_s: float) -> 
         task.feature_level,
         task.cluster_time_ms,
         task.claimed_unix_ms,
+        "" if seed else task.trace.traceparent,
+        "" if seed else task.trace.tracestate,
+        seed,
+        task.queued_ms,
     )
 
 

@@ -139,6 +139,7 @@ def task_from(info: pb.TaskInfo) -> Task:
         node=info.workflow.node,
         input=info.input,
         since_unix_ms=info.since_unix_ms,
+        trace_id=info.trace_id,
     )
 
 

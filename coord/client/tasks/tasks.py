@@ -7,6 +7,7 @@ import builtins
 import uuid
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
+from functools import partial
 from typing import Unpack
 from weakref import WeakSet, WeakValueDictionary
 
@@ -32,6 +33,7 @@ from coord.client.tasks.convert import (
 from coord.client.tasks.following import Following
 from coord.client.tasks.held import HeldTasks
 from coord.client.tasks.methods import GET_TASK
+from coord.client.tasks.tracing import Item, split_traces, traced_send, with_trace
 from coord.client.tasks.waiting import Ends, Waiting
 from coord.client.tasks.work import MAX_SLOTS, Work
 from coord.client.tasks.work_link import WorkTerms
@@ -53,6 +55,8 @@ from coord.client.types import (
 from coord.client.values import data_of
 from coord.pb import common_pb2, journal_pb2, wait_pb2
 from coord.pb import task_pb2 as pb
+from coord.pb.common_pb2 import TraceContext
+from coord.tracing.active import active_tracer
 
 _SERVICE = "/coord.v1.Tasks/"
 SUBMIT = ClientMethod(
@@ -73,7 +77,7 @@ FORK_TASK = ClientMethod(
     "/coord.v1.Journal/Fork", journal_pb2.ForkTaskRequest, journal_pb2.ForkTaskResponse
 )
 
-_Submits = Batcher[pb.TaskSpec, SubmittedTask]
+_Submits = Batcher[Item, SubmittedTask]
 
 
 class Tasks(HeldTasks):
@@ -112,7 +116,9 @@ class Tasks(HeldTasks):
         message = task_message(queue, payload, options)
         deadline = self._core.deadline(timeout_ms)
         submits = self._strict_submits if refuse_infeasible else self._submits
-        return (await submits.ask((message,), size_of(message), deadline))[0]
+        if active_tracer() is None:
+            return (await submits.ask((message,), size_of(message), deadline))[0]
+        return (await traced_send([message], partial(_send, submits, [message], deadline)))[0]
 
     async def submit_many(
         self,
@@ -139,10 +145,7 @@ class Tasks(HeldTasks):
                 (parent, version, refuse_infeasible),
                 self._batcher(refuse_infeasible=refuse_infeasible, parent=parent, version=version),
             )
-        done: builtins.list[SubmittedTask] = []
-        for group, size_bytes in groups(specs):
-            done += await submits.ask(group, size_bytes, deadline)
-        return done
+        return await traced_send(specs, partial(_send, submits, specs, deadline)) if specs else []
 
     async def submit_gang(
         self,
@@ -157,16 +160,21 @@ class Tasks(HeldTasks):
         With `refuse_infeasible`, the call raises FailedPreconditionError (INFEASIBLE) if the
         connected workers have too few slots. Otherwise the gang waits.
         """
+        specs = [spec_message(task) for task in tasks]
 
-        def build(header: common_pb2.RequestHeader) -> pb.SubmitRequest:
-            return pb.SubmitRequest(
-                header=header,
-                tasks=[spec_message(task) for task in tasks],
-                refuse_infeasible=refuse_infeasible,
-                gang=True,
-            )
+        async def send(trace: TraceContext | None) -> builtins.list[SubmittedTask]:
+            def build(header: common_pb2.RequestHeader) -> pb.SubmitRequest:
+                return pb.SubmitRequest(
+                    header=header,
+                    tasks=specs,
+                    refuse_infeasible=refuse_infeasible,
+                    gang=True,
+                    traces=() if trace is None else [trace],
+                )
 
-        return _submitted(await self._core.write(SUBMIT, build, timeout_ms))
+            return _submitted(await self._core.write(SUBMIT, build, timeout_ms))
+
+        return await traced_send(specs, send)
 
     async def claim(
         self,
@@ -435,17 +443,21 @@ class Tasks(HeldTasks):
         `payload` replaces the payload in the copy. Raises InvalidArgumentError if the task belongs
         to a workflow or its journal has fewer entries."""
 
-        def build(header: common_pb2.RequestHeader) -> journal_pb2.ForkTaskRequest:
-            return journal_pb2.ForkTaskRequest(
-                header=header,
-                task_id=task_id,
-                after=after,
-                payload=payload,
-                idempotency_key=idempotency_key,
-            )
+        async def send(trace: TraceContext | None) -> builtins.list[SubmittedTask]:
+            def build(header: common_pb2.RequestHeader) -> journal_pb2.ForkTaskRequest:
+                return journal_pb2.ForkTaskRequest(
+                    header=header,
+                    task_id=task_id,
+                    after=after,
+                    payload=payload,
+                    idempotency_key=idempotency_key,
+                    trace=trace,
+                )
 
-        reply = await self._core.write(FORK_TASK, build, timeout_ms)
-        return SubmittedTask(reply.task_id, reply.revision, reply.existed)
+            reply = await self._core.write(FORK_TASK, build, timeout_ms)
+            return [SubmittedTask(reply.task_id, reply.revision, reply.existed)]
+
+        return (await traced_send((), send))[0]
 
     async def redrive(
         self, queue: str, limit: int = 1_000, *, timeout_ms: int | None = None
@@ -512,7 +524,9 @@ class Tasks(HeldTasks):
     def _batcher(
         self, *, refuse_infeasible: bool, parent: Parent | None = None, version: str = ""
     ) -> _Submits:
-        async def send(specs: Sequence[pb.TaskSpec], deadline: Deadline) -> Sequence[SubmittedTask]:
+        async def send(items: Sequence[Item], deadline: Deadline) -> Sequence[SubmittedTask]:
+            specs, traces = split_traces(items)
+
             def build(header: common_pb2.RequestHeader) -> pb.SubmitRequest:
                 return pb.SubmitRequest(
                     header=header,
@@ -520,11 +534,21 @@ class Tasks(HeldTasks):
                     refuse_infeasible=refuse_infeasible,
                     parent=parent_message(parent),
                     version=version,
+                    traces=traces,
                 )
 
             return _submitted(await self._core.writer.write(SUBMIT, build, deadline))
 
         return Batcher(send)
+
+
+async def _send(
+    submits: _Submits, specs: Sequence[pb.TaskSpec], deadline: Deadline, trace: TraceContext | None
+) -> builtins.list[SubmittedTask]:
+    done: builtins.list[SubmittedTask] = []
+    for group, size_bytes in groups(specs):
+        done += await submits.ask(with_trace(group, trace), size_bytes, deadline)
+    return done
 
 
 def _submitted(reply: pb.SubmitResponse) -> builtins.list[SubmittedTask]:

@@ -117,6 +117,7 @@ def workflow_from(info: pb.WorkflowInfo, nodes: Iterable[pb.WorkflowNode] = ()) 
         forked_at=info.forked_at,
         resumes=info.resumes,
         stuck=info.stuck,
+        trace_id=info.trace_id,
     )
 
 

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from coord.client.context import ClientContext
+from coord.client.tasks.tracing import traced_start
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import CoordError, FailedPreconditionError
 from coord.client.transport.retry import end_of_wait
@@ -114,10 +115,15 @@ async def fork(
         found = (await definitions.put(found, timeout_ms=timeout_ms)).digest
     version = version_message(version_of(definition))
 
-    def build(header: common_pb2.RequestHeader) -> pb.ForkWorkflowRequest:
-        whole = pb.ForkWorkflowRequest(header=header, definition=found, version=version)
-        whole.MergeFrom(request)
-        return whole
+    async def start(trace: common_pb2.TraceContext | None) -> StartedWorkflow:
+        def build(header: common_pb2.RequestHeader) -> pb.ForkWorkflowRequest:
+            whole = pb.ForkWorkflowRequest(
+                header=header, definition=found, version=version, trace=trace
+            )
+            whole.MergeFrom(request)
+            return whole
 
-    reply = await core.write(FORK_WORKFLOW, build, timeout_ms)
-    return StartedWorkflow(reply.id, reply.existed)
+        reply = await core.write(FORK_WORKFLOW, build, timeout_ms)
+        return StartedWorkflow(reply.id, reply.existed)
+
+    return await traced_start("", start)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import builtins
 import uuid
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
@@ -14,6 +14,7 @@ from coord.client.blobs.transfer import Owner
 from coord.client.deployment_types import AppVersion, UpgradeResult
 from coord.client.family_types import Parent
 from coord.client.tasks.convert import parent_message
+from coord.client.tasks.tracing import traced_start
 from coord.client.transport.channel import ClientMethod
 from coord.client.transport.errors import (
     FailedPreconditionError,
@@ -47,16 +48,13 @@ from coord.client.workflows.convert import (
     version_message,
     workflow_from,
 )
-from coord.client.workflows.definitions import (
-    AnyDefinition,
-    definition_of,
-    version_of,
-)
+from coord.client.workflows.definitions import AnyDefinition, definition_of, version_of
 from coord.client.workflows.ending import check_has_result
 from coord.client.workflows.upgrading import Upgrade
 from coord.client.workflows.waiting import Waiter
 from coord.pb import common_pb2
 from coord.pb import workflow_pb2 as pb
+from coord.pb.common_pb2 import RequestHeader, TraceContext
 from coord.pointers import MARK, MAX_INLINE_BYTES, TOO_LARGE_TO_SHOW
 from coord.workflow.bundle import Bundle
 
@@ -128,9 +126,10 @@ class Workflows(Controls):
         found = definition_of(definition)
         name = found.digest if isinstance(found, Bundle) else found
 
-        def build(header: common_pb2.RequestHeader) -> pb.StartWorkflowRequest:
+        def build(trace: TraceContext | None, header: RequestHeader) -> pb.StartWorkflowRequest:
             return pb.StartWorkflowRequest(
                 header=header,
+                trace=trace,
                 id=workflow_id,
                 definition=name,
                 input=data,
@@ -140,6 +139,18 @@ class Workflows(Controls):
                 version=version_message(version or version_of(definition)),
             )
 
+        return await traced_start(
+            found.name if isinstance(found, Bundle) else found,
+            lambda trace: self._start(found, partial(build, trace), timeout_ms),
+        )
+
+    async def _start(
+        self,
+        found: Bundle | str,
+        build: Callable[[RequestHeader], pb.StartWorkflowRequest],
+        timeout_ms: int | None,
+    ) -> StartedWorkflow:
+        """Start a workflow, and store its definition first if the cluster does not know it."""
         try:
             reply = await self._core.write(START_WORKFLOW, build, timeout_ms)
         except (NotFoundError, FailedPreconditionError) as error:

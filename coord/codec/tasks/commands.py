@@ -15,6 +15,7 @@ from coord.codec.principal import principal_in, principal_text
 from coord.codec.row import MAX_PARTS, Counted, Kind, row_of
 from coord.codec.tasks.journal_entries import MAX_HANDOVERS_BYTES, handover_message
 from coord.codec.tasks.specs import parent_in, spec_in
+from coord.codec.tasks.traces import show_trace, trace_in
 from coord.codec.workflows.definitions import commit_in
 from coord.codec.workflows.inputs import part_of
 from coord.core.base.access import ANONYMOUS, Principal
@@ -88,9 +89,8 @@ K = TaskKind
 
 
 def _submit(m: task_pb2.SubmitRequest) -> SubmitTasks:
-    return SubmitTasks(
-        [spec_in(task) for task in m.tasks], m.refuse_infeasible, m.gang, parent_in(m), m.version
-    )
+    specs, traces = [spec_in(task) for task in m.tasks], tuple(map(trace_in, m.traces))
+    return SubmitTasks(specs, m.refuse_infeasible, m.gang, parent_in(m), m.version, traces)
 
 
 def _claim(m: task_pb2.ClaimRequest) -> ClaimTasks:
@@ -263,6 +263,7 @@ class ClaimResponse:
         if state.level >= 8:
             claimed.feature_level = state.level
             claimed.cluster_time_ms, claimed.claimed_unix_ms = state.now_ms, state.wall_ms
+            show_trace(state, task, claimed)
         if task.flow is not None:
             claimed.payload, work = part_of(lookup.state, task, claimed.workflow, lookup.read)
         if state.task_tables.blobs.owners and may_have_pointers(state, task):
@@ -373,7 +374,10 @@ def namespace_quota_message(state: State, namespace: str) -> cluster_pb2.Namespa
     )
 
 
-_TASKS: Final = (Counted("tasks", LIMITS.max_batch_items),)
+_TASKS: Final = (
+    Counted("tasks", LIMITS.max_batch_items),
+    Counted("traces", LIMITS.max_batch_items),
+)
 _QUEUES: Final = (Counted("queues", LIMITS.max_queues_per_call),)
 _ITEMS: Final = (Counted("items", LIMITS.max_batch_items),)
 

@@ -13,6 +13,7 @@ from coord.codec.row import Counted, Kind, row_of
 from coord.codec.scheduling import charges_in
 from coord.codec.tasks.commands import item_error
 from coord.codec.tasks.journal_entries import entry_message
+from coord.codec.tasks.traces import trace_in
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import size_of
 from coord.core.journal.commands import JournalItem, JournalWritten, WriteJournal
@@ -31,6 +32,11 @@ class JournalKind(Kind):
 
     WRITE_JOURNAL = 100
     FORK_TASK = 172
+
+
+def _fork(m: pb.ForkTaskRequest) -> ForkTask:
+    payload = m.payload if m.HasField("payload") else None
+    return ForkTask(m.task_id, m.after, payload, m.idempotency_key, trace_in(m.trace))
 
 
 def _write(m: pb.WriteJournalRequest) -> WriteJournal:
@@ -80,7 +86,7 @@ def _forked(command: ForkTask, reply: Submitted, lookup: Lookup) -> Message:
 
 
 ROWS: Final = (
-    row_of(JournalKind.FORK_TASK, ForkTask, encode=_forked, level=8),
+    row_of(JournalKind.FORK_TASK, ForkTask, _fork, _forked, level=8),
     row_of(
         JournalKind.WRITE_JOURNAL,
         WriteJournal,

@@ -9,6 +9,7 @@ from coord.codec.deployments import app_version_in
 from coord.codec.lookup import header_only
 from coord.codec.row import MAX_PARTS, Kind, row_of
 from coord.codec.tasks.specs import parent_in
+from coord.codec.tasks.traces import trace_in
 from coord.codec.workflows.definitions import (
     canonical,
     canonical_at_level_7,
@@ -67,7 +68,14 @@ def _put(m: pb.PutDefinitionRequest) -> PutDefinition:
 def _start(m: pb.StartWorkflowRequest) -> StartWorkflow:
     facts = facts_in(m.attributes)
     return StartWorkflow(
-        m.id, m.definition, m.input, facts, m.retention_ms, parent_in(m), app_version_in(m)
+        m.id,
+        m.definition,
+        m.input,
+        facts,
+        m.retention_ms,
+        parent_in(m),
+        app_version_in(m),
+        trace_in(m.trace),
     )
 
 
@@ -88,7 +96,14 @@ def _upgrade(m: pb.UpgradeWorkflowRequest) -> UpgradeWorkflow:
 def _fork(m: pb.ForkWorkflowRequest) -> ForkWorkflow:
     given = m.input if m.HasField("input") else None
     return ForkWorkflow(
-        m.id, m.node, m.new_id, given, m.definition, app_version_in(m), tuple(m.values)
+        m.id,
+        m.node,
+        m.new_id,
+        given,
+        m.definition,
+        app_version_in(m),
+        tuple(m.values),
+        trace_in(m.trace),
     )
 
 

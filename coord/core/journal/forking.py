@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Final
 
@@ -54,6 +54,7 @@ class ForkTask:
     after: int
     payload: bytes | None = None
     idempotency_key: str = ""
+    trace: str = field(default="", hash=False)
 
 
 def _source(state: State, namespace: str, command: ForkTask) -> Iterable[Span]:
@@ -102,7 +103,8 @@ def _fork(ctx: Context, tables: JournalTables, command: ForkTask) -> Rejected | 
         return refused
     entries = [tables.entries[source.serial, number] for number in range(1, length + 1)]
     token = source.token
-    submitted = submit(ctx, tables.tasks, SubmitTasks([_spec(ctx, source, command)]))
+    copy = SubmitTasks([_spec(ctx, source, command)], traces=(command.trace,))
+    submitted = submit(ctx, tables.tasks, copy)
     if isinstance(submitted, Rejected) or submitted.tasks[0][2]:
         return submitted
     fork = tables.tasks.tasks.edit(submitted.tasks[0][1])

@@ -9,6 +9,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.sizes import labels_size
+from coord.core.base.traces import trace_size
 from coord.core.base.values import size_of
 from coord.core.cluster.state import level_1_since
 from coord.core.scheduling.state import needs_size
@@ -46,6 +47,8 @@ def task_size(task: Task, *, compact: bool) -> int:
         size += len(task.last_error)
     if task.idempotency_key:
         size += _NAMED_BYTES + len(task.idempotency_key)
+    if task.trace:
+        size += trace_size(task.trace)
     if task.spending is not None:
         size += spending_size(task.spending)
     if task.needs is not None and not task.finished:

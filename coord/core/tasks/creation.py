@@ -59,6 +59,7 @@ def create_task(
     replaced: int,
     flow: FlowPlace | None = None,
     link: Link | None = None,
+    trace: str = "",
 ) -> int:
     """Create a task and return its serial, which is the next revision. With the strategy `REPLACE`,
     it cancels at most `replaced` waiting tasks."""
@@ -82,7 +83,7 @@ def create_task(
         now_ms,
         now_ms + options.total_timeout_ms if options.total_timeout_ms else 0,
     )
-    task.spec_digest, task.flow = digest, flow
+    task.spec_digest, task.flow, task.trace = digest, flow, trace
     if link is not None:
         task.kept = True
         tables.family.add(serial, link)
@@ -171,6 +172,16 @@ def link_to(tables: TaskTables, parent: Parent, *, is_workflow: bool) -> Link:
     serial = serial_of(parent.task_id)
     hedged = parent.hedged or is_hedged(tables, tables.tasks[serial])
     return Link(serial, is_workflow, parent.called, hedged)
+
+
+def trace_of(tables: TaskTables, task: Task) -> str:
+    """Return the trace context of a task, or of its workflow."""
+    return task.trace if task.flow is None else tables.flows.trace_of(task)
+
+
+def trace_of_parent(tables: TaskTables, parent: Parent | None) -> str:
+    """Return the context that a child inherits if the worker of its parent does not trace."""
+    return "" if parent is None else trace_of(tables, tables.tasks[serial_of(parent.task_id)])
 
 
 def is_hedged(tables: TaskTables, task: Task) -> bool:

@@ -121,6 +121,10 @@ class Flows(Protocol):
         """Return the serial of the task's workflow, or of the outermost workflow around it."""
         ...
 
+    def trace_of(self, task: Task) -> str:
+        """Return the trace context of the task's workflow; "" if it has none."""
+        ...
+
     def version_of(self, task: Task) -> str:
         """Return the version of the task's workflow; "" if it has none."""
         ...

@@ -14,6 +14,7 @@ from zlib import crc32
 
 from coord.core.base.digests import digest_of, mix_bytes, mix_plain, plain_digest
 from coord.core.base.request import labels_of
+from coord.core.base.traces import TRACE_LEVEL
 from coord.core.domain import Trim
 from coord.core.scheduling.legacy import needs_text
 from coord.core.scheduling.needs import ORDERED
@@ -255,6 +256,10 @@ def _without_version(command: Any) -> None:
     command.version = ""
 
 
+def _without_traces(command: Any) -> None:
+    command.traces = ()
+
+
 SUBMIT_TRIMS: Final = (
     *option_trims(_without_options),
     Trim(SCHEDULING_LEVEL, _without_refusing),
@@ -263,6 +268,7 @@ SUBMIT_TRIMS: Final = (
     Trim(CHILDREN_LEVEL, _without_parent),
     Trim(KEYS_LEVEL, _without_order),
     Trim(VERSIONS_LEVEL, _without_version),
+    Trim(TRACE_LEVEL, _without_traces, optional=True),
 )
 
 

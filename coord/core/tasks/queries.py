@@ -12,11 +12,13 @@ from coord.core.base.names import DEFAULT_NAMESPACE, Name, end_of
 from coord.core.base.paging import STEP_ROWS, Step, page_limit
 from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.traces import trace_id_of
 from coord.core.base.values import Value
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
 from coord.core.tasks.attempts.leases import check_holder, not_held
 from coord.core.tasks.causes import error_text
+from coord.core.tasks.creation import trace_of
 from coord.core.tasks.errors import queue_not_found, task_forgotten, task_not_found
 from coord.core.tasks.explain.blockers import blocked_count, workers_of
 from coord.core.tasks.flows import TaskPlace
@@ -58,6 +60,7 @@ class TaskInfo(NamedTuple):
     overloads: int
     waits_for: tuple[str, ...] = ()
     place: TaskPlace | None = None
+    trace_id: str = ""
 
 
 class TaskPage(NamedTuple):
@@ -135,6 +138,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         overloads=task.overloads,
         waits_for=task.wait.names if task.wait and task.state is TaskState.SUSPENDED else (),
         place=None if task.flow is None else state.task_tables.flows.place_of(task),
+        trace_id=trace_id_of(trace_of(state.task_tables, task)),
     )
 
 

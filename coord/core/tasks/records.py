@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -132,6 +132,7 @@ class Lease:
     uses: dict[UseKey, LimitUse] | None = None
     # What its claim has pinned to a version: 1 for the task, and 1 for each workflow around it.
     pinned: int = 0
+    queued_ms: int = field(default=0, compare=False)  # only for the response; not stored
 
 
 @dataclass(slots=True)
@@ -175,6 +176,7 @@ class Task:
     # SUSPENDED because its workflow is paused, and not because it waits for something.
     parked: bool = False
     spending: Spending | None = None  # from level 8 on
+    trace: str = ""  # see `coord.core.base.traces`; that of a workflow is not copied here
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     journal_size: int = 0  # a part of `size`
@@ -197,14 +199,17 @@ _STATES: Final = {int(state): state for state in TaskState}
 def encode_task(_: int, t: Task) -> Row:
     """Encode a task. Fields that came after level 0 are in the row only where they are set."""
     row = _task_row(t)
-    if t.flow is not None or t.spending is not None:
+    if t.flow is not None or t.spending is not None or t.trace:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
         last = None if t.last_attempt is None else tuple(t.last_attempt)
         wait = None if t.wait is None else tuple(t.wait)
         rest = (t.given_back, t.spec_digest, t.cause, needs, hints, t.overloads, last, wait)
         row = (*row, *rest, None if t.flow is None else tuple(t.flow), t.parked)
-        return row if t.spending is None else (*row, spending_row(t.spending))
+        spending = None if t.spending is None else spending_row(t.spending)
+        if t.trace:
+            return (*row, spending, t.trace)
+        return row if spending is None else (*row, spending)
     if t.hints is not None or t.overloads or t.last_attempt is not None:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
@@ -348,8 +353,10 @@ def _decode_later_fields(task: Task, row: GivenRow) -> None:
         task.wait = Wait(key, tuple(names), ends_at_ms, keeps)
     if len(row) > 32:
         task.flow, task.parked = row[32] and FlowPlace(*row[32]), row[33]
-    if len(row) > 34:
+    if len(row) > 34 and row[34] is not None:
         task.spending = spending_in(row[34])
+    if len(row) > 35:
+        task.trace = row[35]
 
 
 @lru_cache(4_096)

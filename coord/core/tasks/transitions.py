@@ -106,6 +106,7 @@ def claim(ctx: Context, tables: TaskTables, queue: Queue, task: Task, lease: Lea
     token = ctx.next_revision()
     task.state = CLAIMED
     task.token = task.mod_revision = token
+    lease.queued_ms = ctx.now_ms - task.since_ms
     queue.starts.note(ctx.now_ms, ctx.now_ms - task.since_ms)
     task.since_ms = ctx.now_ms
     task.attempt += 1

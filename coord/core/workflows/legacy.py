@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from coord.core.base.digests import mix_bytes, mix_plain, plain_digest
 from coord.core.base.refusal import Rejected
+from coord.core.base.traces import TRACE_LEVEL
 from coord.core.domain import Trim
 from coord.core.scheduling.versions import VERSIONS_LEVEL
 from coord.core.tasks.family import CHILDREN_LEVEL
@@ -105,6 +106,10 @@ def _without_version(command: Any) -> None:
     command.version = None
 
 
+def _without_trace(command: Any) -> None:
+    command.trace = ""
+
+
 PUT_TRIMS: Final = (
     *option_trims(_without_options),
     Trim(LISTS_LEVEL, _without_lists_and_floats),
@@ -113,7 +118,11 @@ PUT_TRIMS: Final = (
     Trim(KEYS_LEVEL, _without_keys),
 )
 UPGRADE_TRIMS: Final = (Trim(VERSIONS_LEVEL, _without_version),)
-START_TRIMS: Final = (Trim(CHILDREN_LEVEL, _without_parent), *UPGRADE_TRIMS)
+START_TRIMS: Final = (
+    Trim(CHILDREN_LEVEL, _without_parent),
+    *UPGRADE_TRIMS,
+    Trim(TRACE_LEVEL, _without_trace, optional=True),
+)
 CONTROL_NODE_TRIMS: Final = (
     Trim(_OPERATOR_LEVEL, _without_items),
     Trim(LISTS_LEVEL, _without_floats),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb, only
@@ -34,6 +34,7 @@ from coord.core.tasks.creation import (
     link_to,
     queue_for_edit,
     replaced_by_each,
+    trace_of_parent,
 )
 from coord.core.tasks.errors import task_finished, task_not_finished, task_not_found
 from coord.core.tasks.family import Parent
@@ -77,6 +78,7 @@ class SubmitTasks:
     gang: bool = False  # all tasks start together: see `coord.core.scheduling.gangs`
     parent: Parent | None = None  # from level 8 on
     version: str = ""  # of the submitter; from level 8 on
+    traces: tuple[str, ...] = field(default=(), hash=False)  # one for all tasks, or one for each
 
 
 class Submitted(NamedTuple):
@@ -107,6 +109,8 @@ def _validate_submit(command: SubmitTasks, level: int) -> Rejected | None:
         refused = validate_lease(command.parent.task_id, command.parent.fencing_token)
     if refused is None and command.version:
         refused = validate_name("version", command.version)
+    if refused is None and len(command.traces) not in {0, 1, len(command.tasks)}:
+        refused = invalid("traces", "traces must have one item, or one for each task")
     return refused
 
 
@@ -116,10 +120,10 @@ def _validate_gang(tasks: list[TaskSpec]) -> Rejected | None:
     if not 2 <= len(tasks) <= most:
         return invalid("gang", f"a gang has 2 to {most} tasks, not {len(tasks)}")
     for position, task in enumerate(tasks):
-        for field in _GANG_FIELDS:
-            if getattr(task, field) != getattr(first, field):
+        for name in _GANG_FIELDS:
+            if getattr(task, name) != getattr(first, name):
                 why = "a gang may differ in payload, idempotency_key and labels only"
-                return invalid(f"tasks[{position}].{field}", f"tasks[{position}].{field}: {why}")
+                return invalid(f"tasks[{position}].{name}", f"tasks[{position}].{name}: {why}")
     needs = first.needs
     if needs is not None and needs.affinity_key:
         return invalid("gang", "tasks of a gang begin on any workers, so they have no affinity_key")
@@ -214,6 +218,7 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
     needs = in_gang(command.tasks[0].needs, ctx.revision + 1, gang) if gang else None
     replaced = replaced_by_each(len(command.tasks))
     queue: Queue | None = None
+    traces, inherited = command.traces, trace_of_parent(tables, parent)
     for spec in command.tasks:
         if queue is None or spec.queue != queue.name[1]:  # mostly, all go to one queue
             queue = queue_for_edit(tables, ctx.name(spec.queue))
@@ -228,7 +233,8 @@ def submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> Rejected |
             run = version_of_parent(tables, parent)
             own = pinned_needs(tables, queue.name, spec.type, own, run, command.version)
             needs = needs and own  # a gang has one version
-        serial = create_task(ctx, tables, queue, spec, own, digest, replaced, link=link)
+        trace = (traces[len(submitted) % len(traces)] or inherited) if traces else inherited
+        serial = create_task(ctx, tables, queue, spec, own, digest, replaced, None, link, trace)
         submitted.append((task_id_of(serial), serial, False))
     return Submitted(tuple(submitted))
 

@@ -170,6 +170,10 @@ class Hooks:
             workflow = around
         return workflow.serial
 
+    def trace_of(self, task: Task) -> str:
+        """Return the trace context of the task's workflow; "" if it has none."""
+        return self._workflow_of(task).trace
+
     def version_of(self, task: Task) -> str:
         """Return the version of the task's workflow; "" if it has none."""
         return version_of(self._tables, self._workflow_of(task))

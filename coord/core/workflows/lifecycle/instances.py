@@ -71,6 +71,7 @@ class Start:
         "parts",
         "requesters",
         "retention_ms",
+        "trace",
         "version",
     )
 
@@ -85,6 +86,7 @@ class Start:
         self.depth = 1
         self.keys = RunKeys()
         self.version = ""  # "": that of the workflow around it, if any
+        self.trace = ""  # "": that of the workflow around it, if any
         self.parts: Parts = ()
         self.limits: tuple[tuple[str, int], ...] = ()
 
@@ -130,6 +132,7 @@ def create_workflow(ctx: Context, tables: FlowTables, stored: Stored, start: Sta
     parent = tables.workflows.get(start.parent[0])
     workflow.began_at_level_8 = parent.began_at_level_8 if parent else ctx.level >= CLEANUP_LEVEL
     workflow.turn, workflow.fairness_key = start.keys
+    workflow.trace = parent.trace if parent else start.trace
     if is_prepaid(workflow):
         workflow.tasks = nested_tasks(tables, stored)
     hold_input(holder(ctx), workflow)

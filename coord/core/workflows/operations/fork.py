@@ -127,6 +127,7 @@ class ForkWorkflow:
     definition: str = ""
     version: AppVersion | None = None  # that has written the definition
     values: tuple[bytes, ...] = field(default=(), hash=False)  # see `read_by_fork`
+    trace: str = field(default="", hash=False)
 
 
 def read_by_fork(state: State, namespace: str, command: ForkWorkflow) -> list[Ref]:
@@ -413,7 +414,7 @@ def _start(ctx: Context, tables: FlowTables, source: Workflow, command: ForkWork
     name = ctx.name(command.new_id) if command.new_id else free_name(tables, ctx.namespace, wanted)
     start = Start(name, source.input, user_of(ctx))
     start.attributes, start.retention_ms = source.attributes, source.retention_ms
-    start.parts, start.limits = source.parts, source.limits
+    start.parts, start.limits, start.trace = source.parts, source.limits, command.trace
     has_changes = command.input is not None or bool(command.definition)
     authors = {*requesters_of(source), *([start.by] if has_changes else [])}
     start.requesters = tuple(sorted(authors))

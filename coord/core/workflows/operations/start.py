@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from coord.core.base.access import Access, Need, Span, Thing, Verb
@@ -25,7 +25,7 @@ from coord.core.scheduling.admission import unknown_limit
 from coord.core.scheduling.versions import AppVersion, check_app_version
 from coord.core.state import State
 from coord.core.tasks.attempts.leases import settle_task
-from coord.core.tasks.creation import check_parent, link_to
+from coord.core.tasks.creation import check_parent, link_to, trace_of_parent
 from coord.core.tasks.family import WORKFLOW_SIGNAL, Parent
 from coord.core.tasks.queues.quota import check_room
 from coord.core.tasks.records import serial_of
@@ -77,6 +77,7 @@ class StartWorkflow:
     retention_ms: int = 0
     parent: Parent | None = None  # from level 8 on
     version: AppVersion | None = None  # of the starter; from level 8 on
+    trace: str = field(default="", hash=False)
 
 
 class WorkflowStarted(NamedTuple):
@@ -160,6 +161,7 @@ def _start(ctx: Context, tables: FlowTables, command: StartWorkflow) -> Rejected
     start.keys = keys
     start.attributes = command.attributes
     start.version = version
+    start.trace = command.trace or trace_of_parent(tables.tasks, command.parent)
     start.retention_ms = command.retention_ms or DEFAULT_RETENTION_MS
     workflow = create_workflow(ctx, tables, stored, start)
     take_upload(ctx, tables.tasks.blobs, command.input, workflow.serial, INPUT)

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.paging import page_limit
 from coord.core.base.refusal import Rejected
+from coord.core.base.traces import trace_id_of
 from coord.core.base.values import Value, size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task
@@ -98,6 +99,7 @@ class WorkflowInfo(NamedTuple):
     forked_from: str = ""
     forked_at: str = ""
     resumes: int = 0
+    trace_id: str = ""
 
 
 class DefinitionInfo(NamedTuple):
@@ -171,6 +173,7 @@ def workflow_info(state: State, workflow: Workflow, *, bare: bool = False) -> Wo
         forked_from=workflow.forked_from,
         forked_at=workflow.forked_at,
         resumes=workflow.resumes,
+        trace_id=trace_id_of(workflow.trace),
     )
 
 

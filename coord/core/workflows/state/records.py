@@ -256,6 +256,7 @@ class Workflow:
     forked_at: str = ""  # the name of the node
     inputs: tuple[tuple[str, Value], ...] = ()  # that forks have given to nodes, by their names
     requesters: tuple[str, ...] = ()  # of a fork: who counts as its starter in approvals
+    trace: str = ""  # see `coord.core.base.traces`
     # ---- derived
     kept: bool = False  # for the task that started it: see `coord.core.tasks.family`
     graph: Graph | None = None  # that of its definition, until a task adds nodes

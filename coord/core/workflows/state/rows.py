@@ -254,6 +254,7 @@ def _workflow_row(w: Workflow) -> Row:
         w.forked_at,
         w.inputs,
         w.requesters,
+        w.trace,
     )
 
 

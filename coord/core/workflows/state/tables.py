@@ -15,6 +15,7 @@ from coord.core.base.names import Name
 from coord.core.base.sharded import ShardedDict
 from coord.core.base.sizes import ITEM_BYTES
 from coord.core.base.table import Table
+from coord.core.base.traces import trace_size
 from coord.core.base.values import Ref, Value, size_of
 from coord.core.journal.state import JournalTables
 from coord.core.locks.state import LockTables
@@ -345,6 +346,7 @@ def workflow_size(one: Workflow) -> int:
     """Return the size of a workflow without its nodes."""
     size = _WORKFLOW_BYTES + size_of(one.input) + len(one.name[1]) + parts_size(one.parts)
     size += len(one.fairness_key) + (0 if one.turn is None else _TURN_BYTES + len(one.turn.key))
+    size += trace_size(one.trace)
     for _, given in one.inputs:
         size += size_of(given)
     for user in one.requesters:

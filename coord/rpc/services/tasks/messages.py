@@ -50,6 +50,7 @@ def task_info(info: TaskInfo, reader: ValueReader, *, omit_payload: bool) -> pb.
         payload_dropped=info.payload_dropped,
         overloads=info.overloads,
         waits_for=info.waits_for,
+        trace_id=info.trace_id,
     )
     show_gang(serial_of(info.task_id), info.spec.needs, shown)
     if info.place is not None:

@@ -26,6 +26,7 @@ from scripts.lib.mutate.mutants import (
     scheduling,
     sdk,
     testing,
+    tracing,
     value_store,
     waits,
     wal,
@@ -55,4 +56,5 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *sdk.MUTANTS,
     *replay.MUTANTS,
     *testing.MUTANTS,
+    *tracing.MUTANTS,
 )
