@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 from coord.testing.transport import InMemoryChannel, Pairs
 from coord.testing.virtual_time import VirtualTime
+from coord.tracing.active import active_tracer
 
 _T = TypeVar("_T")
 
@@ -23,7 +24,11 @@ class ThreadLoop:
 
     def call_soon_threadsafe(self, callback: Callable[..., object], *args: Any) -> object:
         """See `asyncio.AbstractEventLoop`."""
-        return self._loop.call_soon_threadsafe(callback, *args, context=self._context)
+        context = self._context
+        if (tracer := active_tracer()) is not None:  # of the caller's context, keep only its span
+            context = context.copy()
+            context.run(tracer.current().__enter__)
+        return self._loop.call_soon_threadsafe(callback, *args, context=context)
 
     def create_task(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         """Run what a thread waits for."""

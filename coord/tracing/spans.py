@@ -119,6 +119,10 @@ class Tracer:
         """Whether the caller has a current span."""
         return trace.get_current_span().get_span_context().is_valid
 
+    def current(self) -> Span:
+        """Return a handle that makes the caller's span current in another context."""
+        return Span(self, trace.get_current_span(), owned=False)
+
     def remote(self, traceparent: str, tracestate: str) -> Span | None:
         """Return the span of another process, or None if `traceparent` is empty or malformed."""
         headers = {"traceparent": traceparent, "tracestate": tracestate}

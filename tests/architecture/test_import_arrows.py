@@ -172,6 +172,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     # For tests of users: the real thing in memory.
     "coord.testing": (
+        "coord.tracing",
         "agentnode",
         "coord.channels",
         "coord.client",

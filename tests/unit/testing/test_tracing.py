@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 from opentelemetry import trace
-from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
+from opentelemetry.sdk.trace import Span, TracerProvider
 from opentelemetry.sdk.trace.sampling import ParentBased, TraceIdRatioBased
 from structlog.testing import capture_logs
 
@@ -315,14 +315,18 @@ async def test_untraced_runs_are_sampled_whole(
     assert len(recorder.named("process")) == 2 * len(recorder.trace_ids)
 
 
-@pytest.mark.parametrize("hook", ["on_start", "on_end"])
-async def test_a_faulty_processor_fails_no_task(
-    cluster: LocalCluster, recorder: Recorder, caplog: pytest.LogCaptureFixture, hook: str
+@pytest.mark.parametrize("faulty", [(ParentBased, "should_sample"), (Span, "end")])
+async def test_a_faulty_provider_fails_no_task(
+    cluster: LocalCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    faulty: tuple[type, str],
 ) -> None:
     def explode(*arguments: Any, **options: Any) -> None:
-        raise PermanentError("the exporter is down")
+        raise PermanentError("a bug")
 
-    recorder.provider.add_span_processor(type("Faulty", (SpanProcessor,), {hook: explode})())
+    Recorder(monkeypatch)
+    monkeypatch.setattr(*faulty, explode)
     agent = Agent(queue="q")
     job = agent.task()(_nothing)
     cluster.work(agent)
