@@ -105,13 +105,15 @@ def claim_for_subprocess(held: HeldTask) -> ClaimedTask:
     """Return the claim with the context that another process continues."""
     if held.span is None:
         return held.claim
-    return held.claim._replace(**held.span.headers._asdict())  # type: ignore[arg-type,unused-ignore]
+    traceparent, tracestate = held.span.headers
+    return held.claim._replace(traceparent=traceparent, tracestate=tracestate)
 
 
 def continued(held: HeldTask) -> AbstractContextManager[object]:
     """Make the worker's attempt the current span in the process of a handler."""
     tracer = active_tracer()
-    held.span = tracer and tracer.remote(held.claim.traceparent, held.claim.tracestate)
+    if tracer is not None:
+        held.span = tracer.remote(held.claim.traceparent, held.claim.tracestate)
     return held.span or nullcontext()
 
 

@@ -2,12 +2,33 @@
 
 from __future__ import annotations
 
-from coord.core.base.traces import stored_trace, trace_seed
+import re
+from typing import Final
+
+from coord.core.base.traces import trace_seed
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.workflows.state.tables import flow_tables
 from coord.pb.common_pb2 import TraceContext
 from coord.pb.task_pb2 import ClaimedTask
+
+_MAX_HEADER: Final = 512
+_TRACEPARENT: Final = re.compile(
+    r"(?!ff)([0-9a-f]{2})(-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2})(-.*)?"
+)
+
+
+def stored_trace(traceparent: str, tracestate: str) -> str:
+    """Return the stored form of two headers. A later version is read as version 00."""
+    if len(traceparent) > _MAX_HEADER:
+        return ""
+    found = _TRACEPARENT.fullmatch(traceparent.strip(" \t"))
+    if found is None or (found[1] == "00" and found[3]):
+        return ""
+    is_valid = 0 < len(tracestate) <= _MAX_HEADER and tracestate.isascii()
+    return (
+        f"00{found[2]} {tracestate}" if is_valid and tracestate.isprintable() else f"00{found[2]}"
+    )
 
 
 def trace_in(m: TraceContext) -> str:

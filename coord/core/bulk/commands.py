@@ -32,7 +32,7 @@ from coord.core.tasks.causes import note_error
 from coord.core.tasks.records import Task, serial_of
 from coord.core.tasks.retention import forget_completed
 from coord.core.tasks.tables import TaskTables
-from coord.core.tasks.transitions import cancel, forget, revive
+from coord.core.tasks.transitions import cancel, drop_outdated_arrivals, forget, revive
 from coord.core.workflows.evaluation.engine import follow
 from coord.core.workflows.evaluation.rerun import reopen
 from coord.core.workflows.lifecycle.instances import begin_purge
@@ -177,6 +177,7 @@ def _change_task(ctx: Context, tables: TaskTables, found: Task, command: BulkTas
         if command.reason:
             note_error(task, command.reason)
         cancel(ctx, tables, queue, task)
+        drop_outdated_arrivals(tables, queue, 2)  # or the next reader has to drop them all
     elif command.action == Action.RETRY:
         revive(ctx, tables, queue, task)
     elif task.serial in tables.finished:

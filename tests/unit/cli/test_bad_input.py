@@ -56,6 +56,11 @@ EXTRA = {
     "coord kv txn": ["--then", "get k"],
     "coord limit set": ["--rate", "1/s"],
     "coord queue set": ["--retention-policy", "refuse"],
+    **{
+        f"coord {kind} bulk {action}": ["--all"]
+        for kind in ("task", "workflow")
+        for action in ("cancel", "retry", "delete")
+    },
     "coord task submit": ["--queue", "q"],
     "coord user set": ["--no-roles"],
     "coord workflow decide": ["--approve"],

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+import os
 import sys
 from collections.abc import AsyncIterator
 from typing import Any
@@ -154,6 +155,7 @@ async def test_a_run_continues_across_a_leader_change(cluster: LocalCluster) -> 
         last = progress
     await asyncio.gather(*outages)
     assert (last.changed, last.skipped) == (12, 0)
+    assert not cluster._server.state_machine.machine.state.queues["", "q"].arrivals
     assert (await client.queues.get("q")).cancelled_total == 12
 
 
@@ -378,3 +380,19 @@ async def test_the_guide(cluster: LocalCluster) -> None:
     await guide.delete_finished(client, "w")
     with pytest.raises(NotFoundError):
         await client.workflows.get(started.workflow_id)
+
+
+@pytest.mark.long
+async def test_a_large_queue_is_changed_in_bounded_batches() -> None:
+    count = int(os.environ.get("BULK_TASKS", "1000000"))
+    async with LocalCluster() as cluster:
+        client = cluster.client
+        for _ in range(count // 1_000):
+            await submit(client, 1_000)
+        for action in ("cancel", "retry", "cancel", "delete"):
+            plan, before = await client.bulk.count(action, Q), 0
+            async for progress in client.bulk.run_batches(plan):
+                assert progress.changed - before <= 500
+                before = progress.changed
+            assert before == plan.count == count
+        assert (await client.queues.get("q")).kept == 0

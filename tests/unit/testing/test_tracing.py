@@ -24,7 +24,7 @@ from coord.client import InvalidArgumentError, Parent, TaskSpec, sync
 from coord.client.tasks.tasks import SUBMIT
 from coord.codec.kinds import ROWS
 from coord.codec.tasks.commands import TaskKind
-from coord.core.base.traces import stored_trace
+from coord.codec.tasks.traces import stored_trace
 from coord.core.domains import REGISTRY
 from coord.core.invariants import check_state
 from coord.core.machine import Machine
