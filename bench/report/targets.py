@@ -34,7 +34,6 @@ from bench.scenarios import (
     agent_storage,
     backup,
     blobs,
-    dashboard,
     fairness,
     floor,
     limits,
@@ -44,6 +43,7 @@ from bench.scenarios import (
     tls,
     workflows,
 )
+from bench.scenarios.web import dashboard
 
 DEEP = "1,000,000 pending"
 DEFAULT_LOAD = "default settings, 200 s"

@@ -12,7 +12,6 @@ from bench.scenarios import (
     blobs,
     bounds,
     counts,
-    dashboard,
     depth,
     end_to_end,
     fairness,
@@ -30,6 +29,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.base import Scenario
+from bench.scenarios.web import dashboard
 
 SCENARIOS: dict[str, Scenario] = {
     scenario.name: scenario

@@ -71,3 +71,5 @@ def test_approvals_says_what_each_node_needs(cli: Cli) -> None:
     shown = cli("workflow", "approvals").out
     assert all(text in shown for text in ("1 approval by ops", "retry, skip or complete"))
     assert cli("workflow", "approvals", "-o", "json").json["approvals"][0]["id"] == "r1"
+    cli("workflow", "approvals", "--mine")
+    assert [call[2]["decidable"] for call in cli.client.calls[-2:]] == [False, True]

@@ -66,6 +66,17 @@ async def test_a_revert_never_overwrites_an_unseen_change() -> None:
         await d.get("key", name="never", status=404)
 
 
+async def test_a_reverted_key_still_expires_with_its_lease() -> None:
+    async with dashboard() as d:
+        kv, lease = d.cluster.client.kv, await d.cluster.client.leases.grant(5_000)
+        first = await kv.put("k", "a")
+        seen = await kv.put("k", "b", lease=lease.id)
+        await d.act("key/revert", name="k", revision=first, seen=seen)
+        assert (await kv.get("k")).value == b"a"
+        await d.cluster.advance(6)
+        assert await kv.get("k") is None
+
+
 @pytest.mark.parametrize(
     ("old", "new", "rows"),
     [
