@@ -226,6 +226,7 @@ class RpcServer:
         self._health: Health | None = None
         self.port = 0
         self._parts: list[Part] = [self.watches, self.output, *self.streams, self._driver]
+        self._parts += [one for one in self._services if isinstance(one, Part)]
         if settings.admin_token_hash:
             hashed = settings.admin_token_hash
             self._parts.append(FirstToken(hashed, self._state, self._send_first_token))

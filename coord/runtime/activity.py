@@ -67,6 +67,7 @@ class ActivityRecorder(Part):
         self._evicted: dict[str, tuple[int, int]] = {}  # the same, before the oldest sample
         self._known_from_ms: int | None = None
         self._is_due = False
+        self._next: asyncio.Handle | None = None
 
     def on_applied(self, events: Iterable[Event]) -> None:
         """See `Part.on_applied`."""
@@ -74,11 +75,17 @@ class ActivityRecorder(Part):
             self._is_due = True
             first_ms = self._state().wall_ms
             delay_s = (STEP_MS - first_ms % STEP_MS) / 1_000
-            self._loop.call_later(delay_s, self._advance, self._sample(first_ms))
+            self._next = self._loop.call_later(delay_s, self._advance, self._sample(first_ms))
 
     def on_restored(self) -> None:
         """See `Part.on_restored`."""
         self._totals = self._known_from_ms = None
+
+    def end_waits(self, error: Exception) -> None:
+        """Stop sampling, because the node is shutting down."""
+        self._is_due = True  # so that no further entry schedules a sample
+        if self._next is not None:
+            self._next.cancel()
 
     def series(self, namespace: str, window_ms: int, now_ms: int) -> tuple[int, list[Point]]:
         """Return the length of an interval, and the finished intervals of a window."""
@@ -111,7 +118,7 @@ class ActivityRecorder(Part):
 
     def _advance(self, steps: Iterator[bool]) -> None:
         if next(steps, False):
-            self._loop.call_soon(self._advance, steps)
+            self._next = self._loop.call_soon(self._advance, steps)
 
     def _sample(self, first_ms: int) -> Iterator[bool]:
         """Record what the entries since `first_ms` have changed. Yields between slices."""

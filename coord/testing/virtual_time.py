@@ -72,6 +72,7 @@ class VirtualTime:
         loop, real_time, real_executor = self._loop, self._loop.time, self._loop.run_in_executor
         kept = clock.now_s, clock.sure_contact_ms
         clock.now_s, clock.sure_contact_ms = self.time_s, _SURE_CONTACT_MS
+        self._drop_cancelled_timers()
         self._move_timers(self._now_s - real_time())
         loop.time, self._selector.select = self.time_s, self._select
         loop.run_in_executor = self._watched(real_executor)
@@ -83,6 +84,13 @@ class VirtualTime:
             self._move_timers(real_time() - self._now_s)
             loop.time, self._selector.select = real_time, self._poll
             loop.run_in_executor, loop._clock_resolution = real_executor, resolution_s
+
+    def _drop_cancelled_timers(self) -> None:
+        """Remove what earlier code left in the heap of timers. It would change the order of timers
+        that are due at the same time."""
+        timers = self._loop._scheduled
+        timers[:] = sorted(one for one in timers if not one.cancelled())
+        self._loop._timer_cancelled_count = 0
 
     def _move_timers(self, seconds: float) -> None:
         """Keep all timers as far away as they are, although the clock is another one."""

@@ -18,14 +18,12 @@ _DEFAULT_WINDOW_MS: Final = 300_000
 _MAX_WINDOW_MS: Final = 3_600_000
 
 
-class ActivityService:
+class ActivityService(ActivityRecorder):
     """Records the activity of queues on this node, and serves it."""
 
     def __init__(self, backend: Backend) -> None:
+        super().__init__(lambda: backend.state, asyncio.get_running_loop())
         self._backend = backend
-        self._recorder = ActivityRecorder(lambda: backend.state, asyncio.get_running_loop())
-        backend.state_machine.on_applied(self._recorder.on_applied)
-        backend.state_machine.on_restored(self._recorder.on_restored)
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
@@ -40,6 +38,6 @@ class ActivityService:
             )
         await self._backend.read(call)
         now_ms = self._backend.clock.wall_ms()
-        step_ms, found = self._recorder.series(call.namespace, window_ms, now_ms)
+        step_ms, found = self.series(call.namespace, window_ms, now_ms)
         points = [pb.ActivityPoint(**one._asdict()) for one in found]
         return self._backend.show(pb.GetActivityResponse(step_ms=step_ms, points=points))
