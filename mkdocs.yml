@@ -58,6 +58,7 @@ nav:
           - guides/cli.md
           - guides/client.md
           - guides/locks.md
+          - guides/coordination.md
       - Examples:
           - guides/examples/README.md
           - guides/examples/report.md

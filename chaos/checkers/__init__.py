@@ -6,6 +6,7 @@ from chaos.checkers.agents import check_agents
 from chaos.checkers.append import check_append
 from chaos.checkers.bank import check_bank
 from chaos.checkers.fenced_lock import check_fenced_locks
+from chaos.checkers.grants import check_elections, check_semaphores
 from chaos.checkers.journal import check_journal
 from chaos.checkers.lease import check_leases
 from chaos.checkers.limits import check_limits
@@ -21,6 +22,8 @@ CHECKERS: dict[str, Checker] = {
     "set": check_sets,
     "bank": check_bank,
     "fenced-lock": check_fenced_locks,
+    "semaphore": check_semaphores,
+    "election": check_elections,
     "append": check_append,
     "lease": check_leases,
     "queue": check_queue,

@@ -13,6 +13,8 @@ WORKLOADS: Final = {
     "append": "Transactions on lists happen one after the other, in an order that time allows.",
     "bank": "Transfers between accounts neither lose money nor make any.",
     "locks": "Fencing tokens grow with each grant, and an old one is refused.",
+    "semaphores": "No more permits are held than the limit allows, and none is leaked.",
+    "elections": "There is one leader at a time, and none writes after its successor.",
     "leases": "Nobody gets a lock before the lease of its holder is over.",
     "tasks": "No acknowledged task is lost, and none is committed twice or under an old token.",
     "limits": "No more tasks run at once than limits, keys and workers allow; all is given back.",

@@ -116,6 +116,8 @@ PROFILES: dict[str, Profile] = {
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.1),
         Profile("order", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.3),
+        Profile("grants", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
+                late=0.1, think_s=0.1, storm_s=5.0),
         Profile("resume", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.8),
         Profile("leader-lease", (*TIMES, *TIMES, *LINKS, *KILLS, *MEMBERS, "isolate", "new_disk",

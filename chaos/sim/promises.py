@@ -14,8 +14,10 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any
 
+from chaos.checkers.grants import check_elections, check_semaphores
 from chaos.checkers.linearizable import Bounds, check
 from chaos.checkers.models import MODELS
+from chaos.checkers.result import CheckBounds
 from chaos.histories.history import NEMESIS, EventType, HistoryEvent, operations
 from chaos.sim.invariants import Violation
 from chaos.sim.plan import MAX_RATE
@@ -149,7 +151,11 @@ class Promises:
             raise Violation(f"the task {twice!r} was submitted twice")
 
     def check_history(self) -> None:
-        """Check that registers are linearizable."""
+        """Check that registers are linearizable, and that semaphores and elections hold."""
+        for name, checker in (("semaphore", check_semaphores), ("election", check_elections)):
+            result = checker([event for event in self.events if event.key == name], CheckBounds())
+            if result.valid is False:
+                raise Violation(result.anomalies[0])
         calls = list(operations(event for event in self.events if event.f in REGISTER))
         verdict = check(calls, MODELS["cas-register"], Bounds(60.0, MAX_STATES), clock=lambda: 0.0)
         for key in verdict.keys:

@@ -27,6 +27,7 @@ from chaos.sim.plan import HARDENED, SimPlan
 from chaos.sim.promises import Promises, history_digest
 from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
+from chaos.sim.workloads.grants import GrantsClient
 from chaos.sim.workloads.rules import Warden
 from coord.core.batch import Applied
 from coord.replication.errors import RemovedFromClusterError
@@ -92,9 +93,9 @@ class World:
             twice=plan.twice,
             use_list=plan.engine == HARDENED,
         )
+        client = GrantsClient if plan.profile == "grants" and plan.level >= 8 else SimClient
         self.clients = [
-            SimClient(number, plan, self.clock, self, self.promises)
-            for number in range(plan.clients)
+            client(number, plan, self.clock, self, self.promises) for number in range(plan.clients)
         ]
         if plan.guarded:
             Warden(plan, self.clock, self, self.promises.credentials)

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from chaos.stores import shares
 from chaos.stores.flows import StoredFlow
 from chaos.stores.memory import MemoryStore, Place, StoredSession, StoredTask
 from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, total
@@ -296,6 +297,13 @@ BROKEN: Mapping[str, tuple[Callable[[], MemoryStore], tuple[str, ...]]] = {
     "leases too short": (ShortLeases, ("leases",)),
     "ends sessions early": (ForgetsSessions, ("leases",)),
     "locks without fencing": (LocksWithoutFencing, ("locks",)),
+    "one permit too many": (
+        lambda: MemoryStore(shares=shares.OnePermitTooMany()),
+        ("semaphores", "elections"),
+    ),
+    "leaks permits": (lambda: MemoryStore(shares=shares.LeakedPermits()), ("semaphores",)),
+    "ignores fences": (lambda: MemoryStore(shares=shares.NoFences()), ("elections",)),
+    "reports an old leader": (lambda: MemoryStore(shares=shares.CachedLeader()), ("elections",)),
     "commits twice": (CommitsTwice, ("tasks", "agents")),
     "forgets acknowledged tasks": (ForgetsTasks, ("tasks", "agents")),
     "tears values": (TearsValues, ("tasks",)),

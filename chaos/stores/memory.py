@@ -18,9 +18,11 @@ from typing import Self
 
 from chaos.stores.flows import MemoryWorkflows, StoredFlow
 from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, ThingSizes, total
+from chaos.stores.shares import MemoryShares, Shares
 from coord.client import (
     ClaimedTask,
     Compare,
+    Fence,
     HeartbeatItem,
     ItemResult,
     KeyValue,
@@ -88,6 +90,7 @@ class MemoryStore:
 
     pairs: dict[bytes, KeyValue] = field(default_factory=dict)
     locks: dict[str, Lock] = field(default_factory=dict)
+    shares: Shares = field(default_factory=Shares)
     tasks: dict[str, StoredTask] = field(default_factory=dict)
     sessions: dict[int, StoredSession] = field(default_factory=dict)
     steps: dict[Place, str] = field(default_factory=dict)  # outcomes
@@ -303,8 +306,10 @@ class MemoryKv:
         await asyncio.sleep(LATENCY_S)
         return self._store.read_prefix(to_bytes(prefix))
 
-    async def put(self, key: Key, value: Key) -> int:
+    async def put(self, key: Key, value: Key, *, fence: Fence | None = None) -> int:
         await asyncio.sleep(LATENCY_S)
+        if fence is not None:
+            self._store.shares.check_fence(fence.name, fence.fencing_token, self._store.is_over)
         return self._store.write(to_bytes(key), to_bytes(value))
 
     async def txn(
@@ -338,8 +343,14 @@ class MemoryLocks:
         return LockGrant(name, holder, token, self._session_id, ttl_ms, LostEvent())
 
     async def release(self, grant: LockGrant) -> None:
+        await self.release_by_token(grant.name, grant.fencing_token)
+
+    async def release_by_token(self, name: str, fencing_token: int) -> None:
         await asyncio.sleep(LATENCY_S)
-        self._store.release(grant.name, grant.fencing_token)
+        if name in self._store.locks:
+            self._store.release(name, fencing_token)
+        else:
+            self._store.shares.release(name, fencing_token, self._store.is_over)
 
 
 class MemoryTasks:
@@ -470,6 +481,9 @@ class MemoryClient:
         self._store, self._session, self._ends_session = store, session, ends_session
         self.kv = MemoryKv(store)
         self.locks = MemoryLocks(store, session.session_id)
+        self.semaphores = self.elections = MemoryShares(
+            store.shares, session.session_id, store.is_over, store.new_token
+        )
         self.tasks = MemoryTasks(store, session.session_id)
         self.limits = MemoryLimits(store)
         self.workers = MemoryWorkers(store, session.session_id)

@@ -10,11 +10,13 @@ from typing import Protocol, Self
 
 from coord.client import (
     ClaimedTask,
+    Fence,
     HeartbeatItem,
     ItemResult,
     KeyValue,
     LimitInfo,
     LockGrant,
+    LockHolder,
     NodeState,
     StartedWorkflow,
     StoredDefinition,
@@ -37,7 +39,7 @@ class KvPort(Protocol):
 
     async def get_prefix(self, prefix: Key) -> list[KeyValue]: ...
 
-    async def put(self, key: Key, value: Key) -> int: ...
+    async def put(self, key: Key, value: Key, *, fence: Fence | None = None) -> int: ...
 
     async def txn(
         self,
@@ -53,6 +55,20 @@ class LocksPort(Protocol):
     ) -> LockGrant | None: ...
 
     async def release(self, grant: LockGrant) -> None: ...
+
+    async def release_by_token(self, name: str, fencing_token: int) -> None: ...
+
+
+class SemaphoresPort(Protocol):
+    async def acquire(
+        self, name: str, limit: int, *, permits: int = 1, wait_ms: int = 0
+    ) -> LockGrant | None: ...
+
+
+class ElectionsPort(Protocol):
+    async def campaign(self, name: str, *, wait_ms: int | None = None) -> LockGrant | None: ...
+
+    async def leader(self, name: str) -> LockHolder | None: ...
 
 
 class TasksPort(Protocol):
@@ -147,6 +163,12 @@ class StoreClient(Protocol):
 
     @property
     def locks(self) -> LocksPort: ...
+
+    @property
+    def semaphores(self) -> SemaphoresPort: ...
+
+    @property
+    def elections(self) -> ElectionsPort: ...
 
     @property
     def tasks(self) -> TasksPort: ...

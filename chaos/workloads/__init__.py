@@ -6,6 +6,7 @@ from chaos.workloads.agents import AgentsWorkload
 from chaos.workloads.append import AppendWorkload
 from chaos.workloads.bank import BankWorkload
 from chaos.workloads.base import Workload
+from chaos.workloads.grants import ElectionsWorkload, SemaphoresWorkload
 from chaos.workloads.journal import JournalWorkload
 from chaos.workloads.leases import LeasesWorkload
 from chaos.workloads.limits import LimitsWorkload
@@ -24,6 +25,8 @@ WORKLOADS: dict[str, type[Workload]] = {
         AppendWorkload,
         BankWorkload,
         LocksWorkload,
+        SemaphoresWorkload,
+        ElectionsWorkload,
         LeasesWorkload,
         TasksWorkload,
         LimitsWorkload,

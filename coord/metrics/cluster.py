@@ -7,13 +7,25 @@ from __future__ import annotations
 from typing import Final
 
 from coord.core.backups.state import backups_of
+from coord.core.locks.state import BARRIER, GROUP, PLAIN
 from coord.core.workflows.state.tables import flow_tables
-from coord.metrics.families import Family, Gauge, Node
+from coord.metrics.families import Family, Gauge, LabelValues, Node
 
 
 def _backup_age_s(node: Node) -> float | None:
     created_ms = backups_of(node.state).created_unix_ms
     return max(0, node.backend.clock.wall_ms() - created_ms) / 1000 if created_ms else None
+
+
+def _holders(node: Node) -> dict[LabelValues, float]:
+    counts = dict(node.state.lock_tables.shares_by_kind)
+    counts[PLAIN] += len(node.state.locks)
+    return {(kind,): count for kind, count in counts.items() if kind != BARRIER}
+
+
+def _waiters(node: Node) -> dict[LabelValues, float]:
+    counts = node.state.lock_tables.waiters_by_kind
+    return {(kind,): count for kind, count in counts.items() if kind != GROUP}
 
 
 CLUSTER: Final[tuple[Family, ...]] = (
@@ -36,11 +48,17 @@ CLUSTER: Final[tuple[Family, ...]] = (
         lambda node: len(flow_tables(node.state).by_name),
     ),
     Gauge("coord_keys", "Keys in the key-value store.", lambda node: len(node.state.kv)),
-    Gauge("coord_locks_held", "Locks that are held.", lambda node: len(node.state.locks)),
+    Gauge(
+        "coord_locks_held",
+        "Holders of locks and semaphores, leaders of elections, and members of groups.",
+        _holders,
+        ("kind",),
+    ),
     Gauge(
         "coord_lock_waiters",
-        "Callers that wait for a lock.",
-        lambda node: len(node.state.waiters),
+        "Callers that wait for a lock, for permits, in an election or at a barrier.",
+        _waiters,
+        ("kind",),
     ),
     Gauge(
         "coord_backup_age_seconds",

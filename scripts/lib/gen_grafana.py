@@ -81,12 +81,8 @@ ROWS = {
         panel("Budgets spent", "percentunit", most("coord_limit_budget_used_ratio", LIMIT)),
     ),
     "Coordination": (
-        panel(
-            "Locks",
-            "short",
-            total("held", "coord_locks_held"),
-            total("waiters", "coord_lock_waiters"),
-        ),
+        panel("Holders", "short", most("coord_locks_held", "kind")),
+        panel("Waiters", "short", most("coord_lock_waiters", "kind")),
         panel("Sessions", "short", total("sessions", "coord_sessions")),
         panel("Keys", "short", total("keys", "coord_keys")),
     ),

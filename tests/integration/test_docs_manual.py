@@ -23,10 +23,21 @@ from tests.support.secured_endpoint import secured_endpoint
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PRINTED = {
     "guides/client.md": ["100 of 100 done\n", "this token is read-only\n"],
+    "guides/coordination.md": [
+        "done\n",
+        "2\nNone\n",
+        re.escape("['account/ada', 'account/bob', 'rates']\n"),
+        "None\n",
+        "round 1 is complete\nround 2 is complete\n",
+        r"the leader is 10\.0\.0\.(\d)\nthe leader is 10\.0\.0\.(?!\1)\d\n",
+        re.escape("{'search-1': '10.0.0.1:8080'}\n()\n"),
+        "first\n",
+        "(?s).*all resolved\n.*",
+    ],
     "guides/locks.md": [
         "done\n",
         "True\nTrue\nFalse\n",
-        "a is the leader\nb is the leader\n|b is the leader\na is the leader\n",
+        "True\n",
         re.escape("[1, 2, 3]\n"),
     ],
 }
@@ -100,6 +111,15 @@ def test_the_command_line_guide(shell: Path, capfd: pytest.CaptureFixture[str]) 
     (bulk,) = [one for one in commands("guides/cli.md") if "--jsonl" in one]
     again = json.loads(coord_here(capfd, *bulk, "-o", "json").stdout)
     assert again == {"submitted": 3, "existed": 3}
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("shell")
+def test_the_commands_of_the_coordination_guide(capfd: pytest.CaptureFixture[str]) -> None:
+    printed = run_page("guides/coordination.md", capfd)
+    assert printed.pop("barrier wait").startswith("ready passed as party 1 of 1")
+    assert printed.pop("lock explain") == "Lock index is free.\n"
+    assert "".join(printed.values()).split() == ["searching", "training", "leading", "serving"]
 
 
 @pytest.mark.usefixtures("shell")

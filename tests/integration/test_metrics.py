@@ -105,7 +105,8 @@ async def test_workflow_limit_and_lock_metrics(node: Exporting) -> None:
     await client.tasks.submit("llm", limits={"tokens": 100})
     _, spender = await client.tasks.claim(["llm"], max_tasks=2, lease_ttl_ms=600_000)
     await client.tasks.complete(spender, charges={"tokens": 250})
-    await client.locks.acquire("lock")
+    await client.locks.acquire("lock"), await client.locks.acquire("other", shared=True)
+    await client.groups.join("group")
 
     found = await node.scrape()
 
@@ -120,7 +121,9 @@ async def test_workflow_limit_and_lock_metrics(node: Exporting) -> None:
     assert found.by("coord_limit_breaker_open", "limit") == {"api": 0}
     assert found.by("coord_limit_budget_spent", "limit") == {"tokens": 250}
     assert found.by("coord_limit_budget_used_ratio", "limit") == {"tokens": 0.25}
-    assert (found("coord_locks_held"), found("coord_lock_waiters")) == (1, 0)
+    held = {"lock": 2, "semaphore": 0, "election": 0, "group": 1}
+    assert found.by("coord_locks_held", "kind") == held
+    assert set(found.by("coord_lock_waiters", "kind").values()) == {0}
     if promtool := shutil.which("promtool"):
         command = [promtool, "check", "metrics"]
         options: dict[str, Any] = {"input": found.text, "text": True, "capture_output": True}

@@ -340,3 +340,18 @@ async def test_the_barrier_commands() -> None:
         assert "ada#1" in await shell.run("coord barrier list")
         passed = json.loads(await shell.run("coord barrier wait x --parties 2 -o json"))
         assert (passed["index"], passed["generation"]) == (1, (await first).generation)
+
+
+@on_virtual_time
+@pytest.mark.parametrize("write", ["put k v", "del k", "del k --prefix", "txn --then 'del k'"])
+async def test_fenced_writes_from_the_command_line(write: str) -> None:
+    async with cluster() as (node, connect):
+        shell, client = Shell([node.address]), connect()
+        async with client.locks.lock("db:main") as grant:
+            fence = f"--fence db:main:{grant.fencing_token}"
+            await shell.run(f"coord kv put k first {fence}")
+        with pytest.raises(StaleFencingTokenError):
+            await shell.run(f"coord kv {write} {fence}")
+        with pytest.raises(CommandError, match="is not NAME:TOKEN"):
+            await shell.run(f"coord kv {write} --fence :")
+        assert [one.value for one in await client.kv.get_prefix("k")] == [b"first"]

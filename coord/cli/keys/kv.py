@@ -16,6 +16,7 @@ from coord.client import (
     Compare,
     Delete,
     DeleteResult,
+    Fence,
     Get,
     KeyValue,
     Put,
@@ -119,6 +120,27 @@ async def history(
     cli.out.table(("revision", "version", Column("value", wraps=True)), rows, "no versions")
 
 
+Fenced = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--fence",
+        metavar="NAME:TOKEN",
+        help="Fail unless this lock or other grant is still held with this fencing token; "
+        "repeatable.",
+    ),
+]
+
+
+def fences_in(texts: list[str] | None) -> list[Fence] | None:
+    fences = []
+    for text in texts or ():
+        name, _, token = text.rpartition(":")
+        if not (name and token.isascii() and token.isdigit()):
+            raise CommandError(f"--fence {text!r} is not NAME:TOKEN, such as deploy:42", USAGE)
+        fences.append(Fence.grant(name, int(token)))
+    return fences or None
+
+
 @remote(app, "put")
 async def put(
     cli: Remote,
@@ -126,12 +148,13 @@ async def put(
     value: Annotated[
         str, typer.Argument(metavar="TEXT|@FILE|-", help="The value; - reads standard input.")
     ],
+    fence: Fenced = None,
 ) -> None:
     """Set a key."""
     not_empty(key)
     content = read_value(value)
     async with cli.client() as client:
-        revision = await client.kv.put(to_bytes(key), content)
+        revision = await client.kv.put(to_bytes(key), content, fence=fences_in(fence))
     if cli.out.is_json:
         cli.out.json({**bytes_json("key", to_bytes(key)), "revision": revision})
     else:
@@ -144,6 +167,7 @@ async def delete(
     key: Annotated[str, typer.Argument(metavar="[KEY]", show_default=False)] = "",
     prefix: Prefix = False,
     everything: Annotated[bool, typer.Option("--all", help="Delete all keys; omit KEY.")] = False,
+    fence: Fenced = None,
 ) -> None:
     """Delete a key, or all keys with a prefix. Exit with 1 if a single key does not exist."""
     if everything and (key or prefix):
@@ -153,9 +177,9 @@ async def delete(
     prefix = prefix or everything
     async with cli.client() as client:
         if prefix:
-            deleted = int(await client.kv.delete_prefix(to_bytes(key)))
+            deleted = int(await client.kv.delete_prefix(to_bytes(key), fence=fences_in(fence)))
         else:
-            deleted = int(await client.kv.delete(to_bytes(key)))
+            deleted = int(await client.kv.delete(to_bytes(key), fence=fences_in(fence)))
     if not deleted and not prefix:
         raise CommandError(f"key {key!r} not found", REFUSED)
     if cli.out.is_json:
@@ -183,6 +207,7 @@ async def transact(
         list[str] | None,
         typer.Option("--else", metavar="OPERATION", help="Operation to run otherwise; repeatable."),
     ] = None,
+    fence: Fenced = None,
 ) -> None:
     """Run a conditional transaction on several keys atomically.
 
@@ -194,7 +219,7 @@ async def transact(
     if not success and not failure:
         raise CommandError("nothing to do: give at least one --then or --else", USAGE)
     async with cli.client() as client:
-        result = await client.kv.txn(compare, success, failure)
+        result = await client.kv.txn(compare, success, failure, fence=fences_in(fence))
     if cli.out.is_json:
         cli.out.json(
             {

@@ -7,6 +7,7 @@ from coord.core.base.names import Name
 from coord.core.locks.state import (
     BARRIER,
     ELECTION,
+    KINDS,
     LOCK,
     LOCK_TIMER,
     LOCK_WAIT,
@@ -68,6 +69,11 @@ def _check_shares(state: State) -> None:
             invariant(share.limit == limit_of(tables, name), "sharers agree on the limit", share)
     invariant(used == tables.permits_used, "permits in use", (used, tables.permits_used))
     invariant(len(tables.sharing) == len(tables.shares), "every sharer has a share", tables.sharing)
+    for kind in KINDS:
+        shares = sum([kind_of(name) == kind for name, _ in tables.shares])
+        waiters = sum([kind_of(name) == kind for name, _ in tables.waiters])
+        counted = (tables.shares_by_kind[kind], tables.waiters_by_kind[kind])
+        invariant((shares, waiters) == counted, "counts by kind", (kind, counted))
     size = sum([len(one.value) for one in tables.shares.values()])
     size += sum([len(one.value) for one in tables.waiters.values()])
     invariant(size == tables.value_bytes, "bytes of values", (size, tables.value_bytes))

@@ -127,9 +127,11 @@ class LockTables:
         "permits_used",
         "sessions",
         "shares",
+        "shares_by_kind",
         "sharing",
         "value_bytes",
         "waiters",
+        "waiters_by_kind",
         "waiting",
     )
 
@@ -147,6 +149,8 @@ class LockTables:
         self.sharing: dict[tuple[Name, int, str], int] = {}  # (name, session, holder) -> token
         self.permits_used: dict[Name, int] = {}  # never 0
         self.admitting: set[Name] = set()  # the names whose first waiter can get its grant
+        self.shares_by_kind = dict.fromkeys(KINDS, 0)
+        self.waiters_by_kind = dict.fromkeys(KINDS, 0)
         self.value_bytes = 0  # of shares and waiters
         self.waiting: dict[tuple[Name, int, str], int] = {}  # (lock, session, holder) -> ticket
 

@@ -69,6 +69,7 @@ def _index_share(tables: LockTables, share: Lock) -> None:
     tables.sharing[name, share.session_id, share.holder] = share.token
     tables.permits_used[name] = tables.permits_used.get(name, 0) + share.permits
     tables.value_bytes += len(share.value)
+    tables.shares_by_kind[kind_of(name)] += 1
 
 
 def edit(tables: LockTables, lock: Lock) -> Lock:
@@ -134,6 +135,7 @@ def end_share(ctx: Context, tables: LockTables, ident: tuple[Name, int]) -> None
     if not tables.permits_used[name]:
         del tables.permits_used[name]
     tables.value_bytes -= len(share.value)
+    tables.shares_by_kind[kind_of(name)] -= 1
     ctx.session_timers.disarm(SHARE_TIMER, ident)
     ctx.next_revision()
     ctx.emit(LockEvent.ENDED, str(share.token))
@@ -261,6 +263,7 @@ def _index_waiter(tables: LockTables, waiter: Waiter) -> None:
     tables.waiting[waiter.lock, waiter.session_id, waiter.holder] = waiter.ticket
     tables.sessions.hold(waiter.session_id, LOCK_WAIT, (waiter.lock, waiter.ticket))
     tables.value_bytes += len(waiter.value)
+    tables.waiters_by_kind[kind_of(waiter.lock)] += 1
 
 
 def set_leaving(ctx: Context, waiter: Waiter, wait_ms: int) -> None:
@@ -298,6 +301,7 @@ def _drop_waiter(ctx: Context, tables: LockTables, waiter: Waiter) -> None:
     del tables.waiting[waiter.lock, waiter.session_id, waiter.holder]
     tables.sessions.let_go(waiter.session_id, LOCK_WAIT, ident)
     tables.value_bytes -= len(waiter.value)
+    tables.waiters_by_kind[kind_of(waiter.lock)] -= 1
     ctx.session_timers.disarm(WAIT_TIMER, ident)
 
 

@@ -1,0 +1,51 @@
+"""Bugs in shared locks, semaphores, barriers and fenced writes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from scripts.lib.mutate.mutant import Mutant, mutant
+
+_TRANSITIONS: Final = "coord/core/locks/transitions.py"
+_CORE: Final = "tests/unit/core/test_shares.py"
+_CLIENT: Final = "tests/integration/test_primitives.py"
+
+MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "readers-overtake-a-writer",
+        "coord/core/locks/commands.py",
+        " and not waiter_count(tables, name):",
+        ":",
+        _CORE,
+    ),
+    mutant("writer-ignores-readers", _TRANSITIONS, "return not used", "return True", _CORE),
+    mutant(
+        "semaphore-ignores-the-new-permits",
+        _TRANSITIONS,
+        "used + contender.permits <=",
+        "used <",
+        _CORE,
+    ),
+    mutant(
+        "barrier-opens-one-party-early",
+        _TRANSITIONS,
+        "waiter_count(tables, name) >= contender.limit",
+        "waiter_count(tables, name) + 1 >= contender.limit",
+        _CORE,
+    ),
+    mutant(
+        "any-lease-passes-a-fence",
+        "coord/core/fences.py",
+        "task.lease is not None and task.token == fence.fencing_token",
+        "task.lease is not None",
+        _CORE,
+    ),
+    mutant("overdue-fence-holds", "coord/core/fences.py", "settle=_settle,", "", _CORE),
+    mutant(
+        "holder-is-not-told-of-its-loss",
+        "coord/client/primitives/losses.py",
+        "self._on_lost(token)",
+        "self.remove(token)",
+        _CLIENT,
+    ),
+)
