@@ -20,6 +20,7 @@ _UNITS_MS: Final = {
     **dict.fromkeys(("h", "hour"), 3_600_000),
     **dict.fromkeys(("d", "day"), 86_400_000),
 }
+_UNITS_BYTES: Final = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}
 _PERIOD: Final = re.compile(rf"(\d{{0,12}})\s*({'|'.join(_UNITS_MS)})")
 _RATE: Final = re.compile(r"(\d{1,12})\s*/\s*(.+)")
 
@@ -40,6 +41,16 @@ def period_text(length_ms: int) -> str:
     units = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1_000, "ms": 1}
     unit = next(name for name, unit_ms in units.items() if not length_ms % unit_ms)
     return f"{length_ms // units[unit]}{unit}"
+
+
+def size_bytes(text: str) -> int:
+    """Return a size in bytes: 4GiB, 512MiB, 1000."""
+    found = re.fullmatch(r"(\d{1,18})\s*([kmgt]?)(?:i?b)?", text.strip().lower())
+    if found is None:
+        raise CommandError(
+            f"{text!r} is not a valid size: use 4GiB, 512MiB or a number of bytes", USAGE
+        )
+    return int(found[1]) * _UNITS_BYTES[found[2]]
 
 
 def rate(text: str, burst: int) -> Rate:

@@ -48,6 +48,7 @@ MODULES: Final = {
     "recover": "cluster.recover",
     "task": "tasks.task",
     "workflow": "workflows.workflow",
+    "history": "tasks.history",
     "queue": "tasks.queue",
     "limit": "tasks.limit",
     "worker": "tasks.worker",

@@ -16,6 +16,7 @@ from coord.client.bulk.bulk import Bulk
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
 from coord.client.deployments import Deployments
+from coord.client.history.history import History
 from coord.client.journal import Journal
 from coord.client.keys.leases import Leases
 from coord.client.kv import Kv
@@ -115,6 +116,7 @@ class Client:
         self.queues = Queues(self._core)
         self.workflows = Workflows(self._core)
         self.bulk = Bulk(self._core)
+        self.history = History(self._core)
         self.journal = Journal(self._core)
         self.limits = Limits(self._core)
         self.workers = Workers(self._core)

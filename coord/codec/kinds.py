@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from coord.codec import auth, backups, blobs, cluster, deployments, kv, locks, scheduling, sessions
 from coord.codec.row import Kind, KindError, KindRow
-from coord.codec.tasks import bulk, journal, waits
+from coord.codec.tasks import bulk, history, journal, waits
 from coord.codec.tasks import commands as tasks
 from coord.codec.workflows import commands as workflows
 from coord.core.base.digests import DERIVED_LEVEL
@@ -27,6 +27,7 @@ DOMAIN_ROWS: Final = (
     cluster.ROWS,
     scheduling.ROWS,
     journal.ROWS,
+    history.ROWS,
     waits.ROWS,
     bulk.ROWS,
     auth.ROWS,

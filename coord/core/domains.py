@@ -4,9 +4,6 @@ Derived data is rebuilt in the order of `DOMAINS`: tasks read the settings of th
 sessions that hold them."""
 
 from __future__ import annotations
-
-from typing import Final
-
 from coord.core.auth.domain import AUTH
 from coord.core.backups.commands import BACKUPS
 from coord.core.base.levels import HIGHEST_LEVEL
@@ -21,6 +18,7 @@ from coord.core.conversion.domain import conversion_of
 from coord.core.deployments.commands import DEPLOYMENTS
 from coord.core.domain import Domain
 from coord.core.fences import FENCES
+from coord.core.history.commands import HISTORY
 from coord.core.journal.commands import JOURNAL
 from coord.core.kv.domain import KV
 from coord.core.locks.commands import LOCKS
@@ -31,6 +29,8 @@ from coord.core.state import State
 from coord.core.tasks.domain import TASKS
 from coord.core.waits.commands import WAITS
 from coord.core.workflows.domain import WORKFLOWS
+from typing import Final
+
 
 _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     CLUSTER,
@@ -49,6 +49,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     BACKUPS,
     BLOBS,
     FENCES,
+    HISTORY,
 )
 
 DOMAINS: Final[tuple[Domain, ...]] = (*_WITH_COMMANDS, conversion_of(_WITH_COMMANDS))

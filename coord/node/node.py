@@ -155,6 +155,7 @@ class Node:
             replicator.on_fatal(self._on_fatal)
             replicator.on_role_change(self._on_role_change)
             await replicator.start()
+            await server.history.start()
             await self._server.start()
         except BaseException:
             await self._tear_down(0)
@@ -204,6 +205,7 @@ class Node:
             reflection=config.reflection,
             max_calls_per_second=config.max_calls_per_second,
             free_disk_bytes=None if folder is None else DiskSpace(folder).free_bytes,
+            history_directory=None if folder is None else folder / "history",
             proposer=ProposerLimits(
                 max_waiting=config.max_waiting_requests,
                 max_waiting_bytes=config.max_waiting_bytes,

@@ -12,7 +12,17 @@ from coord.wal import DiskFullError, FileSystem, StorageError, SyncFailedError
 from coord.wal.io import MOVED_SUFFIX, TEMPORARY_SUFFIX, is_full
 
 IDENTITY = "IDENTITY"
-_NODE_FILES = (IDENTITY, "vote", "peers", "stopped", "copied", "journal", "snapshots", "values")
+_NODE_FILES = (
+    IDENTITY,
+    "vote",
+    "peers",
+    "stopped",
+    "copied",
+    "journal",
+    "snapshots",
+    "values",
+    "history",
+)
 
 
 def node_files(folder: Path) -> list[Path]:

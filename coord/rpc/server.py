@@ -6,52 +6,57 @@ in `STREAMS`.
 """
 
 from __future__ import annotations
-
-import asyncio
-import socket
-import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import dataclass, field
-from typing import Any, Final
-
-import grpc
-import grpc.aio
-from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
-
-from coord.channels import INSECURE, PortCertificates, add_port
+from collections.abc import Awaitable
+from collections.abc import Callable
+from collections.abc import Iterator
+from collections.abc import Sequence
+from coord.channels import INSECURE
+from coord.channels import PortCertificates
+from coord.channels import add_port
 from coord.codec.auth import AuthKind
 from coord.codec.envelope import BatchCache
 from coord.codec.replies import ReplyEncoder
 from coord.core.batch import Reply
 from coord.core.state import State
+from coord.history.history import History
 from coord.pb import auth_pb2
 from coord.pb.cluster_pb2 import NodeDiagnosis
-from coord.replication.port import Replicator, StateMachine
+from coord.replication.port import Replicator
+from coord.replication.port import StateMachine
+from coord.replication.port import WriteBlock
 from coord.rpc.access import Rules
 from coord.rpc.audit import EdgeAudit
-from coord.rpc.authentication import Authenticator, Secrets
+from coord.rpc.authentication import Authenticator
+from coord.rpc.authentication import Secrets
 from coord.rpc.call import Service
-from coord.rpc.dispatcher import MAX_OPEN_CALLS, Dispatcher, Interceptor
+from coord.rpc.dispatcher import Dispatcher
+from coord.rpc.dispatcher import Interceptor
+from coord.rpc.dispatcher import MAX_OPEN_CALLS
 from coord.rpc.etcd.auth import EtcdAuthService
 from coord.rpc.etcd.cluster import EtcdClusterService
 from coord.rpc.etcd.kv import EtcdKvService
-from coord.rpc.etcd.leases import EtcdLeaseService, KeepAliveStreams
+from coord.rpc.etcd.leases import EtcdLeaseService
+from coord.rpc.etcd.leases import KeepAliveStreams
 from coord.rpc.etcd.locks import EtcdLockService
 from coord.rpc.etcd.observers import ObserveStreams
 from coord.rpc.etcd.watch.service import WatchStreams
-from coord.rpc.forwarding import Forwarder, NodeChannels
+from coord.rpc.forwarding import Forwarder
+from coord.rpc.forwarding import NodeChannels
 from coord.rpc.health import Health
 from coord.rpc.methods import method_table
-from coord.rpc.own_commands import RENEW, OwnCommands
+from coord.rpc.own_commands import OwnCommands
+from coord.rpc.own_commands import RENEW
 from coord.rpc.restore_gate import RestoreGate
 from coord.rpc.services.activity import ActivityService
 from coord.rpc.services.auth import AuthService
 from coord.rpc.services.backups import BackupService
 from coord.rpc.services.blobs import BlobService
 from coord.rpc.services.cluster import ClusterService
-from coord.rpc.services.context import Backend, numeric_id
+from coord.rpc.services.context import Backend
+from coord.rpc.services.context import numeric_id
 from coord.rpc.services.deployments import DeploymentService
 from coord.rpc.services.diagnosis import DiagnosisService
+from coord.rpc.services.history.service import HistoryService
 from coord.rpc.services.key_history import KeyHistoryService
 from coord.rpc.services.locks import LockService
 from coord.rpc.services.scheduling import SchedulingService
@@ -65,7 +70,8 @@ from coord.rpc.streams.backup import BackupStreams
 from coord.rpc.streams.callers import StreamCallers
 from coord.rpc.streams.calls import CallStreams
 from coord.rpc.streams.output import OutputStreams
-from coord.rpc.streams.protocol import StreamHost, StreamService
+from coord.rpc.streams.protocol import StreamHost
+from coord.rpc.streams.protocol import StreamService
 from coord.rpc.streams.work import WorkStreams
 from coord.rpc.well_formed import WellFormed
 from coord.runtime.bootstrap import FirstToken
@@ -80,8 +86,22 @@ from coord.runtime.proposer import ProposerLimits
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.state_quota import StateQuota
 from coord.runtime.watches import Watches
-from coord.security.jwts import JwtChecker, JwtRules
+from coord.security.jwts import JwtChecker
+from coord.security.jwts import JwtRules
 from coord.security.signing import NodeAuthority
+from dataclasses import dataclass
+from dataclasses import field
+from grpc_reflection.v1alpha import reflection
+from grpc_reflection.v1alpha import reflection_pb2_grpc
+from pathlib import Path
+from typing import Any
+from typing import Final
+import asyncio
+import grpc
+import grpc.aio
+import socket
+import time
+
 
 MakeService = Callable[[Backend], Service]
 MakeStream = Callable[[Backend, Dispatcher], StreamService[Any]]
@@ -97,6 +117,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     DeploymentService,
     ActivityService,
     KeyHistoryService,
+    HistoryService,
     BlobService,
     AuthService,
     OutputService,
@@ -142,6 +163,7 @@ class ServerSettings:
     inspect: Callable[[], Awaitable[NodeDiagnosis]] | None = None  # measures the node's machine
     memory_bytes: int = 0  # for all nodes on this machine; 0: as the machine says
     free_disk_bytes: Callable[[], int] | None = None  # likewise; None: the node has no disk
+    history_directory: Path | None = None  # None: the run history is in memory
     proposer: ProposerLimits = field(default_factory=ProposerLimits)
     certificates: PortCertificates | None = INSECURE  # of its port
     security: NodeChannels | None = INSECURE  # of its connections to other nodes
@@ -211,6 +233,9 @@ class RpcServer:
         self.state_machine.on_restored(gate.on_restored)
         self.answers = self._dispatcher.room
         self.call_counts = self._dispatcher.counts
+        self.history = History(
+            self.state_machine, settings.history_directory, self.clock.wall_ms, self._spare_bytes
+        )
         self.backend = self._make_backend()
         self._services = [make(self.backend) for make in services]
         self._methods = method_table(self.backend, self._services)
@@ -227,6 +252,7 @@ class RpcServer:
         self.port = 0
         self._parts: list[Part] = [self.watches, self.output, *self.streams, self._driver]
         self._parts += [one for one in self._services if isinstance(one, Part)]
+        self._parts.append(self.history)
         if settings.admin_token_hash:
             hashed = settings.admin_token_hash
             self._parts.append(FirstToken(hashed, self._state, self._send_first_token))
@@ -300,6 +326,13 @@ class RpcServer:
     def _state(self) -> State:
         return self.state_machine.state
 
+    def _spare_bytes(self) -> int:
+        if WriteBlock.DISK_FULL in self.replicator.status().alarms:
+            return -1
+        return self.backend.quota.spare_disk_bytes(
+            self._state(), self.backend.values.reusable_bytes
+        )
+
     def _secrets(self) -> Secrets:
         settings = self._settings
         return Secrets(
@@ -334,6 +367,7 @@ class RpcServer:
                 settings.memory_bytes or usable_memory_bytes(),
                 settings.free_disk_bytes,
             ),
+            history=self.history,
             rules=self._rules,
             inspect=settings.inspect,
             election_timeout_ms=settings.election_timeout_ms,
@@ -368,6 +402,7 @@ class RpcServer:
             await server.stop(grace_s)
         self.proposer.fail_waiting(shutting_down())
         await self._forwarder.close()
+        await self.history.stop()
 
 
 async def _require_address(address: str) -> None:

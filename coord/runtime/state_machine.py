@@ -78,6 +78,7 @@ class ReplicatedStateMachine:
         self._decode = decode_command
         self._on_applied: list[AppliedCallback] = []
         self._on_restored: list[Callable[[], None]] = []
+        self._on_snapshot: list[Callable[[], None]] = []
         self.machine = Machine(domains=domains)
 
     @property
@@ -99,6 +100,10 @@ class ReplicatedStateMachine:
         """Register a callback that runs after the whole state was replaced. It must not raise."""
         self._on_restored.append(callback)
 
+    def on_snapshot(self, callback: Callable[[], None]) -> None:
+        """Register a callback that runs when a snapshot begins. It must not raise."""
+        self._on_snapshot.append(callback)
+
     def apply(self, index: int, term: int, data: bytes) -> Applied:
         """See `StateMachine.apply`. Any error must stop the node: an entry from a newer version, a
         damaged entry, or a broken invariant."""
@@ -117,6 +122,8 @@ class ReplicatedStateMachine:
 
     def begin_snapshot(self, on_key: OnKey | None = None) -> SnapshotSource:
         """See `StateMachine.begin_snapshot`."""
+        for callback in self._on_snapshot:
+            callback()
         return SnapshotEncoder(self.machine.freeze(), _on_ref(on_key))
 
     def begin_digest(self) -> DigestSource:

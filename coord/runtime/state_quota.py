@@ -147,6 +147,14 @@ class StateQuota:
         usable = used + self._free_disk_bytes() // self._nodes_here
         return used * 100 >= usable * _DISK_CLAIMS_PERCENT
 
+    def spare_disk_bytes(self, state: State, reusable_bytes: int) -> int:
+        """Return the space that derived data may still take, or if negative must give up, so that
+        it never causes the disk alarm. `reusable_bytes` are free within the value store."""
+        if self._free_disk_bytes is None:
+            return _UNLIMITED
+        free = self._free_disk_bytes() // self._nodes_here + reusable_bytes
+        return free - state.ctx.refs.size // 2 - MIN_RESERVE_BYTES
+
     def _memory(self, state: State) -> Usage:
         given = quota_bytes(state.settings)
         limit = given or self._memory_bytes // _SHARE_OF_MEMORY // self._nodes_here

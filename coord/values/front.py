@@ -31,6 +31,8 @@ class Values:
         self.searches: Searches | None = None
         self.released_bytes = 0  # of all references that the state has dropped so far
         self.replacements: list[str] = []  # why the store had to start again, each time
+        # Takes over some of the garbage, which stays in the store, and returns the rest.
+        self.adopt: Callable[[list[bytes]], list[bytes]] = lambda garbage: garbage
         self._referenced_bytes = 0
         self._cache = ValueCache(self.limits.cache_bytes)
         self._store: ValueStore | None = None

@@ -167,7 +167,7 @@ class Upkeep:
         if self._busy or self._paused:
             return False
         garbage = self._inventory.sweep(_DELETE_AT_ONCE, values.writer.pending if worker else ())
-        if garbage:
+        if garbage and (garbage := values.adopt(garbage)):
             values.drop(garbage)
             if worker is not None:
                 self._busy = True

@@ -12,6 +12,7 @@ RECOVERING   present only while `coord recover` replaces the files
 journal/     the write-ahead log
 snapshots/   snapshots
 values/      the values that the state refers to
+history/     the run history
 """
 
 from __future__ import annotations

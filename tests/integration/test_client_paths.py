@@ -83,6 +83,9 @@ async def prepare(cluster: Cluster) -> Cluster:
         await face.call("limits.set", "stale", slots=1, by="user")
         stale = workflow_client_samples.definition("stale")
         await face.call("workflows.start", stale, workflow_id="stale")
+        await face.call("workflows.start", stale, workflow_id="finished")
+        await face.call("workflows.cancel", "finished")
+        await face.call("workflows.wait", "finished")
         assert await face.call("locks.acquire", "stale")
         states = [node.server.state_machine for node in cluster.nodes.values()]
         await eventually(lambda: all(host.state.locks.get(in_default("stale")) for host in states))

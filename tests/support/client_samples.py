@@ -1,36 +1,33 @@
 """A sample call of every public method of the client, for `test_client_paths.py`."""
 
 from __future__ import annotations
-
+from collections.abc import Awaitable
+from collections.abc import Callable
+from coord.client import Charges
+from coord.client import Compare
+from coord.client import Get
+from coord.client import HeartbeatItem
+from coord.client import JournalState
+from coord.client import JournalWrite
+from coord.client import NotFoundError
+from coord.client import OutputEnd
+from coord.client import Put
+from coord.client import Rate
+from coord.client import SessionExpiredError
+from coord.client import TaskFilter
+from coord.client import TaskSpec
+from coord.client import TaskState
+from coord.client.sync import client as sync
+from coord.node.node import Node
+from dataclasses import dataclass
+from typing import Any
 import asyncio
 import inspect
 import io
 import itertools
-import tempfile
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from typing import Any
-
 import pytest
+import tempfile
 
-from coord.client import (
-    Charges,
-    Compare,
-    Get,
-    HeartbeatItem,
-    JournalState,
-    JournalWrite,
-    NotFoundError,
-    OutputEnd,
-    Put,
-    Rate,
-    SessionExpiredError,
-    TaskFilter,
-    TaskSpec,
-    TaskState,
-)
-from coord.client.sync import client as sync
-from coord.node.node import Node
 
 _numbers = itertools.count(1)
 
@@ -439,6 +436,27 @@ async def _(face: Face, cluster: Cluster) -> None:
     assert (await face.call("bulk.run_batches", plan))[-1].changed == 1
 
 
+@sample("history.list")
+@sample("history.get")
+@sample("history.attempts")
+@sample("history.status")
+@sample("history.configure")
+@sample("history.set_queue")
+@sample("history.erase")
+@sample("history.erase_queue")
+async def _(face: Face, cluster: Cluster) -> None:
+    await face.call("history.configure", enabled=True, retention_ms=3_600_000)
+    await face.call("history.set_queue", "recorded", enabled=True)
+    assert (await face.call("history.status")).retention_ms == 3_600_000
+    task_id = (await face.call("tasks.submit", "recorded", b"in")).task_id
+    await face.call("tasks.cancel", task_id)
+    assert [run.id for run in (await face.call("history.list", queue="recorded")).runs] == [task_id]
+    assert (await face.call("history.get", task_id)).input == b"in"
+    assert await face.call("history.attempts", task_id) == []
+    assert await face.call("history.erase", task_id)
+    await face.call("history.erase_queue", "recorded")
+
+
 @sample("deployments.list")
 @sample("deployments.set")
 @sample("deployments.unset")
@@ -747,6 +765,10 @@ READS: dict[str, tuple[Any, ...]] = {
     "limits.get_key": ("stale", "ada"),
     "workers.list": (),
     "deployments.list": (),
+    "history.list": (),
+    "history.status": (),
+    "history.get": ("finished",),
+    "history.attempts": ("TASK",),
     "workers.explain": ("WORKER",),
     "locks.get": ("stale",),
     "locks.waiters": ("stale",),

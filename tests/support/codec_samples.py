@@ -24,6 +24,7 @@ from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.fences import Fence, FencedTxn
+from coord.core.history.commands import ConfigureHistory, EraseRuns, SetQueueHistory
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
@@ -81,6 +82,7 @@ from coord.pb import (
     common_pb2,
     deployment_pb2,
     fence_pb2,
+    history_pb2,
     journal_pb2,
     lock_pb2,
     scheduling_pb2,
@@ -425,6 +427,20 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER, action=1, ids=["w"], revision=3, name="n", states=[2], reason="r"
         ),
         BulkWorkflows(1, ("w",), 3, "n", (2,), "r"),
+    ),
+    K.CONFIGURE_HISTORY: (
+        history_pb2.ConfigureHistoryRequest(
+            header=HEADER, enabled=True, retention_ms=5_000, budget_bytes=1 << 21
+        ),
+        ConfigureHistory(True, 5_000, 1 << 21),
+    ),
+    K.SET_QUEUE_HISTORY: (
+        history_pb2.SetQueueHistoryRequest(header=HEADER, queue="q", enabled=True),
+        SetQueueHistory("q", True),
+    ),
+    K.ERASE_RUNS: (
+        history_pb2.EraseRunsRequest(header=HEADER, task_id="t1", queue="q"),
+        EraseRuns("t1", queue="q"),
     ),
     K.SET_DEPLOYMENT: (
         deployment_pb2.SetDeploymentRequest(header=HEADER, version="2", share=10),
@@ -868,6 +884,11 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
             header=HEADER, task_id="t1", fencing_token=2, timeout_ms=3, journal_length=4
         ),
         WaitTask("t1", 2, "", (), 3, journal_length=4),
+    ),
+    (
+        K.ERASE_RUNS,
+        history_pb2.EraseRunsRequest(header=HEADER, workflow_id="w", name="n"),
+        EraseRuns(workflow_id="w", name="n"),
     ),
     (
         K.SET_DEPLOYMENT,

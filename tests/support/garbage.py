@@ -22,6 +22,7 @@ from coord.pb import (
     deployment_pb2,
     etcd_rpc_pb2,
     fence_pb2,
+    history_pb2,
     journal_pb2,
     key_history_pb2,
     lock_pb2,
@@ -39,6 +40,7 @@ from coord.rpc.streams import backup, calls, output, work
 _FILES = (
     *(activity_pb2, key_history_pb2),
     backup_pb2,
+    history_pb2,
     *(auth_pb2, cluster_pb2, deployment_pb2, etcd_rpc_pb2, journal_pb2, lock_pb2, output_pb2),
     blob_pb2,
     bulk_pb2,

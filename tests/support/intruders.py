@@ -1,18 +1,21 @@
 """A cluster with something of every kind, and one request against it for every method."""
 
 from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
-from typing import Any, NamedTuple
-
-import grpc
-from google.protobuf.message_factory import GetMessageClass
-
 from coord.core.journal.state import EntryState
+from dataclasses import dataclass
+from dataclasses import replace
+from google.protobuf.message_factory import GetMessageClass
 from tests.support.rpc import refused
-from tests.support.secured import Person, Secured, method_of, secured_node
+from tests.support.secured import Person
+from tests.support.secured import Secured
+from tests.support.secured import method_of
+from tests.support.secured import secured_node
+from typing import Any
+from typing import NamedTuple
+import grpc
+
 
 SECRET = b'"classified"'
 """Every payload, value and result of the victim."""
@@ -266,6 +269,17 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Bulk/ApplyToTasks", {"action": 3, "ids": [k.dead], "revision": 1 << 40}),
         ("Bulk/ApplyToTasks", {"action": 1, "ids": [k.task], "revision": 1 << 40, "queue": "q"}),
         ("Bulk/ApplyToWorkflows", {"action": 1, "ids": ["run"], "revision": 1 << 40}),
+        ("History/List", {}),
+        ("History/List", {"queue": "q"}),
+        ("History/List", {"kind": "workflow", "type": "pay"}),
+        ("History/Get", {"task_id": k.dead}),
+        ("History/Get", {"task_id": k.dead, "attempts_only": True}),
+        ("History/Status", {}),
+        ("History/Configure", {"enabled": False}),
+        ("History/SetQueue", {"queue": "q"}),
+        ("History/Erase", {"queue": "q"}),
+        ("History/Erase", {"task_id": k.dead}),
+        ("History/Erase", {"workflow_id": "run"}),
         ("Deployments/List", {}),
         ("Deployments/Set", {"version": "1"}),
         ("Deployments/Move", {"source": "1"}),

@@ -2,30 +2,19 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import asdict
 from typing import Annotated
 
 import typer
 
+from coord.cli.amounts import size_bytes
 from coord.cli.cluster.usage import alarm_lines, usage_json, used_by
-from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import byte_count
 from coord.cli.remote import Remote, group, remote
 from coord.client import Quota
 from coord.terminal.options import whole
 
 app = group("quota", "Size and quotas of the cluster's state.")
-_UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}
-
-
-def _bytes(text: str) -> int:
-    found = re.fullmatch(r"(\d{1,18})\s*([kmgt]?)(?:i?b)?", text.strip().lower())
-    if found is None:
-        raise CommandError(
-            f"{text!r} is not a valid size: use 4GiB, 512MiB or a number of bytes", USAGE
-        )
-    return int(found[1]) * _UNITS[found[2]]
 
 
 @remote(app, "show")
@@ -51,7 +40,7 @@ async def set_quota(
     ] = False,
 ) -> None:
     """Set the memory or disk quota. At the limit, the cluster rejects new work."""
-    limit_bytes = _bytes(size)
+    limit_bytes = size_bytes(size)
     async with cli.client() as client:
         change = client.cluster.set_disk_quota if disk else client.cluster.set_quota
         _show(cli, await change(limit_bytes))
@@ -79,7 +68,7 @@ async def namespace_quota(
     """Show or set the task quotas of a namespace.
 
     At a limit, the cluster rejects new tasks in the namespace."""
-    limit_bytes = None if size is None else _bytes(size)
+    limit_bytes = None if size is None else size_bytes(size)
     async with cli.client() as client:
         quota = await client.cluster.namespace_quota(name)
         if tasks is not None or limit_bytes is not None:

@@ -27,7 +27,7 @@ _WORDS: Final = {
     JournalState.WAITED: ("wait", "done"),
     JournalState.TIMED_OUT: ("wait", "timed-out"),
 }
-_ROW: Final = (
+ENTRY_ROW: Final = (
     Column("number", rank=4),
     "kind",
     "state",
@@ -51,7 +51,7 @@ async def journal(
     An effect that has only begun has an unknown outcome, unless its handler is still running it."""
     allowed = staleness(stale, max_stale_ms)
     shown: list[Any] = []
-    show = _entry_json if cli.out.is_json else _entry_row
+    show = entry_json if cli.out.is_json else entry_row
     async with cli.client() as client:
         # Each page has its own timeout, and a table keeps only one line of each outcome.
         while page := await client.journal.read(
@@ -65,11 +65,11 @@ async def journal(
     if cli.out.is_json:
         cli.out.json({"task_id": task_id, "entries": shown, **age_json(allowed)})
     else:
-        cli.out.table(_ROW, shown, "the journal is empty")
+        cli.out.table(ENTRY_ROW, shown, "the journal is empty")
     show_age(allowed)
 
 
-def _entry_json(entry: JournalEntry) -> dict[str, Any]:
+def entry_json(entry: JournalEntry) -> dict[str, Any]:
     kind, state = _words(entry)
     return {
         "number": entry.number,
@@ -85,7 +85,7 @@ def _entry_json(entry: JournalEntry) -> dict[str, Any]:
     }
 
 
-def _entry_row(entry: JournalEntry) -> tuple[object, ...]:
+def entry_row(entry: JournalEntry) -> tuple[object, ...]:
     words, outcome = _described(entry)
     return (
         entry.number,

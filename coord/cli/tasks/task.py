@@ -13,6 +13,7 @@ from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.bulk_actions import task_app
 from coord.cli.tasks.follow import follow
+from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
 from coord.cli.tasks.journal import journal
 from coord.cli.tasks.submit import submit
 from coord.cli.tasks.views import (
@@ -70,10 +71,14 @@ async def get(
     task_id: TaskId,
     stale: HoweverOld = False,
     max_stale_ms: AtMost = None,
+    history: FromHistory = False,
 ) -> None:
     """Show one task."""
     allowed = staleness(stale, max_stale_ms)
-    async with cli.client() as client:
+    if history:
+        await show_run(cli, task_id, "task", allowed)
+        return
+    async with cli.client() as client, pointing_to_history(client, "task", task_id, allowed):
         task = await client.tasks.get(task_id, omit_large=not cli.out.is_json, stale=allowed)
     if cli.out.is_json:
         cli.out.json({**task_json(task), **age_json(allowed)})

@@ -13,6 +13,7 @@ from coord.cli.output import bytes_cell, note
 from coord.cli.remote import Remote, group, remote
 from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
 from coord.cli.tasks.bulk_actions import workflow_app
+from coord.cli.tasks.history_views import FromHistory, pointing_to_history, show_run
 from coord.cli.tasks.wait import LONGEST_WAIT_MS
 from coord.cli.values import json_argument
 from coord.cli.workflows.control import COMMANDS
@@ -131,11 +132,21 @@ def _report_end(cli: Remote, workflow: Workflow) -> None:
 
 @remote(app, "get")
 async def get(
-    cli: Remote, workflow_id: WorkflowId, stale: HoweverOld = False, max_stale_ms: AtMost = None
+    cli: Remote,
+    workflow_id: WorkflowId,
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+    from_history: FromHistory = False,
 ) -> None:
     """Show a workflow and its nodes."""
     allowed = staleness(stale, max_stale_ms)
-    async with cli.client() as client:
+    if from_history:
+        await show_run(cli, workflow_id, "workflow", allowed)
+        return
+    async with (
+        cli.client() as client,
+        pointing_to_history(client, "workflow", workflow_id, allowed),
+    ):
         workflow = await client.workflows.get(
             workflow_id, omit_large=not cli.out.is_json, stale=allowed
         )

@@ -21,6 +21,7 @@ from coord.client.sync.cluster import Cluster
 from coord.client.sync.deployments import Deployments
 from coord.client.sync.elections import Elections
 from coord.client.sync.groups import Groups
+from coord.client.sync.history import History
 from coord.client.sync.journal import Journal
 from coord.client.sync.kv import Kv
 from coord.client.sync.leases import Leases
@@ -108,6 +109,7 @@ class Client(BlockingClient):
         self.queues = Queues(self._loop, self._inner.queues)
         self.workflows = Workflows(self._loop, self._inner.workflows)
         self.bulk = Bulk(self._loop, self._inner.bulk)
+        self.history = History(self._loop, self._inner.history)
         self.journal = Journal(self._loop, self._inner.journal)
         self.limits = Limits(self._loop, self._inner.limits)
         self.workers = Workers(self._loop, self._inner.workers)

@@ -127,6 +127,11 @@ def _task_input(state: State, task: Task, read: Read) -> bytes:
         return b""
     part = pb.WorkflowPart()
     payload, _ = part_of(state, task, part, read, node)
+    return input_in(part, payload)
+
+
+def input_in(part: pb.WorkflowPart, payload: bytes) -> bytes:
+    """Return the input of a task as one text, from what its worker receives."""
     if MARK in payload or MARK in part.SerializeToString():
         return TOO_LARGE_TO_SHOW
     if part.items:

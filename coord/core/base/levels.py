@@ -42,7 +42,7 @@ new level. The level never goes down.
               blobs, and pointers to them as payloads, results, outcomes and inputs;
               the verbs start and use; only workers of its queue end an effect; operators cannot
               get around an approval that names roles; digests of requests follow from their fields;
-              a quota for values on disk;
+              a quota for values on disk; the settings and erasures of the run history;
               the right to take backups, and the record of the last backup and of the schedule;
               restored clusters, and their hold;
               leases on keys;

@@ -87,6 +87,7 @@ class Limits:
     max_workflow_steps: int = 200  # evaluation steps per batch
     max_decisions: int = 100  # quorum of an approval
     upload_ttl_ms: int = 600_000  # after the latest chunk of a blob (level 8)
+    max_history_erasures: int = 100_000  # that are kept for nodes that catch up (level 8)
     max_sessions: int = 100_000
     max_replies_per_session: int = 4_096
     max_reply_bytes_per_session: int = 33_554_432

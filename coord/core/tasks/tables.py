@@ -13,6 +13,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.blobs.store import BlobStore
+from coord.core.history.state import HistoryTables
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import SessionTables
@@ -39,6 +40,7 @@ from coord.core.tasks.queues.records import (
     encode_retries,
     encode_tombstone,
 )
+from coord.core.tasks.recorder import Recorder
 from coord.core.tasks.records import VALUE_COLUMNS, Task, decode_task, encode_task, serial_of
 
 T = TypeVar("T")
@@ -57,10 +59,12 @@ class TaskTables:
         "family",
         "finished",
         "flows",
+        "history",
         "left_journals",
         "left_journals_size",
         "namespace_quotas",
         "queues",
+        "recorder",
         "redrives",
         "reorders",
         "retention_timers",
@@ -107,6 +111,8 @@ class TaskTables:
         )
         self.family = Family()  # `coord.core.children` lists its tables
         self.blobs = BlobStore()  # and `coord.core.blobs` these
+        self.history = HistoryTables(settings)  # and `coord.core.history` these
+        self.recorder: Recorder | None = None  # set by a node, and not part of the state
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace
         self.elsewhere = NamespaceUse()  # of all of them together

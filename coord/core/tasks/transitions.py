@@ -151,14 +151,9 @@ def enter_finished(
     task.mod_revision = ctx.next_revision()
     task.since_ms = ctx.now_ms
     task.finished_wall_ms = ctx.wall_ms
-    if end is COMPLETED:
-        queue.completed_total += 1
-    elif end is DEAD:
-        queue.dead_total += 1
-    elif end is CANCELLED:
-        queue.cancelled_total += 1
-    else:
-        raise InvariantViolation("a task ends in a final state", (task.serial, end))
+    _count_end(queue, task)
+    if tables.recorder is not None:
+        tables.recorder.task_finished(task)
     if task.needs is not None and is_ordered(task) and not blocks_key(task):
         leave_line(ctx, tables, queue, task)
     enter(ctx, tables, queue, task)
@@ -180,6 +175,18 @@ def enter_finished(
     ctx.emit(_TASK_FINISHED, task_id_of(task.serial))
     while not ctx.level and len(tables.finished) > ctx.limits.max_finished_tasks:
         forget(ctx, tables, next(iter(tables.finished)))
+
+
+def _count_end(queue: Queue, task: Task) -> None:
+    end = task.state
+    if end is COMPLETED:
+        queue.completed_total += 1
+    elif end is DEAD:
+        queue.dead_total += 1
+    elif end is CANCELLED:
+        queue.cancelled_total += 1
+    else:
+        raise InvariantViolation("a task ends in a final state", (task.serial, end))
 
 
 def _tell_family(family: Family, task: Task) -> None:
@@ -292,6 +299,8 @@ def _leave_holder(ctx: Context, tables: TaskTables, queue: Queue, task: Task) ->
     lease = task.lease
     if lease is None:
         raise InvariantViolation("claimed task has a lease", task.serial)
+    if tables.recorder is not None:
+        tables.recorder.lease_ended(task, lease)
     queue.claimed.remove(task.serial)
     tables.sessions.let_go(lease.session_id, TASK, task.serial)
     if task.needs is not None or lease.uses:

@@ -31,6 +31,7 @@ from coord.core.batch import Command, Reply
 from coord.core.domains import REGISTRY, cost_us
 from coord.core.state import State
 from coord.core.workflows.queries.lookahead import opened_by
+from coord.history.history import History
 from coord.pb.cluster_pb2 import NodeDiagnosis
 from coord.pointers import MARK
 from coord.replication.port import Replicator
@@ -97,6 +98,7 @@ class Backend:
     forwarder: Forwarder
     encoder: ReplyEncoder
     quota: StateQuota
+    history: History
     rules: Rules
     roots: Callable[[], bytes]  # the authorities that this node trusts, as PEM
     certificates: PortCertificates | None = INSECURE  # of the port for clients

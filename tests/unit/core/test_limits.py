@@ -391,6 +391,15 @@ def abandoned_upload() -> None:
     assert (held[0], held[-1]) == (CHUNK_BYTES, 0)
 
 
+def history_erasures() -> None:
+    world = World("max_history_erasures")
+    history = world.state.task_tables.history
+    first, *_ = world.do(*[EraseRuns("t1")] * SMALL)
+    assert (len(history.erasures), history.settings.horizon) == (SMALL, 0)
+    world.do(EraseRuns("t1"))
+    assert (len(history.erasures), history.settings.horizon) == (SMALL, first.revision)
+
+
 def unread_signals() -> None:
     """One that was taken makes room for another."""
     world = World("max_unread_signals")
@@ -464,6 +473,7 @@ STATES: dict[str, Callable[[], None]] = {
     "max_answer_bytes": bytes_of_one_answer,
     "max_tasks": kept_tasks,
     "max_queues": queues,
+    "max_history_erasures": history_erasures,
     "max_limits": named_limits,
     "max_journal_entries": journal_entries,
     "max_journal_bytes": journal_bytes,

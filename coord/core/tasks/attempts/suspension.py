@@ -28,6 +28,8 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     task.given_back = None
     lease.result = Result.RETURNED  # it costs nothing yet; whoever ends the attempt settles it
     leave(ctx, tables, queue, task)
+    if tables.recorder is not None:
+        tables.recorder.task_suspended()
     task.last_attempt = LastAttempt(lease.worker, task.attempt, ctx.wall_ms, "")
     task.wait = wait
     task.ready_at_ms = wait.ends_at_ms

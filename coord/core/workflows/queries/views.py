@@ -204,7 +204,7 @@ def workflow_nodes(
         first = place + 1
     graph, count = tables.graph(workflow), page_limit(state.limits, limit)
     places = [place for place in range(first, len(graph.nodes)) if graph.nodes[place] is not GONE]
-    return [_node_info(state, workflow, place) for place in places[:count]], len(places) > count
+    return [node_info(state, workflow, place) for place in places[:count]], len(places) > count
 
 
 def state_of(workflow: Workflow, node: FlowNode | None) -> NodeState:
@@ -216,7 +216,7 @@ def state_of(workflow: Workflow, node: FlowNode | None) -> NodeState:
     return state
 
 
-def _node_info(state: State, workflow: Workflow, place: int) -> NodeInfo:
+def node_info(state: State, workflow: Workflow, place: int) -> NodeInfo:
     """Return a node as it is shown."""
     tables = flow_tables(state)
     node: FlowNode | None = tables.nodes.get((workflow.serial, place))

@@ -1,0 +1,261 @@
+"""`coord history`: finished tasks and workflows."""
+
+from __future__ import annotations
+
+import re
+import time
+from dataclasses import asdict
+from enum import StrEnum
+from typing import Annotated, Any
+
+import typer
+
+from coord.cli.amounts import AMOUNT, period_ms, size_bytes, unix_ms
+from coord.cli.exits import USAGE, CommandError
+from coord.cli.output import byte_count, note, pairs
+from coord.cli.remote import Remote, group, remote
+from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.tasks.history_views import RUN_ROW, note_gaps, run_row, show_run
+from coord.client import HistoryStatus
+from coord.terminal.options import whole
+
+app = group("history", "Finished tasks and workflows: search, inspect and erase.")
+
+_STATES = ("completed", "dead", "cancelled", "failed", "timed_out")
+
+
+class Kind(StrEnum):
+    TASK = "task"
+    WORKFLOW = "workflow"
+
+
+KindOfId = Annotated[
+    Kind | None,
+    typer.Option(help="Needed only if a workflow has the id of a task.", show_default=False),
+]
+
+
+@remote(app, "list")
+async def list_runs(
+    cli: Remote,
+    queue: Annotated[
+        str, typer.Option("--queue", "-q", metavar="QUEUE", help="Filter by queue.")
+    ] = "",
+    type_: Annotated[
+        str, typer.Option("--type", metavar="TYPE", help="Filter by task type or workflow name.")
+    ] = "",
+    state: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--state", metavar="STATE", help=f"Filter by state; repeatable: {', '.join(_STATES)}."
+        ),
+    ] = None,
+    label: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--label", metavar="KEY=VALUE", help="Filter by label or attribute; repeatable."
+        ),
+    ] = None,
+    error: Annotated[
+        str,
+        typer.Option(
+            "--error", metavar="TEXT", help="Filter by text in any attempt's error, in any case."
+        ),
+    ] = "",
+    since: Annotated[
+        str,
+        typer.Option(
+            "--since",
+            metavar="TIME",
+            help="Only runs that finished since then: an age such as 2h, or 2026-01-31T18:00Z.",
+        ),
+    ] = "",
+    until: Annotated[
+        str, typer.Option("--until", metavar="TIME", help="Only runs that finished before then.")
+    ] = "",
+    kind: Annotated[
+        Kind | None, typer.Option(help="Only tasks or only workflows.", show_default=False)
+    ] = None,
+    workflow_id: Annotated[
+        str,
+        typer.Option(
+            "--workflow", metavar="ID", help="Only this workflow, its tasks and children."
+        ),
+    ] = "",
+    parent: Annotated[
+        str, typer.Option("--parent", metavar="TASK", help="Only runs that this task submitted.")
+    ] = "",
+    limit: Annotated[
+        int, whole("--limit", low=1, high=100_000, help="Maximum number of results.")
+    ] = 100,
+    before: Annotated[
+        int,
+        whole(
+            "--before",
+            high=AMOUNT,
+            metavar="REVISION",
+            help="Show only runs that were recorded before this revision.",
+            show_default=False,
+        ),
+    ] = 0,
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+) -> None:
+    """Search finished tasks and workflows, newest first."""
+    for name in state or ():
+        if name not in _STATES:
+            raise CommandError(f"--state must be one of {', '.join(_STATES)}, not {name!r}", USAGE)
+    allowed, labels = staleness(stale, max_stale_ms), pairs(label or (), "--label")
+    since_ms, until_ms = _moment_ms(since, "--since"), _moment_ms(until, "--until")
+    async with cli.client() as client:
+        page = await client.history.list(
+            kind=kind or "",
+            queue=queue,
+            type=type_,
+            states=state or (),
+            labels=labels,
+            error=error,
+            since_unix_ms=since_ms,
+            until_unix_ms=until_ms,
+            workflow_id=workflow_id,
+            parent_task_id=parent,
+            limit=limit,
+            before=before,
+            stale=allowed,
+        )
+    if cli.out.is_json:
+        cli.out.json({**asdict(page), **age_json(allowed)})
+    else:
+        cli.out.table(RUN_ROW, [run_row(run) for run in page.runs], "no matching runs")
+    note_gaps(page.gaps)
+    if not page.enabled:
+        note("such runs are not being recorded; see 'coord history status'")
+    if page.next_before:
+        note(f"showing the newest {limit:,}; use --before {page.next_before} to see more")
+    show_age(allowed)
+
+
+@remote(app, "get")
+async def get(
+    cli: Remote,
+    run_id: Annotated[str, typer.Argument(metavar="ID", help="Id of a task or workflow.")],
+    kind: KindOfId = None,
+    omit_values: Annotated[
+        bool, typer.Option("--omit-values", help="Omit the input, result and step outcomes.")
+    ] = False,
+    stale: HoweverOld = False,
+    max_stale_ms: AtMost = None,
+) -> None:
+    """Show a finished run with its input, result, attempts and steps, or nodes and events."""
+    await show_run(cli, run_id, kind or "", staleness(stale, max_stale_ms), omit_values=omit_values)
+
+
+@remote(app, "status")
+async def status(cli: Remote, stale: HoweverOld = False, max_stale_ms: AtMost = None) -> None:
+    """Show the settings, and the size and gaps of the answering node's history."""
+    allowed = staleness(stale, max_stale_ms)
+    async with cli.client() as client:
+        _show(cli, await client.history.status(stale=allowed), **age_json(allowed))
+    show_age(allowed)
+
+
+@remote(app, "set")
+async def set_limits(
+    cli: Remote,
+    retention: Annotated[
+        str,
+        typer.Option("--retention", metavar="DURATION", help="How long to keep runs, such as 30d."),
+    ] = "",
+    budget: Annotated[
+        str,
+        typer.Option("--budget", metavar="SIZE", help="Disk space on each node, such as 10GiB."),
+    ] = "",
+) -> None:
+    """Set the retention period or the disk budget. Runs beyond them are deleted."""
+    if not (retention or budget):
+        raise CommandError("specify --retention, --budget or both", USAGE)
+    retention_ms = period_ms(retention, "--retention") if retention else None
+    budget_bytes = size_bytes(budget) if budget else None
+    async with cli.client() as client:
+        await client.history.configure(retention_ms=retention_ms, budget_bytes=budget_bytes)
+        _show(cli, await client.history.status())
+
+
+OneQueue = Annotated[
+    str | None, typer.Option("--queue", "-q", metavar="QUEUE", help="Change only this queue.")
+]
+
+
+@remote(app, "enable")
+async def enable(cli: Remote, queue: OneQueue = None) -> None:
+    """Start recording runs, in the cluster or in a queue that has opted out."""
+    await _switch(cli, queue, enabled=True)
+
+
+@remote(app, "disable")
+async def disable(cli: Remote, queue: OneQueue = None) -> None:
+    """Stop recording runs, in the cluster or in one queue. Recorded runs stay until they expire."""
+    await _switch(cli, queue, enabled=False)
+
+
+@remote(app, "erase")
+async def erase(
+    cli: Remote,
+    run_id: Annotated[
+        str, typer.Argument(metavar="[ID]", help="Id of a task or workflow.", show_default=False)
+    ] = "",
+    queue: Annotated[
+        str,
+        typer.Option(
+            "--queue", "-q", metavar="QUEUE", help="Erase all tasks of this queue instead."
+        ),
+    ] = "",
+    kind: KindOfId = None,
+) -> None:
+    """Erase a task, a workflow with its tasks, or a queue's tasks from every node's history."""
+    if bool(run_id) == bool(queue):
+        raise CommandError("specify either an id or --queue", USAGE)
+    async with cli.client() as client:
+        if queue:
+            await client.history.erase_queue(queue)
+        found = bool(queue) or await client.history.erase(run_id, kind=kind or "")
+    if cli.out.is_json:
+        cli.out.json({"queue": queue} if queue else {"id": run_id, "found": found})
+    elif found:
+        cli.out.line(f"erased {run_id or f'the tasks of queue {queue}'} from the history")
+    else:
+        cli.out.line(f"the leader's history has no finished run {run_id}; any records are erased")
+
+
+async def _switch(cli: Remote, queue: str | None, *, enabled: bool) -> None:
+    async with cli.client() as client:
+        if queue is None:
+            await client.history.configure(enabled=enabled)
+        else:
+            await client.history.set_queue(queue, enabled=enabled)
+        _show(cli, await client.history.status())
+
+
+def _moment_ms(text: str, what: str) -> int:
+    """Return the Unix time for an age or a time, or 0 for no text."""
+    if re.fullmatch(r"\d+\s*[a-zA-Z]+", text):
+        return max(1, time.time_ns() // 1_000_000 - period_ms(text, what))
+    return min(max(1, unix_ms(text, what)), AMOUNT) if text else 0
+
+
+def _show(cli: Remote, found: HistoryStatus, **more: Any) -> None:
+    if cli.out.is_json:
+        cli.out.json({**asdict(found), "used_bytes": found.used_bytes, **more})
+        return
+    used = f"{byte_count(found.used_bytes)} on node {found.node_id}"
+    cli.out.facts(
+        {
+            "history": "enabled" if found.enabled else "disabled",
+            "retention": periodtyper.Option(found.retention_ms),
+            "budget": f"{byte_count(found.budget_bytes)} on each node",
+            "used": f"{used}, of which values take {byte_count(found.value_bytes)}",
+            "excluded queues": ", ".join(found.excluded_queues),
+            "problem": found.problem,
+        }
+    )
+    note_gaps(found.gaps)

@@ -1,0 +1,24 @@
+"""The run history: requests to commands, replies to responses."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from coord.codec.row import Kind, row_of
+from coord.core.history.commands import ConfigureHistory, EraseRuns, SetQueueHistory
+from coord.core.history.state import HISTORY_LEVEL
+
+
+class HistoryKind(Kind):
+    """The commands about the run history."""
+
+    CONFIGURE_HISTORY = 270
+    SET_QUEUE_HISTORY = 271
+    ERASE_RUNS = 272
+
+
+ROWS: Final = (
+    row_of(HistoryKind.CONFIGURE_HISTORY, ConfigureHistory, level=HISTORY_LEVEL),
+    row_of(HistoryKind.SET_QUEUE_HISTORY, SetQueueHistory, level=HISTORY_LEVEL),
+    row_of(HistoryKind.ERASE_RUNS, EraseRuns, level=HISTORY_LEVEL),
+)

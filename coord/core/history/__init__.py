@@ -1,0 +1,1 @@
+"""The replicated part of the run history: its settings and its erasures."""

@@ -1,0 +1,24 @@
+"""The interface through which a node's run history sees what the state is about to drop."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from coord.core.tasks.records import Lease, Task
+
+
+class Recorder(Protocol):
+    """An observer of tasks. It is called in the middle of transitions, so it must neither change
+    the state nor raise. The state is the same with and without one."""
+
+    def lease_ended(self, task: Task, lease: Lease) -> None:
+        """A task is about to leave the state CLAIMED."""
+        ...
+
+    def task_suspended(self) -> None:
+        """The lease that has just ended did so because its handler waits."""
+        ...
+
+    def task_finished(self, task: Task) -> None:
+        """A task has entered a final state, and still has its payload."""
+        ...

@@ -1,0 +1,1 @@
+"""The run history of one node: see docs/internals/history.md."""

@@ -1,0 +1,140 @@
+"""The records of the history, and their encoding.
+
+A record is a finished run, or a lease that ended without finishing its task. Its key is the
+revision at which that happened, so it is the same on every node. A listing reads only the `Head`.
+
+Records are msgpack arrays with a checksum. They outlive upgrades, so fields may only be appended,
+with a default."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+from zlib import crc32
+
+import msgpack
+
+from coord.codec.values import ref_unpacker
+from coord.core.base.request import Labels
+from coord.core.base.values import KEY_BYTES, Value
+
+TASK: Final = "task"
+WORKFLOW: Final = "workflow"
+STATES: Final = {
+    TASK: ("completed", "dead", "cancelled"),
+    WORKFLOW: ("completed", "failed", "cancelled", "timed_out"),
+}
+HELD: Final = struct.Struct(f">{KEY_BYTES}sI")
+"""The key and the size of a value that a record refers to."""
+
+_CRC_BYTES: Final = 4
+_UNPACK_REF: Final = ref_unpacker()
+
+Amounts = Mapping[str, int]
+
+
+class DamagedError(Exception):
+    """A file of the history is corrupt."""
+
+
+class Charges(NamedTuple):
+    """What was reported under one lease: see `coord.core.tasks.attempts.spending`. `replayed` are
+    the running totals of the attempt that began after the fencing token `after`."""
+
+    final: Amounts
+    new: Amounts
+    after: int
+    replayed: Amounts
+
+
+class LeaseEnd(NamedTuple):
+    """How a lease ended. `reason` is that of a release, and `charges` are `Charges`."""
+
+    number: int
+    worker: str
+    token: int
+    started_ms: int
+    ended_ms: int
+    outcome: str
+    reason: str
+    charges: tuple[Any, ...] | None
+
+
+class Head(NamedTuple):
+    """The summary of a record. A workflow has no `queue`, and a lease alone has no `state`. `lease`
+    is a `LeaseEnd`."""
+
+    revision: int
+    serial: int
+    namespace: str
+    queue: str
+    lease: tuple[Any, ...] | None
+    state: str = ""
+    type: str = ""
+    labels: Labels = ()
+    error: str = ""  # the start of its first line
+    submitted_ms: int = 0
+    finished_ms: int = 0
+    attempt: int = 0
+    workflow_id: str = ""
+    node: str = ""
+    parent: int = 0  # the serial of a task
+    parent_queue: str = ""
+    id: str = ""  # of a workflow
+
+
+class TaskBody(NamedTuple):
+    """The rest of a task. `steps` have the fields of `coord.core.journal.state.Entry`. `spending`
+    has the last totals by lease and by attempt, with late reports. `flow_input` is a
+    `FlowInput`."""
+
+    payload: Value
+    result: Value
+    idempotency_key: str
+    steps: tuple[tuple[Any, ...], ...] = ()
+    spending: tuple[Mapping[int, Amounts], Mapping[int, Amounts]] | None = None
+    flow_input: tuple[Any, ...] | None = None
+
+
+class FlowInput(NamedTuple):
+    """What the task of a workflow worked on: see `coord.core.workflows.data.inputs.Input`. `before`
+    has the name of each node, whether it has a list, and its results unless they are too large."""
+
+    payload: Value
+    items: tuple[Value, ...]
+    before: tuple[tuple[str, bool, tuple[Value | None, ...] | None], ...]
+    arguments: tuple[tuple[Any, ...], ...]
+    of_workflow: Value
+    parts: tuple[tuple[Any, ...], ...]
+
+
+class WorkflowBody(NamedTuple):
+    """The rest of a workflow, in the types of `coord.core.workflows.queries.views`: a
+    `WorkflowInfo`, pairs of a `NodeInfo` and a `NodeShape`, and `EventInfo`s. `results` is its list
+    of results, or None if it has none or they are too large."""
+
+    info: tuple[Any, ...]
+    input: Value
+    parts: tuple[tuple[Any, ...], ...]
+    results: tuple[Value | None, ...] | None
+    nodes: tuple[tuple[tuple[Any, ...], tuple[Any, ...]], ...]
+    events: tuple[tuple[Any, ...], ...]
+
+
+Row = tuple[int, int, int, str, str, bytes, bytes | None, bytes]
+"""A record on its way to the store: its revision, serial, time, search terms and error, its sealed
+head and body, and its `HELD` values. A lease alone has no body."""
+
+
+def sealed(packed: bytes) -> bytes:
+    """Return packed bytes with their checksum."""
+    return packed + crc32(packed).to_bytes(_CRC_BYTES)
+
+
+def unsealed(stored: bytes) -> Any:
+    """Return what was packed and sealed. Raises DamagedError."""
+    packed = stored[:-_CRC_BYTES]
+    if not packed or crc32(packed).to_bytes(_CRC_BYTES) != stored[-_CRC_BYTES:]:
+        raise DamagedError("a record does not match its checksum")
+    return msgpack.unpackb(packed, use_list=False, strict_map_key=False, ext_hook=_UNPACK_REF)

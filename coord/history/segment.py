@@ -1,0 +1,266 @@
+"""One SQLite database of the history. Blocking.
+
+Python releases the GIL for each row of a statement, and a busy event loop takes milliseconds to
+give it back. So a statement here carries many rows, and returns its result as a single row.
+
+Methods raise sqlite3.Error, or DamagedError."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from coord.history.records import HELD, DamagedError, Head, Row, unsealed
+from coord.history.terms import error_terms
+
+_FORMAT: Final = 1
+_PAGE_BYTES: Final = 4_096
+_MAX_PARAMETERS: Final = 8_192
+_SETTINGS: Final = f"""
+    PRAGMA locking_mode = EXCLUSIVE;
+    PRAGMA page_size = {_PAGE_BYTES};
+    PRAGMA journal_mode = WAL;
+    PRAGMA journal_size_limit = {4 * 1024 * 1024};
+    PRAGMA synchronous = NORMAL;
+    PRAGMA secure_delete = ON;
+    PRAGMA cell_size_check = ON;
+    PRAGMA temp_store = MEMORY;
+    PRAGMA cache_size = -512;
+"""
+# `listed` is true for the newest record of a finished run. `search` has its folded errors.
+_SCHEMA: Final = f"""
+    BEGIN;
+    CREATE TABLE catalog (id INTEGER PRIMARY KEY, stored BLOB);
+    CREATE TABLE records (
+        revision INTEGER PRIMARY KEY, serial INTEGER, at_ms INTEGER, listed INTEGER,
+        head BLOB, search BLOB, error BLOB, body BLOB
+    );
+    CREATE INDEX by_serial ON records (serial);
+    CREATE VIRTUAL TABLE terms USING fts5(words, content='', detail=none, columnsize=0,
+        tokenize='ascii');
+    CREATE TABLE batches (last INTEGER PRIMARY KEY, first INTEGER, min_ms INTEGER, max_ms INTEGER);
+    CREATE TABLE held (revision INTEGER PRIMARY KEY, entries BLOB);
+    PRAGMA user_version = {_FORMAT};
+    COMMIT;
+"""
+_DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
+_MATCHES: Final = "SELECT rowid FROM terms WHERE terms MATCH :query"
+
+
+class Stored(NamedTuple):
+    """The head of a record, and its whole error."""
+
+    head: Head
+    error: str
+
+
+class Conditions(NamedTuple):
+    """What a run must satisfy: a query for its terms, a folded error text, and a period."""
+
+    query: str
+    text: bytes
+    since_ms: int
+    until_ms: int
+
+
+class Segment:
+    """An open database. Without a `path`, it is in memory."""
+
+    def __init__(self, path: Path | None, *, create: bool) -> None:
+        self.size_bytes = 0
+        if path is not None and create:
+            path.touch(0o600)
+        # A cached statement would keep copies of the rows that it was last given.
+        self._db = sqlite3.connect(
+            ":memory:" if path is None else f"{path.absolute().as_uri()}?mode=rw",
+            uri=True,
+            timeout=0,
+            isolation_level=None,
+            check_same_thread=False,
+            cached_statements=0,
+        )
+        self._db.text_factory = bytes
+        try:
+            self._prepare(_SETTINGS + (_SCHEMA if create else ""))
+        except BaseException:
+            self.close()
+            raise
+
+    def _prepare(self, script: str) -> None:
+        self._db.executescript(script)
+        if self._one("PRAGMA user_version") != _FORMAT:
+            raise DamagedError("it has an unknown format")
+        self._measure()
+
+    def close(self) -> None:
+        """Close the database. Idempotent."""
+        with suppress(sqlite3.Error):
+            self._db.close()
+
+    # ---- changes
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        """Make the changes in the block atomic."""
+        self._db.execute("BEGIN")
+        try:
+            yield
+            self._db.execute("COMMIT")
+        except BaseException:
+            with suppress(sqlite3.Error):
+                self._db.rollback()
+            raise
+        self._measure()
+
+    def put_catalog(self, stored: bytes) -> None:
+        """Replace the catalog."""
+        self._db.execute("REPLACE INTO catalog VALUES (0, ?)", (stored,))
+
+    def insert(self, rows: Sequence[Row], searched: dict[int, bytes], unlisted: set[int]) -> None:
+        """Add rows, which are sorted. By revision, `searched` has the folded errors of runs, and
+        `unlisted` the runs that a later row supersedes."""
+        records: list[Any] = []
+        words: list[Any] = []
+        held: list[Any] = []
+        for revision, serial, at_ms, terms, error, head, body, entries in rows:
+            search, text = searched.get(revision), error.encode(errors="replace") if error else None
+            listed = body is not None and revision not in unlisted
+            records += (revision, serial, at_ms, listed, head, search, text, body)
+            words += (revision, f"{terms} {error_terms(search)}" if search else terms)
+            if entries:
+                held += (revision, entries)
+        self._insert("records", 8, records)
+        self._insert("terms (rowid, words)", 2, words)
+        self._insert("held", 2, held)
+        times = records[2::8]
+        self._insert("batches", 4, [rows[-1][0], rows[0][0], min(times), max(times)])
+
+    def unlist(self, serials: Iterable[int]) -> None:
+        """Hide the records of these runs from listings."""
+        self._db.execute(
+            f"UPDATE records SET listed = 0 WHERE listed AND serial IN {_set(serials)}"
+        )
+
+    def erase(self, query: str, serial: int, revision: int) -> bool:
+        """Delete the records up to a revision that match the query and have the serial, of which
+        one may be empty. Return whether there were any."""
+        where = "serial = :serial" if serial else f"revision IN ({_MATCHES})"
+        if serial and query:
+            where += f" AND EXISTS ({_MATCHES} AND rowid = revision)"
+        where += " AND revision <= :revision"
+        given = {"query": query, "serial": serial, "revision": revision}
+        erased = f"SELECT revision FROM records WHERE {where}"
+        self._db.execute(f"DELETE FROM held WHERE revision IN ({erased})", given)
+        return self._db.execute(f"DELETE FROM records WHERE {where}", given).rowcount > 0
+
+    def sync(self) -> None:
+        """Make all changes durable, and empty SQLite's log, which may contain erased records."""
+        self._one("PRAGMA wal_checkpoint(TRUNCATE)")
+
+    # ---- reads
+
+    def catalog(self) -> bytes:
+        """Return the stored catalog, which may be empty."""
+        return _blob(self._one("SELECT (SELECT stored FROM catalog)"))
+
+    def held(self) -> bytes:
+        """Return the `HELD` entries of all records."""
+        entries = _unhexed(self._one("SELECT group_concat(hex(entries), '') FROM held"))
+        if len(entries) % HELD.size:
+            raise DamagedError("a list of values is incomplete")
+        return entries
+
+    def earlier_errors(self, serials: Iterable[int]) -> list[tuple[int, bytes]]:
+        """Return the serial and the error of each record of these runs."""
+        query = "SELECT group_concat(serial || ' ' || hex(error)) FROM records WHERE serial IN "
+        pairs = [item.partition(b" ") for item in _items(self._one(query + _set(serials)))]
+        return [(int(serial), _unhexed(error)) for serial, _, error in pairs]
+
+    def revisions_within(self, since_ms: int, until_ms: int) -> tuple[int, int]:
+        """Return the first and the last revision of the batches that overlap a period."""
+        query = "SELECT min(first), max(last) FROM batches WHERE max_ms >= ? AND min_ms < ?"
+        first, last = self._db.execute(query, (since_ms, until_ms)).fetchone()
+        return first or 1, last or 0
+
+    def search(self, wanted: Conditions, first: int, last: int, most: int) -> tuple[list[int], int]:
+        """Examine up to `most` candidates between two revisions, newest first. Return the revisions
+        of those that match, and the revision of the last one, or 0 if there are no more."""
+        query = f"""
+            SELECT count(*), min(candidate), group_concat(CASE
+                WHEN listed AND at_ms >= :since_ms AND at_ms < :until_ms
+                    AND (NOT length(:text) OR instr(search, :text)) THEN revision END)
+            FROM (
+                SELECT rowid AS candidate FROM terms
+                WHERE terms MATCH :query AND rowid BETWEEN :first AND :last
+                ORDER BY rowid DESC LIMIT :most
+            ) LEFT JOIN records ON revision = candidate
+        """  # noqa: F541
+        given = {**wanted._asdict(), "first": first, "last": last, "most": most}
+        count, lowest, found = self._db.execute(query, given).fetchone()
+        return sorted(map(int, _items(found)), reverse=True), lowest if count == most else 0
+
+    def heads(self, revisions: Iterable[int]) -> list[Head]:
+        """Return the heads of records, newest first."""
+        query = f"SELECT group_concat(hex(head)) FROM records WHERE revision IN {_set(revisions)}"
+        return sorted([_head(item) for item in _items(self._one(query))], reverse=True)
+
+    def records_of(self, serial: int, most: int) -> list[Stored]:
+        """Return the newest records of a run, newest first."""
+        query = """
+            SELECT group_concat(hex(head) || ' ' || hex(error)) FROM (
+                SELECT head, error FROM records WHERE serial = ? ORDER BY revision DESC LIMIT ?
+            )
+        """
+        pairs = [item.partition(b" ") for item in _items(self._one(query, serial, most))]
+        found = [Stored(_head(h), _unhexed(e).decode(errors="replace")) for h, _, e in pairs]
+        return sorted(found, reverse=True)
+
+    def body(self, revision: int) -> Any:
+        """Return the body of a run."""
+        query = "SELECT (SELECT body FROM records WHERE revision = ?)"
+        return unsealed(_blob(self._one(query, revision)))
+
+    def _one(self, query: str, *given: object) -> Any:
+        return self._db.execute(query, given).fetchone()[0]
+
+    def _insert(self, table: str, width: int, fields: list[Any]) -> None:
+        most = min(_MAX_PARAMETERS, self._db.getlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER))
+        step, marks = most // width * width, f"({','.join('?' * width)})"
+        for start in range(0, len(fields), step):
+            group = fields[start : start + step]
+            values = ",".join([marks] * (len(group) // width))
+            self._db.execute(f"INSERT INTO {table} VALUES {values}", group)
+
+    def _measure(self) -> None:
+        self.size_bytes = self._one("PRAGMA page_count") * _PAGE_BYTES
+
+
+def is_damage(error: Exception) -> bool:
+    """Return whether an error means that a database is corrupt. The message of an error can quote
+    a damaged schema, which need not be UTF-8."""
+    if isinstance(error, DamagedError | UnicodeDecodeError):
+        return True
+    return getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE
+
+
+def _set(numbers: Iterable[int]) -> str:
+    return f"({','.join(map(str, numbers))})"
+
+
+def _items(joined: bytes | None) -> list[bytes]:
+    return joined.split(b",") if joined else []
+
+
+def _unhexed(digits: bytes | None) -> bytes:
+    return bytes.fromhex(digits.decode()) if digits else b""
+
+
+def _blob(value: object) -> bytes:
+    return value if isinstance(value, bytes) else b""
+
+
+def _head(digits: bytes) -> Head:
+    return Head(*unsealed(_unhexed(digits)))

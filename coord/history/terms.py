@@ -1,0 +1,114 @@
+"""The terms by which records are indexed, and the queries that find them.
+
+A name becomes a hash that includes its namespace, and an error becomes its trigrams in hexadecimal.
+So a query contains only words that are made here, and nothing that a caller has typed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+from hashlib import blake2b
+from typing import Final, NamedTuple
+
+from coord.core.base.request import Labels
+from coord.core.history.state import Erasure
+from coord.history.records import STATES, TASK
+
+_HAS_ERROR: Final = "e"
+_MAX_TRIGRAMS: Final = 32  # of one query; the candidates are compared with the whole text anyway
+_MAX_CACHED_LINE: Final = 256
+
+
+class Filter(NamedTuple):
+    """A search: see coord.v1.ListRunsRequest. `until_ms` is exclusive."""
+
+    namespace: str
+    kinds: tuple[str, ...] = tuple(STATES)
+    queue: str = ""
+    type: str = ""
+    states: tuple[str, ...] = ()
+    labels: Labels = ()
+    error: str = ""
+    since_ms: int = 0
+    until_ms: int = 1 << 62
+    workflow_id: str = ""
+    parent: int = 0
+
+
+@lru_cache(4_096)
+def term(*parts: str | int) -> str:
+    """Return the term for a namespace, the name of a field and its value."""
+    return blake2b(ascii(parts).encode(), digest_size=10).hexdigest()
+
+
+@lru_cache(1_024)
+def run_terms(namespace: str, queue: str, kind: str, type_: str, state: str) -> str:
+    """Return the terms that every run has."""
+    terms = [term(namespace, "state", kind, state)]
+    if queue:
+        terms.append(term(namespace, "queue", queue))
+    if type_:
+        terms.append(term(namespace, "type", type_))
+    return " ".join(terms)
+
+
+def label_terms(namespace: str, labels: Labels) -> list[str]:
+    """Return a term for each label."""
+    return [term(namespace, "label", key, value) for key, value in labels]
+
+
+def folded(text: str) -> bytes:
+    """Return text in the form in which errors are compared."""
+    return text.casefold().encode(errors="replace")
+
+
+def error_terms(errors: bytes) -> str:
+    """Return the terms of folded errors. The lines of tracebacks repeat, so they are cached."""
+    lines = dict.fromkeys(errors.split(b"\n"))
+    terms = [_cached(line) if len(line) <= _MAX_CACHED_LINE else _joined(line) for line in lines]
+    return " ".join([_HAS_ERROR, *terms])
+
+
+def query_of(wanted: Filter) -> str:
+    """Return the query for a search, or "" if no run can match. With an error text, it also finds
+    runs that have only its trigrams."""
+    namespace = wanted.namespace
+    states = [
+        term(namespace, "state", kind, state)
+        for kind in wanted.kinds
+        for state in STATES[kind]
+        if (not wanted.states or state in wanted.states) and (kind == TASK or not wanted.queue)
+    ]
+    if not states:
+        return ""
+    fields = {
+        "queue": wanted.queue,
+        "type": wanted.type,
+        "within": wanted.workflow_id,
+        "parent": wanted.parent,
+    }
+    terms = [term(namespace, field, value) for field, value in fields.items() if value]
+    terms += label_terms(namespace, wanted.labels)
+    if wanted.error:
+        lines = folded(wanted.error).split(b"\n")
+        trigrams = list(dict.fromkeys([one for line in lines for one in _trigrams(line)]))
+        terms += trigrams[:: 1 + len(trigrams) // _MAX_TRIGRAMS] or [_HAS_ERROR]
+    return " AND ".join([*terms, f"({' OR '.join(states)})"])
+
+
+def erasure_query(erasure: Erasure) -> str:
+    """Return the query for what an erasure names, apart from its task ID; "" if that is all."""
+    fields = {"queue": erasure.queue, "within": erasure.workflow_id, "definition": erasure.name}
+    return " AND ".join([term(erasure.namespace, *field) for field in fields.items() if field[1]])
+
+
+def _trigrams(line: bytes) -> Iterable[str]:
+    digits = line.hex()
+    return [digits[at : at + 6] for at in range(0, len(digits) - 4, 2)]
+
+
+def _joined(line: bytes) -> str:
+    return " ".join(_trigrams(line))
+
+
+_cached: Final = lru_cache(1_024)(_joined)

@@ -1,0 +1,263 @@
+from coord.pb import common_pb2 as _common_pb2
+from coord.pb import journal_pb2 as _journal_pb2
+from coord.pb import workflow_pb2 as _workflow_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class Run(_message.Message):
+    __slots__ = ("id", "kind", "queue", "type", "state", "labels", "error", "submitted_unix_ms", "finished_unix_ms", "attempt", "workflow_id", "node", "parent_task_id", "revision")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    ID_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    SUBMITTED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    FINISHED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    PARENT_TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    kind: str
+    queue: str
+    type: str
+    state: str
+    labels: _containers.ScalarMap[str, str]
+    error: str
+    submitted_unix_ms: int
+    finished_unix_ms: int
+    attempt: int
+    workflow_id: str
+    node: str
+    parent_task_id: str
+    revision: int
+    def __init__(self, id: _Optional[str] = ..., kind: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., state: _Optional[str] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., submitted_unix_ms: _Optional[int] = ..., finished_unix_ms: _Optional[int] = ..., attempt: _Optional[int] = ..., workflow_id: _Optional[str] = ..., node: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
+
+class RunAttempt(_message.Message):
+    __slots__ = ("number", "worker", "fencing_token", "started_unix_ms", "ended_unix_ms", "outcome", "error", "charges")
+    class ChargesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    STARTED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    ENDED_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    CHARGES_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    worker: str
+    fencing_token: int
+    started_unix_ms: int
+    ended_unix_ms: int
+    outcome: str
+    error: str
+    charges: _containers.ScalarMap[str, int]
+    def __init__(self, number: _Optional[int] = ..., worker: _Optional[str] = ..., fencing_token: _Optional[int] = ..., started_unix_ms: _Optional[int] = ..., ended_unix_ms: _Optional[int] = ..., outcome: _Optional[str] = ..., error: _Optional[str] = ..., charges: _Optional[_Mapping[str, int]] = ...) -> None: ...
+
+class HistoryGap(_message.Message):
+    __slots__ = ("from_unix_ms", "to_unix_ms", "reason")
+    FROM_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    TO_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    from_unix_ms: int
+    to_unix_ms: int
+    reason: str
+    def __init__(self, from_unix_ms: _Optional[int] = ..., to_unix_ms: _Optional[int] = ..., reason: _Optional[str] = ...) -> None: ...
+
+class ListRunsRequest(_message.Message):
+    __slots__ = ("kind", "queue", "type", "states", "labels", "error", "since_unix_ms", "until_unix_ms", "workflow_id", "parent_task_id", "limit", "before_revision")
+    class LabelsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    STATES_FIELD_NUMBER: _ClassVar[int]
+    LABELS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    SINCE_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
+    PARENT_TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    queue: str
+    type: str
+    states: _containers.RepeatedScalarFieldContainer[str]
+    labels: _containers.ScalarMap[str, str]
+    error: str
+    since_unix_ms: int
+    until_unix_ms: int
+    workflow_id: str
+    parent_task_id: str
+    limit: int
+    before_revision: int
+    def __init__(self, kind: _Optional[str] = ..., queue: _Optional[str] = ..., type: _Optional[str] = ..., states: _Optional[_Iterable[str]] = ..., labels: _Optional[_Mapping[str, str]] = ..., error: _Optional[str] = ..., since_unix_ms: _Optional[int] = ..., until_unix_ms: _Optional[int] = ..., workflow_id: _Optional[str] = ..., parent_task_id: _Optional[str] = ..., limit: _Optional[int] = ..., before_revision: _Optional[int] = ...) -> None: ...
+
+class ListRunsResponse(_message.Message):
+    __slots__ = ("header", "runs", "next_before_revision", "gaps", "enabled")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    RUNS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_BEFORE_REVISION_FIELD_NUMBER: _ClassVar[int]
+    GAPS_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    runs: _containers.RepeatedCompositeFieldContainer[Run]
+    next_before_revision: int
+    gaps: _containers.RepeatedCompositeFieldContainer[HistoryGap]
+    enabled: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., runs: _Optional[_Iterable[_Union[Run, _Mapping]]] = ..., next_before_revision: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., enabled: bool = ...) -> None: ...
+
+class GetRunRequest(_message.Message):
+    __slots__ = ("task_id", "workflow_id", "omit_values", "offset", "attempts_only")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
+    OMIT_VALUES_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_ONLY_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    workflow_id: str
+    omit_values: bool
+    offset: int
+    attempts_only: bool
+    def __init__(self, task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., omit_values: bool = ..., offset: _Optional[int] = ..., attempts_only: bool = ...) -> None: ...
+
+class GetRunResponse(_message.Message):
+    __slots__ = ("header", "run", "input", "result", "attempts", "steps", "charges", "idempotency_key", "workflow", "nodes", "events", "next_offset")
+    class ChargesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    INPUT_FIELD_NUMBER: _ClassVar[int]
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    CHARGES_FIELD_NUMBER: _ClassVar[int]
+    IDEMPOTENCY_KEY_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_FIELD_NUMBER: _ClassVar[int]
+    NODES_FIELD_NUMBER: _ClassVar[int]
+    EVENTS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    run: Run
+    input: bytes
+    result: bytes
+    attempts: _containers.RepeatedCompositeFieldContainer[RunAttempt]
+    steps: _containers.RepeatedCompositeFieldContainer[_journal_pb2.JournalEntry]
+    charges: _containers.ScalarMap[str, int]
+    idempotency_key: str
+    workflow: _workflow_pb2.WorkflowInfo
+    nodes: _containers.RepeatedCompositeFieldContainer[_workflow_pb2.WorkflowNode]
+    events: _containers.RepeatedCompositeFieldContainer[_workflow_pb2.WorkflowEvent]
+    next_offset: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., run: _Optional[_Union[Run, _Mapping]] = ..., input: _Optional[bytes] = ..., result: _Optional[bytes] = ..., attempts: _Optional[_Iterable[_Union[RunAttempt, _Mapping]]] = ..., steps: _Optional[_Iterable[_Union[_journal_pb2.JournalEntry, _Mapping]]] = ..., charges: _Optional[_Mapping[str, int]] = ..., idempotency_key: _Optional[str] = ..., workflow: _Optional[_Union[_workflow_pb2.WorkflowInfo, _Mapping]] = ..., nodes: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowNode, _Mapping]]] = ..., events: _Optional[_Iterable[_Union[_workflow_pb2.WorkflowEvent, _Mapping]]] = ..., next_offset: _Optional[int] = ...) -> None: ...
+
+class HistoryStatusRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class HistoryStatusResponse(_message.Message):
+    __slots__ = ("header", "enabled", "retention_ms", "budget_bytes", "excluded_queues", "database_bytes", "value_bytes", "gaps", "problem")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    BUDGET_BYTES_FIELD_NUMBER: _ClassVar[int]
+    EXCLUDED_QUEUES_FIELD_NUMBER: _ClassVar[int]
+    DATABASE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    VALUE_BYTES_FIELD_NUMBER: _ClassVar[int]
+    GAPS_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    enabled: bool
+    retention_ms: int
+    budget_bytes: int
+    excluded_queues: _containers.RepeatedScalarFieldContainer[str]
+    database_bytes: int
+    value_bytes: int
+    gaps: _containers.RepeatedCompositeFieldContainer[HistoryGap]
+    problem: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., enabled: bool = ..., retention_ms: _Optional[int] = ..., budget_bytes: _Optional[int] = ..., excluded_queues: _Optional[_Iterable[str]] = ..., database_bytes: _Optional[int] = ..., value_bytes: _Optional[int] = ..., gaps: _Optional[_Iterable[_Union[HistoryGap, _Mapping]]] = ..., problem: _Optional[str] = ...) -> None: ...
+
+class ConfigureHistoryRequest(_message.Message):
+    __slots__ = ("header", "enabled", "retention_ms", "budget_bytes")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    BUDGET_BYTES_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    enabled: bool
+    retention_ms: int
+    budget_bytes: int
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., enabled: bool = ..., retention_ms: _Optional[int] = ..., budget_bytes: _Optional[int] = ...) -> None: ...
+
+class ConfigureHistoryResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class SetQueueHistoryRequest(_message.Message):
+    __slots__ = ("header", "queue", "enabled")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    ENABLED_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    queue: str
+    enabled: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., queue: _Optional[str] = ..., enabled: bool = ...) -> None: ...
+
+class SetQueueHistoryResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class EraseRunsRequest(_message.Message):
+    __slots__ = ("header", "task_id", "workflow_id", "queue", "name")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.RequestHeader
+    task_id: str
+    workflow_id: str
+    queue: str
+    name: str
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., queue: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class EraseRunsResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
