@@ -125,12 +125,13 @@ class Capture:
         if self.queued_bytes < MAX_QUEUED_BYTES:
             try:
                 add(*args)
-                return
             except Exception:
                 reason = GapReason.WRITE_FAILED
                 if not self._has_failed:
                     log.exception("history.capture_failed", revision=self._ctx.revision)
                 self._has_failed = True
+            else:
+                return
         self._ended = None
         self._refs.clear()
         from_ms = to_ms = self._ctx.wall_ms

@@ -13,8 +13,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from coord.core.history.state import Erasure
+from coord.core.tasks.records import serial_of
 from coord.history.records import HELD, DamagedError, Head, Row, unsealed
-from coord.history.terms import error_terms
+from coord.history.terms import erasure_query, error_terms
 
 _FORMAT: Final = 1
 _PAGE_BYTES: Final = 4_096
@@ -47,7 +49,6 @@ _SCHEMA: Final = f"""
     COMMIT;
 """
 _DAMAGE: Final = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
-_MATCHES: Final = "SELECT rowid FROM terms WHERE terms MATCH :query"
 
 
 class Stored(NamedTuple):
@@ -144,14 +145,16 @@ class Segment:
             f"UPDATE records SET listed = 0 WHERE listed AND serial IN {_set(serials)}"
         )
 
-    def erase(self, query: str, serial: int, revision: int) -> bool:
-        """Delete the records up to a revision that match the query and have the serial, of which
-        one may be empty. Return whether there were any."""
-        where = "serial = :serial" if serial else f"revision IN ({_MATCHES})"
-        if serial and query:
-            where += f" AND EXISTS ({_MATCHES} AND rowid = revision)"
-        where += " AND revision <= :revision"
-        given = {"query": query, "serial": serial, "revision": revision}
+    def erase(self, erasure: Erasure, revision: int) -> bool:
+        """Delete the records up to a revision that an erasure names. Return whether there were
+        any."""
+        where = "revision IN (SELECT rowid FROM terms WHERE terms MATCH ?)"
+        if serial := serial_of(erasure.task_id):
+            if not any(_is_named(one.head, erasure) for one in self.records_of(serial, 1)):
+                return False
+            where = "serial = ?"
+        where += " AND revision <= ?"
+        given = (serial or erasure_query(erasure), revision)
         erased = f"SELECT revision FROM records WHERE {where}"
         self._db.execute(f"DELETE FROM held WHERE revision IN ({erased})", given)
         return self._db.execute(f"DELETE FROM records WHERE {where}", given).rowcount > 0
@@ -244,6 +247,12 @@ def is_damage(error: Exception) -> bool:
     if isinstance(error, DamagedError | UnicodeDecodeError):
         return True
     return getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE
+
+
+def _is_named(head: Head, erasure: Erasure) -> bool:
+    """Return whether a record is of a task in the namespace and the queue of an erasure."""
+    is_here = head.namespace == erasure.namespace
+    return is_here and bool(head.queue) and erasure.queue in ("", head.queue)
 
 
 def _set(numbers: Iterable[int]) -> str:

@@ -19,7 +19,7 @@ from coord.core.tasks.records import serial_of
 from coord.history.catalog import Catalog, Extent, Gap, GapReason
 from coord.history.records import HELD, DamagedError, Row
 from coord.history.segment import Segment, is_damage
-from coord.history.terms import erasure_query, folded
+from coord.history.terms import folded
 from coord.history.values import MIN_VALUE_BYTES
 
 T = TypeVar("T")
@@ -283,7 +283,7 @@ class Store:
             for revision, erasure in erasures:
                 serial = serial_of(erasure.task_id)
                 if not serial or extent.first_serial <= serial <= extent.last_serial:
-                    erased |= segment.erase(erasure_query(erasure), serial, revision)
+                    erased |= segment.erase(erasure, revision)
         if erased:
             self.changed[extent.number] = segment.held()
             segment.sync()

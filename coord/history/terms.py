@@ -97,7 +97,7 @@ def query_of(wanted: Filter) -> str:
 
 
 def erasure_query(erasure: Erasure) -> str:
-    """Return the query for what an erasure names, apart from its task ID; "" if that is all."""
+    """Return the query for the queue or the workflow that an erasure names."""
     fields = {"queue": erasure.queue, "within": erasure.workflow_id, "definition": erasure.name}
     return " AND ".join([term(erasure.namespace, *field) for field in fields.items() if field[1]])
 

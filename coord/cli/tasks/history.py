@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
-from coord.cli.amounts import AMOUNT, period_ms, size_bytes, unix_ms
+from coord.cli.amounts import AMOUNT, period_ms, period_text, size_bytes, unix_ms
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import byte_count, note, pairs
 from coord.cli.remote import Remote, group, remote
@@ -251,7 +251,7 @@ def _show(cli: Remote, found: HistoryStatus, **more: Any) -> None:
     cli.out.facts(
         {
             "history": "enabled" if found.enabled else "disabled",
-            "retention": periodtyper.Option(found.retention_ms),
+            "retention": period_text(found.retention_ms),
             "budget": f"{byte_count(found.budget_bytes)} on each node",
             "used": f"{used}, of which values take {byte_count(found.value_bytes)}",
             "excluded queues": ", ".join(found.excluded_queues),

@@ -20,6 +20,7 @@ from coord.core.batch import Batch, Command, Request
 from coord.core.blobs.commands import WriteBlob
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import validate
+from coord.core.history.commands import EraseRuns
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.state import EntryState, entry_size
 from coord.core.kv.lease_commands import GrantLease

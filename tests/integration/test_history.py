@@ -1,0 +1,100 @@
+"""The run history on real nodes: restarts, failovers, snapshots, the budget and a full disk."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from coord.client import Client, Stale
+from coord.history import history
+from coord.values import front
+from tests.support.disk_nodes import DiskNodes
+from tests.support.history import finish, ids
+from tests.support.value_machine import QUICK
+from tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+
+
+@pytest.fixture(autouse=True)
+def _work_often(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(front, "ValueLimits", lambda: replace(QUICK, collect_s=0.01))
+    monkeypatch.setattr(history, "_TICK_S", 0.02)
+
+
+async def finish_large(client: Client, number: int) -> tuple[str, bytes]:
+    payload = Random(number).randbytes(60_000)
+    return await finish(client, payload=payload, retention_ms=1), payload
+
+
+async def test_values_outlive_the_state_and_a_restart_until_they_are_evicted(
+    tmp_path: Path,
+) -> None:
+    async with DiskNodes(tmp_path) as nodes, nodes.client() as client:
+        await nodes.serving()
+        await client.history.configure(budget_bytes=1 << 20)
+        task_id, payload = await finish_large(client, 0)
+        await eventually(lambda: nodes.nodes["n1"].server.history.value_bytes == 120_000)
+        await nodes.stop()
+        await nodes.serving()
+        server = nodes.nodes["n1"].server
+        values = server.backend.values
+        await finish_large(client, 1)
+        await eventually(lambda: server.history.value_bytes == 240_000)
+        found = await client.history.get(task_id)
+        assert (found.input, found.result) == (payload, payload.upper())
+        assert (await client.history.status()).gaps == ()
+
+        for number in range(2, 20):
+            task_id, payload = await finish_large(client, number)
+        await eventually(lambda: not len(values.inventory))
+        await eventually(lambda: values.used_bytes - values.reusable_bytes < 1 << 20)
+        status = await client.history.status()
+        assert status.used_bytes <= 1 << 20
+        assert [gap.reason for gap in status.gaps] == ["evicted"]
+        assert (await client.history.get(task_id)).input == payload
+
+        server.backend.quota._free_disk_bytes = lambda: 1_000_000
+        await eventually(
+            lambda: not server.history.usage.records and not server.history.value_bytes
+        )
+        assert "disk is nearly full" in (await client.history.status()).problem
+
+
+async def test_a_failover_keeps_the_history_and_a_snapshot_brings_erasures(tmp_path: Path) -> None:
+    async with DiskNodes(tmp_path, 3, snapshot_entries=100, keep_entries=1) as nodes:
+        await nodes.serving()
+        async with nodes.client() as client:
+            kept, erased, _ = [await finish(client, queue) for queue in ("a", "a", "deleted")]
+            servers = {node_id: node.server for node_id, node in nodes.nodes.items()}
+            await eventually(
+                lambda: all(one.history.usage.records == 3 for one in servers.values())
+            )
+            absent = next(one for one in servers if servers[one].leadership.is_leader)
+            last_index = servers.pop(absent).replicator.status().last_log_index
+            await nodes.stop(absent)
+
+            assert await client.history.erase(erased)
+            await client.queues.delete("deleted")
+            missed = await finish(client, "a")
+            while any(
+                one.replicator.status().first_log_index < last_index + 50
+                for one in servers.values()
+            ):
+                await client.kv.put("key", "value")
+            assert await ids(client) == [kept, missed]
+            assert (await client.history.list()).gaps == ()
+            finished_ms = (await client.history.get(missed)).run.finished_unix_ms
+
+        await nodes.serving(absent)
+        back = nodes.nodes[absent].server
+        await eventually(lambda: back.replicator.status().snapshot_index > last_index)
+        await nodes.stop(*servers)
+        async with nodes.client(absent) as alone:
+            page = await alone.history.list(stale=Stale())
+        assert [run.id for run in page.runs] == [kept]
+        (gap,) = page.gaps
+        assert (gap.reason, gap.from_unix_ms <= finished_ms <= gap.to_unix_ms) == ("snapshot", True)
