@@ -29,6 +29,7 @@ nav:
           - guides/agents.md
           - guides/workers.md
           - guides/values.md
+          - guides/history.md
           - guides/large-values.md
           - guides/retries.md
           - guides/tracing.md
@@ -132,6 +133,7 @@ nav:
       - internals/storage.md
       - internals/references.md
       - internals/values.md
+      - internals/history.md
       - internals/blobs.md
       - internals/restore.md
       - internals/streams.md

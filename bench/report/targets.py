@@ -36,6 +36,7 @@ from bench.scenarios import (
     blobs,
     fairness,
     floor,
+    history,
     limits,
     load,
     steps,
@@ -65,6 +66,7 @@ CHAIN = ("workflows", workflows.CHAIN, "of_plain")
 MAP = ("workflows", workflows.MAP, "of_plain")
 APPROVALS = ("approvals", workflows.approvals_row(100_000), "bytes_each")
 BLOCKED = ("limits", limits.BLOCKED_ROW, "times_slower")
+HISTORY_SEARCH = (history.SEARCH, history.slowest_row(1_000_000), "worst_ms")
 BACKUP_IDLE, BACKUP_BUSY, RESTORE = [(backup.NAME, row) for row in backup.rows(1_000_000)]
 SLOWEST_PAGE, OPEN_TABS = [(dashboard.NAME, row) for row in dashboard.rows(1_000_000)]
 
@@ -301,6 +303,13 @@ CLAIMS: tuple[Claim, ...] = (
     _value(
         0, "Throughput with ten open tabs", (*OPEN_TABS, "of_throughput"), 0.95, "x", at_most=False
     ),
+    *[
+        _value(
+            0, f"With the history: {row}", (history.COST, row, "of_plain"), 0.9, "x", at_most=False
+        )
+        for row in (history.SMALL, history.LARGE)
+    ],
+    _value(0, "Slowest search over 1,000,000 runs, first page", HISTORY_SEARCH, 200, "ms"),
     _failover("median", "gap_p50_ms", 150),
     _failover("worst", "gap_worst_ms", 500),
     _value(0, "Elections in 5 minutes of saturation", SATURATED, 0, ""),

@@ -11,170 +11,169 @@ an IndefiniteError means that it may have.
 """
 
 from __future__ import annotations
-from coord.backup.manifest import BackupInfo
-from coord.backup.manifest import Manifest
-from coord.client.auth_types import AuditPage
-from coord.client.auth_types import AuditRecord
-from coord.client.auth_types import Binding
-from coord.client.auth_types import CallerIdentity
-from coord.client.auth_types import NewToken
-from coord.client.auth_types import Role
-from coord.client.auth_types import Rule
-from coord.client.auth_types import TokenInfo
-from coord.client.auth_types import User
+
+import sys
+from typing import TYPE_CHECKING
+
+# This comes first, because gRPC reads this setting when it is imported.
+import coord.client.transport.fork_support  # noqa: F401
+from coord.backup.manifest import BackupInfo, Manifest
+from coord.client.auth_types import (
+    AuditPage,
+    AuditRecord,
+    Binding,
+    CallerIdentity,
+    NewToken,
+    Role,
+    Rule,
+    TokenInfo,
+    User,
+)
 from coord.client.blob_types import BlobInfo
-from coord.client.bulk.types import BulkAction
-from coord.client.bulk.types import BulkFailure
-from coord.client.bulk.types import BulkPlan
-from coord.client.bulk.types import BulkProgress
-from coord.client.bulk.types import TaskFilter
-from coord.client.bulk.types import WorkflowFilter
+from coord.client.bulk.types import (
+    BulkAction,
+    BulkFailure,
+    BulkPlan,
+    BulkProgress,
+    TaskFilter,
+    WorkflowFilter,
+)
 from coord.client.client import Client
-from coord.client.cluster_types import BackupStatus
-from coord.client.cluster_types import ClusterStatus
-from coord.client.cluster_types import FeatureLevel
-from coord.client.cluster_types import LeaderTransfer
-from coord.client.cluster_types import Member
-from coord.client.cluster_types import MemberStatus
-from coord.client.cluster_types import NamespaceQuota
-from coord.client.cluster_types import NodeDiagnosis
-from coord.client.cluster_types import NodeDigest
-from coord.client.cluster_types import NodeStatus
-from coord.client.cluster_types import Quota
-from coord.client.cluster_types import ResourceUsage
-from coord.client.deployment_types import AppVersion
-from coord.client.deployment_types import Deployment
-from coord.client.deployment_types import UpgradeResult
-from coord.client.family_types import Child
-from coord.client.family_types import Parent
-from coord.client.family_types import Relatives
-from coord.client.history.types import HistoryGap
-from coord.client.history.types import HistoryStatus
-from coord.client.history.types import Run
-from coord.client.history.types import RunAttempt
-from coord.client.history.types import RunDetails
-from coord.client.history.types import RunPage
-from coord.client.journal_types import Handover
-from coord.client.journal_types import JournalEntry
-from coord.client.journal_types import JournalResult
-from coord.client.journal_types import JournalState
-from coord.client.journal_types import JournalWrite
-from coord.client.keys.leases import HeldLease
-from coord.client.keys.leases import KeyLease
-from coord.client.keys.leases import LeaseInfo
-from coord.client.keys.watch import Watch
-from coord.client.keys.watch import WatchEvent
-from coord.client.kv import Compare
-from coord.client.kv import Delete
-from coord.client.kv import Get
-from coord.client.kv import Put
-from coord.client.kv import Txn
-from coord.client.kv import prefix_end
-from coord.client.locks import LockExplanation
-from coord.client.locks import LockGrant
-from coord.client.locks import LockSet
-from coord.client.locks import WaitLink
-from coord.client.output_types import OutputChunk
-from coord.client.output_types import OutputEnd
-from coord.client.output_types import OutputEvent
-from coord.client.output_types import OutputGap
-from coord.client.output_types import OutputReset
+from coord.client.cluster_types import (
+    BackupStatus,
+    ClusterStatus,
+    FeatureLevel,
+    LeaderTransfer,
+    Member,
+    MemberStatus,
+    NamespaceQuota,
+    NodeDiagnosis,
+    NodeDigest,
+    NodeStatus,
+    Quota,
+    ResourceUsage,
+)
+from coord.client.deployment_types import AppVersion, Deployment, UpgradeResult
+from coord.client.family_types import Child, Parent, Relatives
+from coord.client.history.types import (
+    HistoryGap,
+    HistoryStatus,
+    Run,
+    RunAttempt,
+    RunDetails,
+    RunPage,
+)
+from coord.client.journal_types import (
+    Handover,
+    JournalEntry,
+    JournalResult,
+    JournalState,
+    JournalWrite,
+)
+from coord.client.keys.leases import HeldLease, KeyLease, LeaseInfo
+from coord.client.keys.watch import Watch, WatchEvent
+from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
+from coord.client.locks import LockExplanation, LockGrant, LockSet, WaitLink
+from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset
 from coord.client.primitives.barriers import BarrierPass
 from coord.client.primitives.fences import Fence
-from coord.client.scheduling_types import ActivityPoint
-from coord.client.scheduling_types import Blocker
-from coord.client.scheduling_types import Breaker
-from coord.client.scheduling_types import Budget
-from coord.client.scheduling_types import Charges
-from coord.client.scheduling_types import LimitInfo
-from coord.client.scheduling_types import LimitKey
-from coord.client.scheduling_types import QueueForWorker
-from coord.client.scheduling_types import QueueStats
-from coord.client.scheduling_types import Rate
-from coord.client.scheduling_types import ResourceInfo
-from coord.client.scheduling_types import WorkerExplanation
-from coord.client.scheduling_types import WorkerInfo
-from coord.client.task_spec import TaskOptions
-from coord.client.task_spec import TaskSpec
+from coord.client.scheduling_types import (
+    ActivityPoint,
+    Blocker,
+    Breaker,
+    Budget,
+    Charges,
+    LimitInfo,
+    LimitKey,
+    QueueForWorker,
+    QueueStats,
+    Rate,
+    ResourceInfo,
+    WorkerExplanation,
+    WorkerInfo,
+)
+from coord.client.task_spec import TaskOptions, TaskSpec
 from coord.client.tasks.work import Work
 from coord.client.transport.endpoints import DEFAULT_ENDPOINTS
-from coord.client.transport.errors import BackupFailedError
-from coord.client.transport.errors import BusyError
-from coord.client.transport.errors import ClientClosedError
-from coord.client.transport.errors import CoordError
-from coord.client.transport.errors import DeadlineError
-from coord.client.transport.errors import DefiniteError
-from coord.client.transport.errors import FailedPreconditionError
-from coord.client.transport.errors import IndefiniteError
-from coord.client.transport.errors import InternalError
-from coord.client.transport.errors import InvalidArgumentError
-from coord.client.transport.errors import LockNotAcquiredError
-from coord.client.transport.errors import NoLeaderError
-from coord.client.transport.errors import NotFoundError
-from coord.client.transport.errors import OutcomeUnknownError
-from coord.client.transport.errors import PermissionDeniedError
-from coord.client.transport.errors import ResourceExhaustedError
-from coord.client.transport.errors import RevisionError
-from coord.client.transport.errors import SessionExpiredError
-from coord.client.transport.errors import StaleFencingTokenError
-from coord.client.transport.errors import TaskFailedError
-from coord.client.transport.errors import TooStaleError
-from coord.client.transport.errors import UnauthenticatedError
-from coord.client.transport.errors import UnavailableError
-from coord.client.transport.errors import UnimplementedError
-from coord.client.transport.errors import ValueLostError
-from coord.client.transport.errors import WorkflowFailedError
+from coord.client.transport.errors import (
+    BackupFailedError,
+    BusyError,
+    ClientClosedError,
+    CoordError,
+    DeadlineError,
+    DefiniteError,
+    FailedPreconditionError,
+    IndefiniteError,
+    InternalError,
+    InvalidArgumentError,
+    LockNotAcquiredError,
+    NoLeaderError,
+    NotFoundError,
+    OutcomeUnknownError,
+    PermissionDeniedError,
+    ResourceExhaustedError,
+    RevisionError,
+    SessionExpiredError,
+    StaleFencingTokenError,
+    TaskFailedError,
+    TooStaleError,
+    UnauthenticatedError,
+    UnavailableError,
+    UnimplementedError,
+    ValueLostError,
+    WorkflowFailedError,
+)
 from coord.client.transport.stale import Stale
-from coord.client.types import ClaimedTask
-from coord.client.types import ConcurrencyStrategy
-from coord.client.types import DeleteResult
-from coord.client.types import EndingTask
-from coord.client.types import ErrorClass
-from coord.client.types import FairnessCharge
-from coord.client.types import Gang
-from coord.client.types import HeartbeatItem
-from coord.client.types import ItemResult
-from coord.client.types import KeyValue
-from coord.client.types import KeyVersion
-from coord.client.types import LockHolder
-from coord.client.types import LockInfo
-from coord.client.types import LockWaiter
-from coord.client.types import LostTask
-from coord.client.types import OnExhausted
-from coord.client.types import OrderPolicy
-from coord.client.types import PayloadForm
-from coord.client.types import PlacementPolicy
-from coord.client.types import PutResult
-from coord.client.types import QueueInfo
-from coord.client.types import RangeResult
-from coord.client.types import RetentionPolicy
-from coord.client.types import SessionInfo
-from coord.client.types import SubmittedTask
-from coord.client.types import Task
-from coord.client.types import TaskExplanation
-from coord.client.types import TaskHandle
-from coord.client.types import TaskPage
-from coord.client.types import TaskState
-from coord.client.types import TxnResult
-from coord.client.workflow_types import Between
-from coord.client.workflow_types import DefinitionInfo
-from coord.client.workflow_types import NodeReason
-from coord.client.workflow_types import NodeState
-from coord.client.workflow_types import PendingDecision
-from coord.client.workflow_types import StartedWorkflow
-from coord.client.workflow_types import StoredDefinition
-from coord.client.workflow_types import Workflow
-from coord.client.workflow_types import WorkflowEdge
-from coord.client.workflow_types import WorkflowEvent
-from coord.client.workflow_types import WorkflowExplanation
-from coord.client.workflow_types import WorkflowNode
-from coord.client.workflow_types import WorkflowState
+from coord.client.types import (
+    ClaimedTask,
+    ConcurrencyStrategy,
+    DeleteResult,
+    EndingTask,
+    ErrorClass,
+    FairnessCharge,
+    Gang,
+    HeartbeatItem,
+    ItemResult,
+    KeyValue,
+    KeyVersion,
+    LockHolder,
+    LockInfo,
+    LockWaiter,
+    LostTask,
+    OnExhausted,
+    OrderPolicy,
+    PayloadForm,
+    PlacementPolicy,
+    PutResult,
+    QueueInfo,
+    RangeResult,
+    RetentionPolicy,
+    SessionInfo,
+    SubmittedTask,
+    Task,
+    TaskExplanation,
+    TaskHandle,
+    TaskPage,
+    TaskState,
+    TxnResult,
+)
+from coord.client.workflow_types import (
+    Between,
+    DefinitionInfo,
+    NodeReason,
+    NodeState,
+    PendingDecision,
+    StartedWorkflow,
+    StoredDefinition,
+    Workflow,
+    WorkflowEdge,
+    WorkflowEvent,
+    WorkflowExplanation,
+    WorkflowNode,
+    WorkflowState,
+)
 from coord.moved import former_names
 from coord.security.credentials import Credentials
-from typing import TYPE_CHECKING
-import coord.client.transport.fork_support
-import sys
-
 
 __all__ = [
     "DEFAULT_ENDPOINTS",

@@ -4,6 +4,9 @@ Derived data is rebuilt in the order of `DOMAINS`: tasks read the settings of th
 sessions that hold them."""
 
 from __future__ import annotations
+
+from typing import Final
+
 from coord.core.auth.domain import AUTH
 from coord.core.backups.commands import BACKUPS
 from coord.core.base.levels import HIGHEST_LEVEL
@@ -29,8 +32,6 @@ from coord.core.state import State
 from coord.core.tasks.domain import TASKS
 from coord.core.waits.commands import WAITS
 from coord.core.workflows.domain import WORKFLOWS
-from typing import Final
-
 
 _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     CLUSTER,

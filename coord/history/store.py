@@ -75,6 +75,11 @@ class Store:
         self.changed: dict[int, bytes] = {}
 
     @property
+    def epoch(self) -> int:
+        """See `Catalog`."""
+        return self._catalog.epoch
+
+    @property
     def usage(self) -> Usage:
         catalog = self._catalog
         return Usage(

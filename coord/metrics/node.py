@@ -186,6 +186,31 @@ NODE: Final[tuple[Family, ...]] = (
         ("certificate",),
     ),
     Gauge(
+        "coord_history_used_bytes",
+        "The size of the node's run history, including the values that only it holds.",
+        lambda node: node.backend.history.usage.database_bytes + node.backend.history.value_bytes,
+    ),
+    Gauge(
+        "coord_history_budget_bytes",
+        "The size at which the node evicts the oldest runs from its history.",
+        lambda node: node.backend.history.tables.settings.budget_bytes,
+    ),
+    Gauge(
+        "coord_history_gaps",
+        "Periods within the retention time from which the node's history may lack runs.",
+        lambda node: len(node.backend.history.gaps),
+    ),
+    Counter(
+        "coord_history_evictions_total",
+        "Files of the run history that the node has deleted before they expired.",
+        lambda node: node.backend.history.usage.evictions,
+    ),
+    Gauge(
+        "coord_history_failing",
+        "1 if the node cannot record runs, because its disk is nearly full or fails.",
+        lambda node: bool(node.backend.history.problem),
+    ),
+    Gauge(
         "coord_backups_running",
         "Backups that the node is producing.",
         lambda node: node.backend.backups.running,

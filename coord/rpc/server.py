@@ -6,13 +6,20 @@ in `STREAMS`.
 """
 
 from __future__ import annotations
-from collections.abc import Awaitable
-from collections.abc import Callable
-from collections.abc import Iterator
-from collections.abc import Sequence
-from coord.channels import INSECURE
-from coord.channels import PortCertificates
-from coord.channels import add_port
+
+import asyncio
+import socket
+import time
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+import grpc
+import grpc.aio
+from grpc_reflection.v1alpha import reflection, reflection_pb2_grpc
+
+from coord.channels import INSECURE, PortCertificates, add_port
 from coord.codec.auth import AuthKind
 from coord.codec.envelope import BatchCache
 from coord.codec.replies import ReplyEncoder
@@ -21,39 +28,30 @@ from coord.core.state import State
 from coord.history.history import History
 from coord.pb import auth_pb2
 from coord.pb.cluster_pb2 import NodeDiagnosis
-from coord.replication.port import Replicator
-from coord.replication.port import StateMachine
-from coord.replication.port import WriteBlock
+from coord.replication.port import Replicator, StateMachine, WriteBlock
 from coord.rpc.access import Rules
 from coord.rpc.audit import EdgeAudit
-from coord.rpc.authentication import Authenticator
-from coord.rpc.authentication import Secrets
+from coord.rpc.authentication import Authenticator, Secrets
 from coord.rpc.call import Service
-from coord.rpc.dispatcher import Dispatcher
-from coord.rpc.dispatcher import Interceptor
-from coord.rpc.dispatcher import MAX_OPEN_CALLS
+from coord.rpc.dispatcher import MAX_OPEN_CALLS, Dispatcher, Interceptor
 from coord.rpc.etcd.auth import EtcdAuthService
 from coord.rpc.etcd.cluster import EtcdClusterService
 from coord.rpc.etcd.kv import EtcdKvService
-from coord.rpc.etcd.leases import EtcdLeaseService
-from coord.rpc.etcd.leases import KeepAliveStreams
+from coord.rpc.etcd.leases import EtcdLeaseService, KeepAliveStreams
 from coord.rpc.etcd.locks import EtcdLockService
 from coord.rpc.etcd.observers import ObserveStreams
 from coord.rpc.etcd.watch.service import WatchStreams
-from coord.rpc.forwarding import Forwarder
-from coord.rpc.forwarding import NodeChannels
+from coord.rpc.forwarding import Forwarder, NodeChannels
 from coord.rpc.health import Health
 from coord.rpc.methods import method_table
-from coord.rpc.own_commands import OwnCommands
-from coord.rpc.own_commands import RENEW
+from coord.rpc.own_commands import RENEW, OwnCommands
 from coord.rpc.restore_gate import RestoreGate
 from coord.rpc.services.activity import ActivityService
 from coord.rpc.services.auth import AuthService
 from coord.rpc.services.backups import BackupService
 from coord.rpc.services.blobs import BlobService
 from coord.rpc.services.cluster import ClusterService
-from coord.rpc.services.context import Backend
-from coord.rpc.services.context import numeric_id
+from coord.rpc.services.context import Backend, numeric_id
 from coord.rpc.services.deployments import DeploymentService
 from coord.rpc.services.diagnosis import DiagnosisService
 from coord.rpc.services.history.service import HistoryService
@@ -70,8 +68,7 @@ from coord.rpc.streams.backup import BackupStreams
 from coord.rpc.streams.callers import StreamCallers
 from coord.rpc.streams.calls import CallStreams
 from coord.rpc.streams.output import OutputStreams
-from coord.rpc.streams.protocol import StreamHost
-from coord.rpc.streams.protocol import StreamService
+from coord.rpc.streams.protocol import StreamHost, StreamService
 from coord.rpc.streams.work import WorkStreams
 from coord.rpc.well_formed import WellFormed
 from coord.runtime.bootstrap import FirstToken
@@ -86,22 +83,8 @@ from coord.runtime.proposer import ProposerLimits
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.state_quota import StateQuota
 from coord.runtime.watches import Watches
-from coord.security.jwts import JwtChecker
-from coord.security.jwts import JwtRules
+from coord.security.jwts import JwtChecker, JwtRules
 from coord.security.signing import NodeAuthority
-from dataclasses import dataclass
-from dataclasses import field
-from grpc_reflection.v1alpha import reflection
-from grpc_reflection.v1alpha import reflection_pb2_grpc
-from pathlib import Path
-from typing import Any
-from typing import Final
-import asyncio
-import grpc
-import grpc.aio
-import socket
-import time
-
 
 MakeService = Callable[[Backend], Service]
 MakeStream = Callable[[Backend, Dispatcher], StreamService[Any]]

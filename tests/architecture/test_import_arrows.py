@@ -48,6 +48,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.replication",
         "coord.values",
     ),
+    "coord.history": ("coord.codec", "coord.core", "coord.runtime", "coord.values"),
     "coord.backup": ("coord.security",),
     "coord.backup.verify": ("coord.backup", "coord.codec", "coord.core", "coord.runtime"),
     "coord.recovery": (
@@ -70,6 +71,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
     ),
     "coord.rpc": (
+        "coord.history",
         "coord.histogram",
         "coord.values",
         "coord.channels",
@@ -228,6 +230,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.node.config",
         "coord.node.serve",
     ),
+    "bench.state.history": ("coord.core", "coord.history"),
     "bench.timeline": (
         "coord.client",
         "coord.localcluster",

@@ -1,33 +1,36 @@
 """A sample call of every public method of the client, for `test_client_paths.py`."""
 
 from __future__ import annotations
-from collections.abc import Awaitable
-from collections.abc import Callable
-from coord.client import Charges
-from coord.client import Compare
-from coord.client import Get
-from coord.client import HeartbeatItem
-from coord.client import JournalState
-from coord.client import JournalWrite
-from coord.client import NotFoundError
-from coord.client import OutputEnd
-from coord.client import Put
-from coord.client import Rate
-from coord.client import SessionExpiredError
-from coord.client import TaskFilter
-from coord.client import TaskSpec
-from coord.client import TaskState
-from coord.client.sync import client as sync
-from coord.node.node import Node
-from dataclasses import dataclass
-from typing import Any
+
 import asyncio
 import inspect
 import io
 import itertools
-import pytest
 import tempfile
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any
 
+import pytest
+
+from coord.client import (
+    Charges,
+    Compare,
+    Get,
+    HeartbeatItem,
+    JournalState,
+    JournalWrite,
+    NotFoundError,
+    OutputEnd,
+    Put,
+    Rate,
+    SessionExpiredError,
+    TaskFilter,
+    TaskSpec,
+    TaskState,
+)
+from coord.client.sync import client as sync
+from coord.node.node import Node
 
 _numbers = itertools.count(1)
 

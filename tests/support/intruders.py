@@ -1,21 +1,18 @@
 """A cluster with something of every kind, and one request against it for every method."""
 
 from __future__ import annotations
+
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from coord.core.journal.state import EntryState
-from dataclasses import dataclass
-from dataclasses import replace
-from google.protobuf.message_factory import GetMessageClass
-from tests.support.rpc import refused
-from tests.support.secured import Person
-from tests.support.secured import Secured
-from tests.support.secured import method_of
-from tests.support.secured import secured_node
-from typing import Any
-from typing import NamedTuple
-import grpc
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple
 
+import grpc
+from google.protobuf.message_factory import GetMessageClass
+
+from coord.core.journal.state import EntryState
+from tests.support.rpc import refused
+from tests.support.secured import Person, Secured, method_of, secured_node
 
 SECRET = b'"classified"'
 """Every payload, value and result of the victim."""

@@ -52,6 +52,8 @@ GIVEN = {
 }
 EXTRA = {
     "coord deployment move": ["--unpin"],
+    "coord history erase": ["t1"],
+    "coord history set": ["--budget", "1GiB"],
     "coord kv del": ["k"],
     "coord kv txn": ["--then", "get k"],
     "coord limit set": ["--rate", "1/s"],

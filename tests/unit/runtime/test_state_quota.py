@@ -1,18 +1,22 @@
 """The quota on the state: who is refused when, and what a machine is said to have."""
 
 from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
 from coord.codec.kinds import CommandKind
 from coord.core.base.refusal import Reason
 from coord.core.base.values import Ref
-from coord.core.batch import Batch
-from coord.core.batch import Request
-from coord.core.cluster.commands import RaiseLevel
-from coord.core.cluster.commands import SetQuota
+from coord.core.batch import Batch, Request
+from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.cluster.state import set_disk_quota_bytes
 from coord.core.domains import state_size
 from coord.core.kv.transactions import KvTxn
-from coord.core.kv.writes import KvDelete
-from coord.core.kv.writes import KvPut
+from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine
 from coord.core.state import State
 from coord.core.tasks.accounting import TASK_BYTES
@@ -23,15 +27,8 @@ from coord.replication.port import Member
 from coord.rpc.status import etcd_refusal
 from coord.runtime import state_quota
 from coord.runtime.machine_memory import usable_memory_bytes
-from coord.runtime.state_quota import DiskSpace
-from coord.runtime.state_quota import MIN_RESERVE_BYTES
-from coord.runtime.state_quota import StateQuota
-from dataclasses import replace
-from pathlib import Path
+from coord.runtime.state_quota import MIN_RESERVE_BYTES, DiskSpace, StateQuota
 from tests.support.codec_samples import SAMPLES
-import pytest
-import shutil
-
 
 GIB = 1024**3
 LIMIT = 500_000

@@ -1,0 +1,48 @@
+"""Bugs in the run history."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from scripts.lib.mutate.mutant import Mutant, mutant
+
+_RUNS: Final = "tests/unit/history/test_history_runs.py"
+_STORE: Final = "tests/unit/history/test_history_store.py"
+
+MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "history-shows-runs-of-any-queue",
+        "coord/rpc/services/history/service.py",
+        "self._check_reader(call, found.records[0].head)",
+        "pass",
+        _RUNS,
+    ),
+    mutant(
+        "erasure-crosses-namespaces",
+        "coord/history/segment.py",
+        "head.namespace == erasure.namespace",
+        "True",
+        _RUNS,
+    ),
+    mutant(
+        "replay-restores-erased-runs",
+        "coord/history/store.py",
+        "if row[0] > catalog.revision",
+        "if row[0] != catalog.revision",
+        _STORE,
+    ),
+    mutant(
+        "unlisted-erasures-ignored",
+        "coord/history/store.py",
+        "if catalog.erased < batch.settings.horizon:",
+        "if False:",
+        _STORE,
+    ),
+    mutant(
+        "history-releases-a-shared-value",
+        "coord/history/values.py",
+        "if counts[key] < _ONE:",
+        "if counts[key] < 2 * _ONE:",
+        _STORE,
+    ),
+)
