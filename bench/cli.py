@@ -30,6 +30,7 @@ QUICK_TIMING = Timing(
     pending=(1, 1_000),
     agents=(10,),
     streams=100,
+    watchers=100,
     sizes=(1, 3),
     state_tasks=5_000,
     approvals=1_000,

@@ -24,6 +24,7 @@ class Driver(ABC):
     - `fill`: submit `batch` tasks.
     - `put`, `get`, `txn`: use one key.
     - `lock`: acquire and release one lock without contention.
+    - `lease`: grant and revoke one lease on keys.
     - `end_to_end`: hand `batch` tasks to the framework and wait for all results.
     - `awaited`: hand over `batch` tasks, of which `CHAINS` are in flight. Each is waited for by
       itself.

@@ -114,6 +114,15 @@ class CoordDriver(Driver):
 
         return put
 
+    def op_lease(self, job: Job) -> Operation:
+        leases = self._client.leases
+
+        async def lease(_: int) -> int:
+            await leases.revoke((await leases.grant(60_000)).id)
+            return 1
+
+        return lease
+
     def op_steady_put(self, job: Job) -> Operation:
         """Write from a separate client for each caller. Each client finds a new leader by
         itself."""

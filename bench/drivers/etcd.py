@@ -18,20 +18,14 @@ import grpc
 import grpc.aio
 
 from bench.drivers.base import Driver, payload
-from bench.drivers.etcd_leases import (
-    LEASE_GRANT,
-    LOCK,
-    UNLOCK,
-    LeaseGrantRequest,
-    LockRequest,
-    UnlockRequest,
-)
 from bench.errors import BenchError
 from bench.harness.job import Job
 from bench.harness.load import Operation
 from coord.channels import aio_channel
+from coord.pb import etcd_lock_pb2_grpc
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb import etcd_rpc_pb2_grpc as stubs
+from coord.pb.etcd_lock_pb2 import LockRequest, UnlockRequest
 
 LEASE_S = 3_600
 _OPTIONS = (("grpc.max_send_message_length", -1), ("grpc.max_receive_message_length", -1))
@@ -42,6 +36,7 @@ class EtcdDriver(Driver):
 
     _channel: grpc.aio.Channel
     _kv: Any
+    _leases: Any
     _lease = 0
 
     def __init__(self) -> None:
@@ -50,8 +45,9 @@ class EtcdDriver(Driver):
     async def open(self, job: Job) -> None:
         self._channel = aio_channel(job.connect["leader"], _OPTIONS)
         self._kv = stubs.KVStub(self._channel)  # type: ignore[no-untyped-call]
+        self._leases = stubs.LeaseStub(self._channel)  # type: ignore[no-untyped-call]
         if job.connect.get("leases") == "yes":
-            granted = await LEASE_GRANT.on(self._channel)(LeaseGrantRequest(TTL=LEASE_S))
+            granted = await self._leases.LeaseGrant(pb.LeaseGrantRequest(TTL=LEASE_S))
             self._lease = granted.ID
 
     async def close(self) -> None:
@@ -173,7 +169,8 @@ class EtcdDriver(Driver):
 
     def op_lock(self, job: Job) -> Operation:
         """Use etcd's own lock service, under the session's lease."""
-        acquire, release = LOCK.on(self._channel), UNLOCK.on(self._channel)
+        locks = etcd_lock_pb2_grpc.LockStub(self._channel)  # type: ignore[no-untyped-call]
+        acquire, release = locks.Lock, locks.Unlock
 
         async def lock(caller: int) -> int:
             name = f"{job.name}/{caller}".encode()
@@ -182,6 +179,14 @@ class EtcdDriver(Driver):
             return 1
 
         return lock
+
+    def op_lease(self, job: Job) -> Operation:
+        async def lease(_: int) -> int:
+            granted = await self._leases.LeaseGrant(pb.LeaseGrantRequest(TTL=60))
+            await self._leases.LeaseRevoke(pb.LeaseRevokeRequest(ID=granted.ID))
+            return 1
+
+        return lease
 
     async def _txn(self, compare: list[pb.Compare], success: list[pb.RequestOp]) -> pb.TxnResponse:
         reply: pb.TxnResponse = await self._kv.Txn(pb.TxnRequest(compare=compare, success=success))

@@ -44,6 +44,7 @@ from bench.scenarios import (
     tls,
     workflows,
 )
+from bench.scenarios.keys import watches
 from bench.scenarios.web import dashboard
 
 DEEP = "1,000,000 pending"
@@ -69,6 +70,16 @@ BLOCKED = ("limits", limits.BLOCKED_ROW, "times_slower")
 HISTORY_SEARCH = (history.SEARCH, history.slowest_row(1_000_000), "worst_ms")
 BACKUP_IDLE, BACKUP_BUSY, RESTORE = [(backup.NAME, row) for row in backup.rows(1_000_000)]
 SLOWEST_PAGE, OPEN_TABS = [(dashboard.NAME, row) for row in dashboard.rows(1_000_000)]
+FAN_OUT = Headline("1,000 watchers, events a second", "watches", watches.fan_out_row(1_000, 0))
+FAN_OUT_P99 = Headline("1,000 watchers, p99", FAN_OUT.scenario, FAN_OUT.label, "p99_ms", less=True)
+PACED_P99 = dataclasses.replace(
+    FAN_OUT_P99,
+    title="1,000 watchers and a slow writer, p99",
+    label=watches.fan_out_row(1_000, watches.PACED_PER_SECOND),
+)
+IDLE_WATCHES = ("idle-watches", watches.idle_row(10_000))
+LEASE_EXPIRY = ("lease-expiry", watches.expiry_row(100_000), "pause_ms")
+LEASES = Headline("Lease grant + revoke, 32 callers", "leases", watches.GRANTS)
 
 Measured = Callable[[Figures], float | None]
 
@@ -322,6 +333,13 @@ CLAIMS: tuple[Claim, ...] = (
         0, "Batches with TLS and rules, times those without", TLS_BATCH, 0.85, "x", at_most=False
     ),
     _value(0, "Cycle with TLS and rules, times that without", TLS_CYCLE, 0.75, "x", at_most=False),
+    _ratio(0, FAN_OUT, "etcd", 0.5),
+    _ratio(0, FAN_OUT_P99, "etcd", 0.5),
+    _ratio(0, PACED_P99, "etcd", 0.5),
+    _value(0, "10,000 idle watches: memory", (*IDLE_WATCHES, "memory_mb"), 50, "MB"),
+    _value(0, "10,000 idle watches: CPU", (*IDLE_WATCHES, "cpu_percent"), 2, "%"),
+    _value(0, "100,000 leases expire together: longest pause", LEASE_EXPIRY, 50, "ms"),
+    _ratio(0, LEASES, "etcd", 1),
     _ratio(0, CHAINS, "dbos", 3),
     _ratio(0, CHAINS, "celery", 3),
     _value(0, "Steps of chains, times plain tasks", CHAIN, 0.7, "x", at_most=False),

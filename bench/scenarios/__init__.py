@@ -30,6 +30,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.base import Scenario
+from bench.scenarios.keys import watches
 from bench.scenarios.web import dashboard
 
 SCENARIOS: dict[str, Scenario] = {
@@ -57,6 +58,7 @@ SCENARIOS: dict[str, Scenario] = {
         limits.SCENARIO,
         placement.SCENARIO,
         streams.SCENARIO,
+        *watches.SCENARIOS,
         steps.SCENARIO,
         counts.SCENARIO,
         tls.SCENARIO,

@@ -28,7 +28,7 @@ class CoordSystem(System):
     name = "coord"
     operations = frozenset(
         {
-            *("cycle", "fill", "put", "steady_put", "get", "unary_get", "txn", "lock"),
+            *("cycle", "fill", "put", "steady_put", "get", "unary_get", "txn", "lock", "lease"),
             *(
                 "take",
                 "hold",

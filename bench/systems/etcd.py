@@ -20,7 +20,7 @@ class EtcdSystem(System):
 
     name = "etcd"
     operations = frozenset(
-        {"cycle", "fill", "put", "get", "unary_get", "txn", "lock", "steady_put"}
+        {"cycle", "fill", "put", "get", "unary_get", "txn", "lock", "lease", "steady_put"}
     )
 
     def __init__(self) -> None:

@@ -15,6 +15,7 @@ from chaos.checkers.queue import check_queue
 from chaos.checkers.register import linearizable_as
 from chaos.checkers.result import Checker
 from chaos.checkers.sets import check_sets
+from chaos.checkers.watches import check_key_leases, check_watches
 from chaos.checkers.workflows import check_workflows
 
 CHECKERS: dict[str, Checker] = {
@@ -26,6 +27,8 @@ CHECKERS: dict[str, Checker] = {
     "election": check_elections,
     "append": check_append,
     "lease": check_leases,
+    "watch": check_watches,
+    "key-lease": check_key_leases,
     "queue": check_queue,
     "limits": check_limits,
     "agents": check_agents,

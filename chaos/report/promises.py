@@ -16,6 +16,8 @@ WORKLOADS: Final = {
     "semaphores": "No more permits are held than the limit allows, and none is leaked.",
     "elections": "There is one leader at a time, and none writes after its successor.",
     "leases": "Nobody gets a lock before the lease of its holder is over.",
+    "watches": "Every watcher receives each change once and in order.",
+    "key-leases": "A key lasts as long as its lease, and is deleted afterwards.",
     "tasks": "No acknowledged task is lost, and none is committed twice or under an old token.",
     "limits": "No more tasks run at once than limits, keys and workers allow; all is given back.",
     "agents": "The same with real agent processes, which are killed and stopped as well.",

@@ -6,12 +6,13 @@ each other.
 """
 
 from __future__ import annotations
-
-from dataclasses import dataclass, field, replace
-from random import Random
-
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.tasks.legacy import WORKFLOW_LEVEL
+from dataclasses import dataclass
+from dataclasses import field
+from dataclasses import replace
+from random import Random
+
 
 HARDENED = "hardened"
 STOCK = "stock"
@@ -118,6 +119,8 @@ PROFILES: dict[str, Profile] = {
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.3),
         Profile("grants", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.1, storm_s=5.0),
+        Profile("watches", (*KILLS, *LINKS, *POWER, *TIMES, "transfer"), (600, 4_000), (15, 60),
+                (1, 20), late=0.1, clients=2, storm_s=6.0, calm_s=9.0),
         Profile("resume", (*KILLS, *LINKS, *POWER, "transfer"), (600, 4_000), (40, 120),
                 late=0.1, think_s=0.05, storm_s=5.0, workflows=0.8),
         Profile("leader-lease", (*TIMES, *TIMES, *LINKS, *KILLS, *MEMBERS, "isolate", "new_disk",
@@ -298,7 +301,7 @@ def make_plan(
 def _level_of(seed: int, nodes: int, profile: Profile) -> int:
     """Draw a feature level: usually the highest, sometimes that of a release."""
     rng = Random(f"level/{seed}/{nodes}")
-    if profile.workflows or rng.random() >= RELEASED_SHARE:
+    if profile.workflows or profile.name == "watches" or rng.random() >= RELEASED_SHARE:
         return HIGHEST_LEVEL
     return rng.choice(RELEASED_LEVELS)
 

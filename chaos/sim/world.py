@@ -29,6 +29,7 @@ from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.grants import GrantsClient
 from chaos.sim.workloads.rules import Warden
+from chaos.sim.workloads.watches import KeyClients
 from coord.core.batch import Applied
 from coord.replication.errors import RemovedFromClusterError
 from coord.replication.port import Member
@@ -99,6 +100,7 @@ class World:
         ]
         if plan.guarded:
             Warden(plan, self.clock, self, self.promises.credentials)
+        self.keys = KeyClients(self) if plan.profile == "watches" else None
         self.values = ValueChecks(plan.seed, self.invariants, self.nodes.values(), self.guard)
         self.faults = FaultInjector(self, self.values)
         self._rng = Random(f"clients/{plan.seed}")
@@ -207,6 +209,8 @@ class World:
         self.promises.check_state(self.invariants.machine.state)
         self.bounds.check_state(self.invariants.machine.state)
         self.promises.check_history()
+        if self.keys is not None:
+            self.keys.check(leaders[0])
 
     # Nodes
 
@@ -278,6 +282,8 @@ class World:
     ) -> None:
         self.guard(self.invariants.apply, node, index, term, data, applied)
         self.guard(self.bounds.applied, node, self.clock.steps, data)
+        if self.keys is not None:
+            self.keys.applied(index, applied)
 
     def node_acknowledges(self, node: SimNode, index: int, term: int) -> None:
         voters = [self.nodes[node_id] for node_id in node.voters]

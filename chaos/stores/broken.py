@@ -15,7 +15,7 @@ from chaos.stores import shares
 from chaos.stores.flows import StoredFlow
 from chaos.stores.memory import MemoryStore, Place, StoredSession, StoredTask
 from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, total
-from coord.client import Compare, KeyValue, TaskState
+from coord.client import Compare, KeyValue, TaskState, WatchEvent
 
 EVERY = 10  # one in this many calls goes wrong
 SHORT_LEASE_MS = 10
@@ -289,6 +289,40 @@ class ForgetsWorkflows(_Counting):
         return not self.now_and_then() and MemoryStore.start_flow(self, flow)
 
 
+@dataclass(slots=True)
+class SkipsEvents(_Counting):
+    """A store whose watches sometimes resume one revision too late."""
+
+    def changes_from(self, prefix: bytes, revision: int) -> list[WatchEvent]:
+        found = MemoryStore.changes_from(self, prefix, revision)
+        return found[1:] if len(found) > 1 and self.now_and_then() else found
+
+
+@dataclass(slots=True)
+class RepeatsEvents(_Counting):
+    """A store whose watches sometimes resume one revision too early."""
+
+    def changes_from(self, prefix: bytes, revision: int) -> list[WatchEvent]:
+        return MemoryStore.changes_from(self, prefix, revision - self.now_and_then())
+
+
+@dataclass(slots=True)
+class ForgetsRenewals(MemoryStore):
+    """A store that confirms the renewal of a lease on keys without extending it."""
+
+    def lease_end(self, ttl_ms: int, *, renewal: bool) -> float:
+        return MemoryStore.lease_end(self, 0 if renewal else ttl_ms, renewal=renewal)
+
+
+@dataclass(slots=True)
+class KeepsLeasedKeys(MemoryStore):
+    """A store that ends leases, and not their keys."""
+
+    def expire_leases(self) -> None:
+        self.leased.clear()
+        MemoryStore.expire_leases(self)
+
+
 BROKEN: Mapping[str, tuple[Callable[[], MemoryStore], tuple[str, ...]]] = {
     "stale reads": (StaleReads, ("register", "cas-register", "set", "append")),
     "forgets acknowledged writes": (ForgetsWrites, ("register", "set", "bank", "append")),
@@ -296,6 +330,10 @@ BROKEN: Mapping[str, tuple[Callable[[], MemoryStore], tuple[str, ...]]] = {
     "half transactions": (HalfTransactions, ("bank", "append")),
     "leases too short": (ShortLeases, ("leases",)),
     "ends sessions early": (ForgetsSessions, ("leases",)),
+    "skips events": (SkipsEvents, ("watches",)),
+    "repeats events": (RepeatsEvents, ("watches",)),
+    "forgets renewals": (ForgetsRenewals, ("key-leases",)),
+    "keeps leased keys": (KeepsLeasedKeys, ("key-leases",)),
     "locks without fencing": (LocksWithoutFencing, ("locks",)),
     "one permit too many": (
         lambda: MemoryStore(shares=shares.OnePermitTooMany()),

@@ -6,43 +6,53 @@ variants. Leases run on the clock of the event loop. It has only the operations 
 """
 
 from __future__ import annotations
-
+from chaos.stores.flows import MemoryWorkflows
+from chaos.stores.flows import StoredFlow
+from chaos.stores.keys import MemoryLeases
+from chaos.stores.keys import MemoryWatch
+from chaos.stores.room import NO_NEEDS
+from chaos.stores.room import StoredNeeds
+from chaos.stores.room import Thing
+from chaos.stores.room import ThingSizes
+from chaos.stores.room import total
+from chaos.stores.shares import MemoryShares
+from chaos.stores.shares import Shares
+from collections import Counter
+from collections.abc import Mapping
+from collections.abc import Sequence
+from coord.client import ClaimedTask
+from coord.client import Compare
+from coord.client import Fence
+from coord.client import HeartbeatItem
+from coord.client import ItemResult
+from coord.client import KeyValue
+from coord.client import LimitInfo
+from coord.client import LockGrant
+from coord.client import NotFoundError
+from coord.client import Put
+from coord.client import ResourceInfo
+from coord.client import StaleFencingTokenError
+from coord.client import SubmittedTask
+from coord.client import Task
+from coord.client import TaskHandle
+from coord.client import TaskSpec
+from coord.client import TaskState
+from coord.client import TxnResult
+from coord.client import WatchEvent
+from coord.client import WorkerInfo
+from coord.client import WorkflowState
+from coord.client.kv import Key
+from coord.client.kv import Op
+from coord.client.kv import to_bytes
+from coord.client.lost import LostEvent
+from dataclasses import dataclass
+from dataclasses import field
+from types import TracebackType
+from typing import Self
 import asyncio
 import builtins
 import itertools
-from collections import Counter
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
-from types import TracebackType
-from typing import Self
 
-from chaos.stores.flows import MemoryWorkflows, StoredFlow
-from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, ThingSizes, total
-from chaos.stores.shares import MemoryShares, Shares
-from coord.client import (
-    ClaimedTask,
-    Compare,
-    Fence,
-    HeartbeatItem,
-    ItemResult,
-    KeyValue,
-    LimitInfo,
-    LockGrant,
-    NotFoundError,
-    Put,
-    ResourceInfo,
-    StaleFencingTokenError,
-    SubmittedTask,
-    Task,
-    TaskHandle,
-    TaskSpec,
-    TaskState,
-    TxnResult,
-    WorkerInfo,
-    WorkflowState,
-)
-from coord.client.kv import Key, Op, to_bytes
-from coord.client.lost import LostEvent
 
 LATENCY_S = 0.001
 TTL_MS = 4_000
@@ -89,6 +99,9 @@ class MemoryStore:
     """The state that all clients share. Broken stores override the methods below."""
 
     pairs: dict[bytes, KeyValue] = field(default_factory=dict)
+    changes: list[WatchEvent] = field(default_factory=list)
+    key_leases: dict[int, tuple[int, float]] = field(default_factory=dict)  # TTL and end
+    leased: dict[int, bytes] = field(default_factory=dict)  # the key of each lease
     locks: dict[str, Lock] = field(default_factory=dict)
     shares: Shares = field(default_factory=Shares)
     tasks: dict[str, StoredTask] = field(default_factory=dict)
@@ -124,7 +137,22 @@ class MemoryStore:
         old = self.pairs.get(key)
         created, version = (old.create_revision, old.version + 1) if old else (revision, 1)
         self.pairs[key] = KeyValue(key, value, created, revision, version)
+        self.changes.append(WatchEvent("put", revision, key, value))
         return revision
+
+    def changes_from(self, prefix: bytes, revision: int) -> list[WatchEvent]:
+        return [
+            one for one in self.changes if one.revision >= revision and one.key.startswith(prefix)
+        ]
+
+    def lease_end(self, ttl_ms: int, *, renewal: bool) -> float:
+        return asyncio.get_running_loop().time() + ttl_ms / 1_000
+
+    def expire_leases(self) -> None:
+        for lease_id, (_, end) in list(self.key_leases.items()):
+            if end <= asyncio.get_running_loop().time():
+                del self.key_leases[lease_id]
+                self.pairs.pop(self.leased.pop(lease_id, b""), None)
 
     def holds(self, compare: Compare) -> bool:
         pair = self.pairs.get(to_bytes(compare.key))
@@ -300,17 +328,24 @@ class MemoryKv:
 
     async def get(self, key: Key) -> KeyValue | None:
         await asyncio.sleep(LATENCY_S)
+        self._store.expire_leases()
         return self._store.read(to_bytes(key))
 
     async def get_prefix(self, prefix: Key) -> list[KeyValue]:
         await asyncio.sleep(LATENCY_S)
+        self._store.expire_leases()
         return self._store.read_prefix(to_bytes(prefix))
 
-    async def put(self, key: Key, value: Key, *, fence: Fence | None = None) -> int:
+    async def put(self, key: Key, value: Key, *, lease: int = 0, fence: Fence | None = None) -> int:
         await asyncio.sleep(LATENCY_S)
         if fence is not None:
             self._store.shares.check_fence(fence.name, fence.fencing_token, self._store.is_over)
+        if lease:
+            self._store.leased[lease] = to_bytes(key)
         return self._store.write(to_bytes(key), to_bytes(value))
+
+    def watch(self, key: Key, *, prefix: bool, revision: int) -> MemoryWatch:
+        return MemoryWatch(self._store, to_bytes(key), revision)
 
     async def txn(
         self,
@@ -480,6 +515,7 @@ class MemoryClient:
     def __init__(self, store: MemoryStore, session: StoredSession, *, ends_session: bool) -> None:
         self._store, self._session, self._ends_session = store, session, ends_session
         self.kv = MemoryKv(store)
+        self.leases = MemoryLeases(store)
         self.locks = MemoryLocks(store, session.session_id)
         self.semaphores = self.elections = MemoryShares(
             store.shares, session.session_id, store.is_over, store.new_token

@@ -14,6 +14,7 @@ from chaos.workloads.locks import LocksWorkload
 from chaos.workloads.register import CasRegisterWorkload, RegisterWorkload
 from chaos.workloads.sets import SetWorkload
 from chaos.workloads.tasks import TasksWorkload
+from chaos.workloads.watches import KeyLeasesWorkload, WatchesWorkload
 from chaos.workloads.workflows import WorkflowsWorkload
 
 WORKLOADS: dict[str, type[Workload]] = {
@@ -28,6 +29,8 @@ WORKLOADS: dict[str, type[Workload]] = {
         SemaphoresWorkload,
         ElectionsWorkload,
         LeasesWorkload,
+        WatchesWorkload,
+        KeyLeasesWorkload,
         TasksWorkload,
         LimitsWorkload,
         AgentsWorkload,

@@ -60,6 +60,7 @@ MODULES: Final = {
     "election": "keys.election",
     "group": "keys.group",
     "kv": "keys.kv",
+    "lease": "keys.lease",
     "blob": "keys.blob",
     "cluster": "cluster.cluster",
     "leader": "cluster.leader",

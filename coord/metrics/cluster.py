@@ -3,13 +3,16 @@
 Only the leader exports them, so a sum over all nodes counts everything once."""
 
 from __future__ import annotations
-
-from typing import Final
-
 from coord.core.backups.state import backups_of
-from coord.core.locks.state import BARRIER, GROUP, PLAIN
+from coord.core.locks.state import BARRIER
+from coord.core.locks.state import GROUP
+from coord.core.locks.state import PLAIN
 from coord.core.workflows.state.tables import flow_tables
-from coord.metrics.families import Family, Gauge, LabelValues, Node
+from coord.metrics.families import Family
+from coord.metrics.families import Gauge
+from coord.metrics.families import LabelValues
+from coord.metrics.families import Node
+from typing import Final
 
 
 def _backup_age_s(node: Node) -> float | None:
@@ -48,6 +51,7 @@ CLUSTER: Final[tuple[Family, ...]] = (
         lambda node: len(flow_tables(node.state).by_name),
     ),
     Gauge("coord_keys", "Keys in the key-value store.", lambda node: len(node.state.kv)),
+    Gauge("coord_key_leases", "Leases on keys.", lambda node: len(node.state.kv.leases)),
     Gauge(
         "coord_locks_held",
         "Holders of locks and semaphores, leaders of elections, and members of groups.",

@@ -75,6 +75,7 @@ from coord.runtime.bootstrap import FirstToken
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.driver import Driver
 from coord.runtime.errors import shutting_down
+from coord.runtime.key_watches.hub import WatchHub
 from coord.runtime.leader_view import LeaderView
 from coord.runtime.machine_memory import usable_memory_bytes
 from coord.runtime.output.task_output import TaskOutput
@@ -339,6 +340,7 @@ class RpcServer:
             clock=self.clock,
             proposer=self.proposer,
             watches=self.watches,
+            key_watches=WatchHub(self._state()),
             output=self.output,
             claim_queue=self.claim_queue,
             leadership=self.leadership,

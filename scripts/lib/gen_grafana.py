@@ -84,7 +84,12 @@ ROWS = {
         panel("Holders", "short", most("coord_locks_held", "kind")),
         panel("Waiters", "short", most("coord_lock_waiters", "kind")),
         panel("Sessions", "short", total("sessions", "coord_sessions")),
-        panel("Keys", "short", total("keys", "coord_keys")),
+        panel("Keys", "short", total("keys", "coord_keys"), total("leases", "coord_key_leases")),
+        panel("Watchers", "short", most("coord_watchers")),
+        panel("Watch events", "ops", rate("coord_watch_events_total", "instance")),
+        panel(
+            "Watchers that fell behind", "ops", rate("coord_watchers_fell_behind_total", "instance")
+        ),
     ),
     "Nodes": (
         panel("WAL sync, p99", "s", p99("coord_wal_sync_duration_seconds")),

@@ -17,6 +17,7 @@ from coord.pb import etcd_rpc_pb2 as pb
 from coord.pb import task_pb2
 from tests.support.etcd import ETCD, Call, Draws, etcd_server
 from tests.support.rpc import local_node
+from tests.support.watches import RawWatch
 
 needs_etcd = pytest.mark.skipif(ETCD is None, reason="etcd is not installed")
 
@@ -27,6 +28,11 @@ RESPONSES: dict[str, Any] = {
     "DeleteRange": pb.DeleteRangeResponse,
     "Txn": pb.TxnResponse,
     "Compact": pb.CompactionResponse,
+    "LeaseGrant": pb.LeaseGrantResponse,
+    "LeaseRevoke": pb.LeaseRevokeResponse,
+    "LeaseKeepAlive": pb.LeaseKeepAliveResponse,
+    "LeaseTimeToLive": pb.LeaseTimeToLiveResponse,
+    "LeaseLeases": pb.LeaseLeasesResponse,
 }
 
 Answer = tuple[str, str] | Any
@@ -35,13 +41,19 @@ Answer = tuple[str, str] | Any
 
 async def ask(channel: grpc.aio.Channel, call: Call) -> Answer:
     method, raw = call
+    service = "Lease" if method.startswith("Lease") else "KV"
     try:
-        data = await channel.unary_unary(f"/etcdserverpb.KV/{method}")(raw, timeout=20)
+        data = await channel.unary_unary(f"/etcdserverpb.{service}/{method}")(raw, timeout=20)
     except grpc.aio.AioRpcError as error:
         return error.code().name, error.details()
     response = RESPONSES[method].FromString(data)
     header = response.header
     header.cluster_id = header.member_id = header.raft_term = 0
+    if method == "LeaseTimeToLive":  # time passes, and etcd's keys come in any order
+        response.TTL = min(response.TTL, 1)
+        response.keys.sort()
+    elif method == "LeaseLeases":
+        response.leases.sort(key=lambda lease: lease.ID)
     return response
 
 
@@ -77,6 +89,74 @@ async def test_requests_at_random(etcd: str, seed: int) -> None:
                 draws.revision = max(draws.revision, expected.header.revision)
     assert 0.02 * CALLS < refused < 0.5 * CALLS
     assert draws.revision > 0.2 * CALLS
+
+
+@needs_etcd
+@pytest.mark.parametrize(
+    ("seed", "calls"),
+    [
+        pytest.param(1, 200, marks=pytest.mark.slow),
+        *[pytest.param(seed, 800, marks=pytest.mark.long) for seed in (2, 3)],
+    ],
+)
+async def test_watches_and_leases_at_random(etcd: str, seed: int, calls: int) -> None:
+    draws = Draws(seed)
+    async with both(etcd) as (theirs, ours):
+        streams = RawWatch(theirs), RawWatch(ours)
+        for number in range(calls):
+            call = draws.lease_call() if number % 2 else draws.call()
+            if call[0] == "Compact" or puts_and_deletes(call):
+                continue
+            expected = await ask(theirs, call)
+            assert await ask(ours, call) == expected, (seed, number, call)
+            if not isinstance(expected, tuple):
+                draws.revision = max(draws.revision, expected.header.revision)
+            if number % 8 == 0:
+                request = draws.watch()
+                created = [await stream.create(request) for stream in streams]
+                assert created[1] == created[0], request
+        await streams[1].sync()
+        assert len(streams[1].events) > calls / 20
+        for watch_id in range(calls // 8):
+            ours_seen = streams[1].events[watch_id]
+            theirs_seen = await streams[0].wait_for(watch_id, len(ours_seen))
+            # Within a revision, etcd's events are in the order of the transaction's operations.
+            assert ours_seen == sorted(theirs_seen, key=lambda e: (e.kv.mod_revision, e.kv.key))
+        for stream in streams:
+            stream.close()
+
+
+def puts_and_deletes(call: Call) -> bool:
+    """Return whether a transaction may change one key twice, which only etcd reports twice."""
+    text = str(pb.TxnRequest.FromString(call[1])) if call[0] == "Txn" else ""
+    return "request_put" in text and "request_delete_range" in text
+
+
+@pytest.mark.slow
+@needs_etcd
+async def test_the_protocol_of_watches(etcd: str) -> None:
+    async def play(channel: grpc.aio.Channel) -> list[Any]:
+        stream = RawWatch(channel)
+        told: list[Any] = [await ask(channel, put()) for _ in range(4)]
+        await ask(channel, ("Compact", pb.CompactionRequest(revision=4).SerializeToString()))
+        cases: list[dict[str, Any]] = [
+            {},
+            {"watch_id": 1},
+            {},
+            {"watch_id": 1},
+            {"range_end": b"a"},
+        ]
+        told += [await stream.create(key=b"a", **fields) for fields in cases]
+        await stream.cancel(99)
+        await stream.cancel(0)
+        told += [await stream.notice(), await stream.sync()]
+        told += [await stream.create(key=b"a", start_revision=2), await stream.notice()]
+        told[-1].header.revision = 0  # etcd leaves it out
+        stream.close()
+        return told
+
+    async with both(etcd) as (theirs, ours):
+        assert await play(ours) == await play(theirs)
 
 
 def put(key: bytes = b"a", value: bytes = b"v", **fields: Any) -> Call:
@@ -121,6 +201,11 @@ SAME: dict[str, Call] = {
     "negative lease": put(lease=-5),
     "value with ignore_value": put(ignore_value=True),
     "lease with ignore_lease": put(lease=5, ignore_lease=True),
+    "TTL too large": ("LeaseGrant", pb.LeaseGrantRequest(TTL=9_000_000_001).SerializeToString()),
+    "TTL too small": ("LeaseGrant", pb.LeaseGrantRequest(TTL=-1, ID=1).SerializeToString()),
+    "no lease to revoke": ("LeaseRevoke", b""),
+    "no lease to renew": ("LeaseKeepAlive", b""),
+    "no lease to show": ("LeaseTimeToLive", b""),
     "future revision": read(revision=1 << 62),
     "future compaction": ("Compact", pb.CompactionRequest(revision=1 << 62).SerializeToString()),
     "smallest limit": read(range_end=b"\0", limit=-(1 << 63)),

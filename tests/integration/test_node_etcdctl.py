@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from coord.security.passwords import hash_password
+from tests.support.etcdctl import use_watches_and_leases
 from tests.support.rpc import LocalNode, local_node
 from tests.support.secured import secured_node
 
@@ -109,3 +110,20 @@ async def test_it_logs_in_with_a_password() -> None:
     async with local_node() as open_node:
         _, _, err = await etcdctl(open_node, "--user", "ann:correct horse", "get", "a")
         assert "not enabled" in err or not err
+
+
+async def test_watches_leases_and_status() -> None:
+    async with local_node() as node:
+        await use_watches_and_leases(f"--endpoints={node.address}")
+
+
+async def test_what_is_not_served_says_so() -> None:
+    async with local_node() as node:
+        for command in (
+            ("alarm", "list"),
+            ("defrag",),
+            ("user", "list"),
+            ("member", "remove", "1"),
+        ):
+            code, _, err = await etcdctl(node, *command)
+            assert (code != 0, "Unimplemented" in err) == (True, True), err

@@ -17,6 +17,7 @@ from coord.client import Client, Credentials
 from coord.node import security
 from coord.security.credentials import load_credentials
 from coord.security.tokens import fingerprint_of
+from tests.support.etcdctl import use_watches_and_leases
 from tests.support.founded_cluster import founded_cluster
 from tests.support.ordinary_ca import mount, new_ca, new_leaf
 from tests.support.secure_nodes import CLUSTER, IDS, SecureCluster, secure_cluster
@@ -102,3 +103,17 @@ async def test_a_cluster_with_secrets_of_cert_manager(tmp_path: Path) -> None:
             await client.auth.put_user("ann", roles=["worker"], password=PASSWORD)
         if shutil.which("etcdctl"):
             assert await etcdctl_put(follower, cluster.tls_dir("n1") / "ca.crt") == "OK\n"
+
+
+@pytest.mark.slow
+@needs("etcdctl")
+async def test_watches_and_leases_through_a_follower(tmp_path: Path) -> None:
+    async with founded_cluster(tmp_path) as cluster:
+        follower = await cluster.start(await cluster.join(await cluster.token()))
+        await cluster.client.auth.put_user("ann", roles=["worker"], password=PASSWORD)
+        roots = cluster.files.certificates_of("n1") / "ca.crt"
+        members = await use_watches_and_leases(
+            f"--endpoints=https://{follower.config.advertise}",
+            *(f"--cacert={roots}", f"--user=ann:{PASSWORD}"),
+        )
+        assert f"https://{follower.config.advertise}" in members

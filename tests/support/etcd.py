@@ -19,7 +19,7 @@ ETCD = shutil.which("etcd")
 _START_S = 20.0
 
 Call = tuple[str, bytes]
-"""A method of etcdserverpb.KV and the bytes of its request."""
+"""A method of etcdserverpb.KV or Lease, and the bytes of its request."""
 
 
 def version() -> str:
@@ -152,6 +152,35 @@ class Draws:
             case pb.Compare.LEASE:
                 one.lease = number % 2
         return one
+
+    def watch(self) -> pb.WatchCreateRequest:
+        """A watch from now, from the recent past or from the near future."""
+        draw, pick = self._rarely, self._random.choice
+        return pb.WatchCreateRequest(
+            key=self._key(),
+            range_end=self._end(),
+            start_revision=max(0, pick((0, self.revision + self._random.randint(-20, 5)))),
+            filters=pick(([], [], [0], [1])),
+            prev_kv=draw(0.5),
+        )
+
+    def lease_call(self) -> Call:
+        """A call about one of a few leases, or a put with one."""
+        pick = self._random.choice
+        lease = pick((7, 8, -9))
+        put = self.put()
+        put.lease = lease
+        choices: list[tuple[str, Any]] = [
+            *[("Put", put)] * 4,
+            *[("LeaseGrant", pb.LeaseGrantRequest(ID=lease, TTL=pick((600, 900))))] * 2,
+            ("Txn", pb.TxnRequest(success=[pb.RequestOp(request_put=put)])),
+            ("LeaseRevoke", pb.LeaseRevokeRequest(ID=lease)),
+            ("LeaseKeepAlive", pb.LeaseKeepAliveRequest(ID=lease)),
+            ("LeaseTimeToLive", pb.LeaseTimeToLiveRequest(ID=lease, keys=self._rarely(0.7))),
+            ("LeaseLeases", pb.LeaseLeasesRequest()),
+        ]
+        kind, message = pick(choices)
+        return kind, message.SerializeToString()
 
     def _key(self) -> bytes:
         if self._rarely(0.02):

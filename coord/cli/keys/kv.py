@@ -1,31 +1,44 @@
 """`coord kv`: keys and values."""
 
 from __future__ import annotations
-
-from typing import Annotated, Any
-
-import typer
-
-from coord.cli.exits import REFUSED, USAGE, CommandError
-from coord.cli.keys.txn_text import parse_condition, parse_operation
-from coord.cli.output import Column, bytes_cell, bytes_json, raw, to_bytes
-from coord.cli.remote import Remote, group, remote
-from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.exits import CommandError
+from coord.cli.exits import REFUSED
+from coord.cli.exits import USAGE
+from coord.cli.keys.lease import lease_id_of
+from coord.cli.keys.txn_text import parse_condition
+from coord.cli.keys.txn_text import parse_operation
+from coord.cli.output import Column
+from coord.cli.output import bytes_cell
+from coord.cli.output import bytes_json
+from coord.cli.output import printable
+from coord.cli.output import raw
+from coord.cli.output import to_bytes
+from coord.cli.remote import Remote
+from coord.cli.remote import group
+from coord.cli.remote import remote
+from coord.cli.staleness import AtMost
+from coord.cli.staleness import HoweverOld
+from coord.cli.staleness import age_json
+from coord.cli.staleness import show_age
+from coord.cli.staleness import staleness
 from coord.cli.values import read_value
-from coord.client import (
-    Compare,
-    Delete,
-    DeleteResult,
-    Fence,
-    Get,
-    KeyValue,
-    Put,
-    PutResult,
-    RangeResult,
-    TxnResult,
-)
+from coord.client import Compare
+from coord.client import Delete
+from coord.client import DeleteResult
+from coord.client import Fence
+from coord.client import Get
+from coord.client import KeyValue
+from coord.client import Put
+from coord.client import PutResult
+from coord.client import RangeResult
+from coord.client import TxnResult
+from coord.client import WatchEvent
 from coord.terminal.options import whole
 from coord.terminal.text import counted
+from typing import Annotated
+from typing import Any
+import typer
+
 
 Response = RangeResult | PutResult | DeleteResult | TxnResult
 
@@ -149,12 +162,21 @@ async def put(
         str, typer.Argument(metavar="TEXT|@FILE|-", help="The value; - reads standard input.")
     ],
     fence: Fenced = None,
+    lease: Annotated[
+        int | None,
+        typer.Option(
+            "--lease",
+            metavar="LEASE",
+            parser=lease_id_of,
+            help="Delete the key when this lease ends.",
+        ),
+    ] = None,
 ) -> None:
     """Set a key."""
     not_empty(key)
     content = read_value(value)
     async with cli.client() as client:
-        revision = await client.kv.put(to_bytes(key), content, fence=fences_in(fence))
+        revision = await client.kv.put(to_bytes(key), content, lease=lease or 0, fence=fences_in(fence))
     if cli.out.is_json:
         cli.out.json({**bytes_json("key", to_bytes(key)), "revision": revision})
     else:
@@ -232,6 +254,71 @@ async def transact(
     cli.out.line("conditions held" if result.succeeded else "conditions did not hold")
     for response in result.responses:
         cli.out.line(response_line(response))
+
+
+@remote(app, "watch")
+async def watch(
+    cli: Remote,
+    key: Key,
+    prefix: Prefix = False,
+    revision: Annotated[
+        int,
+        whole(
+            "--revision",
+            high=(1 << 63) - 1,
+            help="Start at this revision.",
+            show_default="the next change",
+        ),
+    ] = 0,
+    prev_kv: Annotated[bool, typer.Option("--prev-kv", help="Show previous values.")] = False,
+    only: Annotated[
+        str, typer.Option("--only", metavar="put|delete", help="Show only this type of event.")
+    ] = "",
+    progress: Annotated[
+        bool, typer.Option("--progress", help="Also report revisions reached without events.")
+    ] = False,
+    count: Annotated[
+        int, whole("--count", help="Exit after this many changes.", show_default="never")
+    ] = 0,
+) -> None:
+    """Print the changes of a key, or of all keys with a prefix, until interrupted.
+
+    The watch continues through failovers without gaps. With -o json, each event is one line. Exit
+    with 1 if the revision has been compacted."""
+    if not prefix:
+        not_empty(key)
+    if only not in ("", "put", "delete"):
+        raise CommandError(f"--only must be put or delete, not {only!r}", USAGE)
+    options: dict[str, Any] = {"prev_kv": prev_kv, "only": only or None, "progress": progress}
+    async with cli.client() as client:
+        async for event in client.kv.watch(
+            to_bytes(key), prefix=prefix, revision=revision, **options
+        ):
+            if cli.out.is_json:
+                cli.out.json_line(event_json(event))
+            else:
+                raw(f"{printable(event_line(event))}\n".encode())
+            cli.out.flush()
+            if event.type != "progress":
+                count -= 1
+                if count == 0:
+                    return
+
+
+def event_json(event: WatchEvent) -> dict[str, Any]:
+    shown: dict[str, Any] = {"type": event.type, "revision": event.revision}
+    if event.kv is not None:
+        shown |= kv_json(event.kv)
+    elif event.key:
+        shown |= bytes_json("key", event.key)
+    return shown if event.prev_kv is None else {**shown, "prev_kv": kv_json(event.prev_kv)}
+
+
+def event_line(event: WatchEvent) -> str:
+    line = f"{event.revision} {event.type} {bytes_cell(event.key)}".rstrip()
+    if event.kv is not None:
+        line += f" = {bytes_cell(event.value)}"
+    return line if event.prev_kv is None else f"{line} (was {bytes_cell(event.prev_kv.value)})"
 
 
 def not_empty(key: str, advice: str = "") -> None:

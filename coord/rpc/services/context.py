@@ -48,6 +48,7 @@ from coord.runtime.backup_activity import BackupActivity
 from coord.runtime.claim_queue import ClaimQueue, Expected
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.errors import CallError
+from coord.runtime.key_watches.hub import WatchHub
 from coord.runtime.leader_view import LeaderView
 from coord.runtime.level_keeper import LevelKeeper
 from coord.runtime.output.task_output import TaskOutput
@@ -91,6 +92,7 @@ class Backend:
     clock: ClusterClock
     proposer: Proposer[asyncio.Future[Reply]]
     watches: Watches
+    key_watches: WatchHub
     output: TaskOutput
     claim_queue: ClaimQueue[asyncio.Future[bool]]
     leadership: LeaderView

@@ -1,1 +1,1 @@
-"""etcdserverpb.Watch. docs/internals/watches.md explains the design."""
+"""etcdserverpb.Watch, on top of `coord.runtime.key_watches`."""

@@ -11,10 +11,10 @@ from coord.core.base.request import Event
 from coord.pb import etcd_rpc_pb2 as pb
 from coord.rpc.dispatcher import Dispatcher
 from coord.rpc.etcd.streams import EtcdStreams, header_of
-from coord.rpc.etcd.watch.hub import Watcher, WatchHub
 from coord.rpc.etcd.watch.stream import PATH, WatchStream
 from coord.rpc.services.context import Backend
 from coord.rpc.streams.protocol import StreamHandle
+from coord.runtime.key_watches.hub import Watcher
 
 PROGRESS_INTERVAL_S: Final = 5.0
 _MAX_NOTIFIED: Final = 50  # in a tick, so that many idle watchers cost little
@@ -30,10 +30,9 @@ class WatchStreams(EtcdStreams[WatchStream]):
     def __init__(self, backend: Backend, dispatcher: Dispatcher) -> None:
         super().__init__(backend)
         self.dispatcher = dispatcher
-        self.hub = WatchHub()
+        self.hub = backend.key_watches
         self.history_turn = asyncio.Lock()
         self.quiet_since: dict[Watcher, tuple[float, WatchStream]] = {}
-        self._state = backend.state  # a snapshot replaces it, and this one tells what was published
         self._header = (-1, -1, b"")
 
     def open(self, handle: StreamHandle) -> WatchStream:
@@ -50,12 +49,10 @@ class WatchStreams(EtcdStreams[WatchStream]):
         return data
 
     def on_applied(self, events: Iterable[Event]) -> None:
-        if self.hub.count and (changes := self._state.ctx.key_changes):
-            self.hub.publish(changes)
+        self.hub.on_applied()
 
     def on_restored(self) -> None:
-        published, self._state = self._state.revision, self.backend.state
-        self.hub.all_fall_behind(published + 1)
+        self.hub.on_restored(self.backend.state)
 
     @property
     def has_periodic_work(self) -> bool:

@@ -25,8 +25,6 @@ from coord.pb import etcd_rpc_pb2 as pb
 from coord.rpc.call import SMALL_BYTES, Call
 from coord.rpc.dispatcher import Dispatcher
 from coord.rpc.etcd.streams import EtcdStream
-from coord.rpc.etcd.watch.events import MAX_REVISION_BYTES, MESSAGE_BYTES, Batch, Interest
-from coord.rpc.etcd.watch.hub import MAX_WATCHERS, Watcher, WatchHub, catch_up
 from coord.rpc.needs import reads
 from coord.rpc.services.context import Backend
 from coord.rpc.status import etcd_refusal, refusal
@@ -35,6 +33,14 @@ from coord.rpc.streams.outgoing import LAST_WRITE_S
 from coord.rpc.streams.protocol import StreamHandle
 from coord.runtime import errors
 from coord.runtime.errors import CallError
+from coord.runtime.key_watches.events import MAX_REVISION_BYTES, MESSAGE_BYTES, Batch, Interest
+from coord.runtime.key_watches.hub import (
+    MAX_WATCHERS,
+    Watcher,
+    WatchHub,
+    catch_up,
+    compact_revision,
+)
 
 PATH: Final = "/etcdserverpb.Watch/Watch"
 
@@ -145,8 +151,7 @@ class WatchStream(EtcdStream):
         if watcher.next_revision > state.revision + 1:
             highest = max(self._future_start[0], watcher.next_revision)
             self._future_start = (highest, self._loop.time())
-        elif watcher.next_revision <= max(state.kv.history.last_revision, state.kv.compacted):
-            watcher.behind = True
+        if watcher.behind:
             self._wake(watcher)
         if self._owed:
             self._set_ceiling()  # or the notice would be older than this watcher
@@ -310,13 +315,10 @@ class WatchStream(EtcdStream):
         state = self.backend.state
         if self._is_closed or not watcher.behind:
             return []
-        if watcher.next_revision <= state.kv.compacted:
-            # The changes at the compacted revision itself are gone too. A client that retries at
-            # the reported revision must make progress.
-            self._cancel(watcher, compacted=max(state.kv.compacted, watcher.next_revision + 1, 1))
+        if compacted := compact_revision(watcher, state.kv):
+            self._cancel(watcher, compacted=compacted)
             return []
-        batch = catch_up(watcher, state.kv, min(state.revision, self._ceiling))
-        watcher.behind = watcher.next_revision <= state.revision
+        batch = catch_up(watcher, state, self._ceiling)
         return [] if batch is None else [batch]
 
     async def _send_parts(self, watcher: Watcher, parts: Iterator[Batch]) -> None:

@@ -14,7 +14,8 @@ from typing import Final
 from coord.core.base.access import beginning_with
 from coord.core.kv.changes import KeyChange, read_changes
 from coord.core.kv.store import KvStore
-from coord.rpc.etcd.watch.events import MESSAGE_BYTES, Batch, Change, Interest, changes_in
+from coord.core.state import State
+from coord.runtime.key_watches.events import MESSAGE_BYTES, Batch, Change, Interest, changes_in
 from coord.runtime.shares import Shares
 
 MAX_WATCHERS: Final = 100_000  # on one node; one user or connection has at most half
@@ -68,7 +69,8 @@ class WatchHub:
     """All watchers, indexed by key. A range is filed under the prefix that all its keys share, so
     finding those of a key takes one lookup for each length of prefix that is in use."""
 
-    def __init__(self) -> None:
+    def __init__(self, state: State) -> None:
+        self._state = state
         self.count = 0
         self.held_bytes = 0
         self.events_sent = 0
@@ -79,7 +81,8 @@ class WatchHub:
         self._prefix_lengths: Counter[int] = Counter()
 
     def add(self, watcher: Watcher, owner: str) -> bool:
-        """Add a watcher. Return False if the node or the owner has too many."""
+        """Add a watcher, which is behind if it starts in the past. Return False if the node or the
+        owner has too many."""
         if not self._places.try_take(owner, _places_of(watcher.interest)):
             return False
         index, name = self._place_of(watcher.interest)
@@ -87,6 +90,8 @@ class WatchHub:
             self._prefix_lengths[len(name)] += 1
         index.setdefault(name, {}).setdefault(watcher.interest, {})[watcher] = None
         self.count += 1
+        store = self._state.kv
+        watcher.behind = watcher.next_revision <= max(store.history.last_revision, store.compacted)
         return True
 
     def remove(self, watcher: Watcher, owner: str) -> None:
@@ -120,11 +125,20 @@ class WatchHub:
 
     # ---- live watchers
 
-    def publish(self, rows: list[KeyChange]) -> None:
-        """Queue the changes of one log entry for the watchers that are interested."""
+    def on_applied(self) -> None:
+        """Queue the changes of the last log entry for the watchers that are interested."""
+        if self.count and (rows := self._state.ctx.key_changes):
+            self._publish(rows)
+
+    def on_restored(self, state: State) -> None:
+        """Continue with a state from a snapshot. Its history has the changes in between."""
+        published, self._state = self._state.revision, state
+        self._all_fall_behind(published + 1)
+
+    def _publish(self, rows: list[KeyChange]) -> None:
         matched = self._match(changes_in(rows))
         if matched is None:
-            self.all_fall_behind(rows[0][0])
+            self._all_fall_behind(rows[0][0])
             return
         for interest, (watchers, changes) in matched.items():
             batch = Batch(changes, interest.prev_kv)
@@ -194,7 +208,7 @@ class WatchHub:
 
     # ---- watchers that are behind
 
-    def all_fall_behind(self, missed: int) -> None:
+    def _all_fall_behind(self, missed: int) -> None:
         """Let all watchers continue from the history, because changes from the revision `missed`
         on were not published."""
         for index in (self._by_key, self._by_prefix):
@@ -213,12 +227,24 @@ class WatchHub:
             watcher.wake(watcher)
 
 
-def catch_up(watcher: Watcher, store: KvStore, last: int) -> Batch | None:
+def compact_revision(watcher: Watcher, store: KvStore) -> int:
+    """Return the revision to report to a watcher that is behind and cannot catch up, or 0.
+
+    The changes at the compacted revision itself are gone too. The result is always after the
+    watcher's own revision, so that a client that retries there makes progress."""
+    if watcher.next_revision > store.compacted:
+        return 0
+    return max(store.compacted, watcher.next_revision + 1, 1)
+
+
+def catch_up(watcher: Watcher, state: State, last: int) -> Batch | None:
     """Advance a watcher that is behind by one page of the history, at most to the revision `last`.
     Return the events of the page, if it has any."""
     interest = watcher.interest
-    page = read_changes(store, interest.low, interest.high, watcher.next_revision, last)
+    last = min(last, state.revision)
+    page = read_changes(state.kv, interest.low, interest.high, watcher.next_revision, last)
     watcher.next_revision = max(watcher.next_revision, page.through + 1)
+    watcher.behind = watcher.next_revision <= state.revision
     changes = [change for change in changes_in(page.changes) if change.is_of(interest)]
     return Batch(changes, interest.prev_kv) if changes else None
 

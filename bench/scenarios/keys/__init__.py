@@ -1,0 +1,1 @@
+"""Scenarios for watches and leases on keys."""

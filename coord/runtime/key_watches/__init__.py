@@ -1,0 +1,1 @@
+"""The delivery of changes of keys to watchers. docs/internals/watches.md explains the design."""
