@@ -59,6 +59,7 @@ nav:
           - guides/cli.md
           - guides/client.md
           - guides/locks.md
+          - guides/watches.md
           - guides/coordination.md
       - Examples:
           - guides/examples/README.md
@@ -137,6 +138,7 @@ nav:
       - internals/blobs.md
       - internals/restore.md
       - internals/streams.md
+      - internals/watches.md
       - internals/authentication.md
       - internals/simulator.md
       - internals/chaos.md

@@ -6,13 +6,12 @@ each other.
 """
 
 from __future__ import annotations
-from coord.core.base.levels import HIGHEST_LEVEL
-from coord.core.tasks.legacy import WORKFLOW_LEVEL
-from dataclasses import dataclass
-from dataclasses import field
-from dataclasses import replace
+
+from dataclasses import dataclass, field, replace
 from random import Random
 
+from coord.core.base.levels import HIGHEST_LEVEL
+from coord.core.tasks.legacy import WORKFLOW_LEVEL
 
 HARDENED = "hardened"
 STOCK = "stock"

@@ -6,53 +6,45 @@ variants. Leases run on the clock of the event loop. It has only the operations 
 """
 
 from __future__ import annotations
-from chaos.stores.flows import MemoryWorkflows
-from chaos.stores.flows import StoredFlow
-from chaos.stores.keys import MemoryLeases
-from chaos.stores.keys import MemoryWatch
-from chaos.stores.room import NO_NEEDS
-from chaos.stores.room import StoredNeeds
-from chaos.stores.room import Thing
-from chaos.stores.room import ThingSizes
-from chaos.stores.room import total
-from chaos.stores.shares import MemoryShares
-from chaos.stores.shares import Shares
-from collections import Counter
-from collections.abc import Mapping
-from collections.abc import Sequence
-from coord.client import ClaimedTask
-from coord.client import Compare
-from coord.client import Fence
-from coord.client import HeartbeatItem
-from coord.client import ItemResult
-from coord.client import KeyValue
-from coord.client import LimitInfo
-from coord.client import LockGrant
-from coord.client import NotFoundError
-from coord.client import Put
-from coord.client import ResourceInfo
-from coord.client import StaleFencingTokenError
-from coord.client import SubmittedTask
-from coord.client import Task
-from coord.client import TaskHandle
-from coord.client import TaskSpec
-from coord.client import TaskState
-from coord.client import TxnResult
-from coord.client import WatchEvent
-from coord.client import WorkerInfo
-from coord.client import WorkflowState
-from coord.client.kv import Key
-from coord.client.kv import Op
-from coord.client.kv import to_bytes
-from coord.client.lost import LostEvent
-from dataclasses import dataclass
-from dataclasses import field
-from types import TracebackType
-from typing import Self
+
 import asyncio
 import builtins
 import itertools
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from types import TracebackType
+from typing import Self
 
+from chaos.stores.flows import MemoryWorkflows, StoredFlow
+from chaos.stores.keys import MemoryLeases, MemoryWatch
+from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, ThingSizes, total
+from chaos.stores.shares import MemoryShares, Shares
+from coord.client import (
+    ClaimedTask,
+    Compare,
+    Fence,
+    HeartbeatItem,
+    ItemResult,
+    KeyValue,
+    LimitInfo,
+    LockGrant,
+    NotFoundError,
+    Put,
+    ResourceInfo,
+    StaleFencingTokenError,
+    SubmittedTask,
+    Task,
+    TaskHandle,
+    TaskSpec,
+    TaskState,
+    TxnResult,
+    WatchEvent,
+    WorkerInfo,
+    WorkflowState,
+)
+from coord.client.kv import Key, Op, to_bytes
+from coord.client.lost import LostEvent
 
 LATENCY_S = 0.001
 TTL_MS = 4_000

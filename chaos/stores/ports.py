@@ -2,38 +2,38 @@
 stores in memory for testing the checkers."""
 
 from __future__ import annotations
-from collections.abc import Mapping
-from collections.abc import Sequence
-from coord.client import ClaimedTask
-from coord.client import Fence
-from coord.client import HeartbeatItem
-from coord.client import ItemResult
-from coord.client import KeyLease
-from coord.client import KeyValue
-from coord.client import LimitInfo
-from coord.client import LockGrant
-from coord.client import LockHolder
-from coord.client import NodeState
-from coord.client import StartedWorkflow
-from coord.client import StoredDefinition
-from coord.client import SubmittedTask
-from coord.client import Task
-from coord.client import TaskHandle
-from coord.client import TaskState
-from coord.client import TxnResult
-from coord.client import WatchEvent
-from coord.client import WorkerInfo
-from coord.client import Workflow
-from coord.client import WorkflowEvent
-from coord.client import WorkflowState
-from coord.client.kv import Compare
-from coord.client.kv import Key
-from coord.client.kv import Op
-from coord.pb import workflow_pb2 as pb
-from types import TracebackType
-from typing import Protocol
-from typing import Self
+
 import builtins
+from collections.abc import Mapping, Sequence
+from types import TracebackType
+from typing import Protocol, Self
+
+from coord.client import (
+    ClaimedTask,
+    Fence,
+    HeartbeatItem,
+    ItemResult,
+    KeyLease,
+    KeyValue,
+    LimitInfo,
+    LockGrant,
+    LockHolder,
+    NodeState,
+    StartedWorkflow,
+    StoredDefinition,
+    SubmittedTask,
+    Task,
+    TaskHandle,
+    TaskState,
+    TxnResult,
+    WatchEvent,
+    WorkerInfo,
+    Workflow,
+    WorkflowEvent,
+    WorkflowState,
+)
+from coord.client.kv import Compare, Key, Op
+from coord.pb import workflow_pb2 as pb
 
 
 class WatchPort(Protocol):
@@ -53,7 +53,9 @@ class KvPort(Protocol):
 
     async def get_prefix(self, prefix: Key) -> list[KeyValue]: ...
 
-    async def put(self, key: Key, value: Key, *, lease: int = 0, fence: Fence | None = None) -> int: ...
+    async def put(
+        self, key: Key, value: Key, *, lease: int = 0, fence: Fence | None = None
+    ) -> int: ...
 
     def watch(self, key: Key, *, prefix: bool, revision: int) -> WatchPort: ...
 

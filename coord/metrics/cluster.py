@@ -3,16 +3,13 @@
 Only the leader exports them, so a sum over all nodes counts everything once."""
 
 from __future__ import annotations
-from coord.core.backups.state import backups_of
-from coord.core.locks.state import BARRIER
-from coord.core.locks.state import GROUP
-from coord.core.locks.state import PLAIN
-from coord.core.workflows.state.tables import flow_tables
-from coord.metrics.families import Family
-from coord.metrics.families import Gauge
-from coord.metrics.families import LabelValues
-from coord.metrics.families import Node
+
 from typing import Final
+
+from coord.core.backups.state import backups_of
+from coord.core.locks.state import BARRIER, GROUP, PLAIN
+from coord.core.workflows.state.tables import flow_tables
+from coord.metrics.families import Family, Gauge, LabelValues, Node
 
 
 def _backup_age_s(node: Node) -> float | None:

@@ -34,6 +34,12 @@ PRINTED = {
         "first\n",
         "(?s).*all resolved\n.*",
     ],
+    "guides/watches.md": [
+        "put config/model\ndelete config/model\n",
+        re.escape("{b'flags/search': b'off'}\n{b'flags/search': b'on'}\n"),
+        re.escape("(b'agents/a1',) False\nNone\n"),
+        "True False\n",
+    ],
     "guides/locks.md": [
         "done\n",
         "True\nTrue\nFalse\n",

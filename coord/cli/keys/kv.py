@@ -1,44 +1,33 @@
 """`coord kv`: keys and values."""
 
 from __future__ import annotations
-from coord.cli.exits import CommandError
-from coord.cli.exits import REFUSED
-from coord.cli.exits import USAGE
-from coord.cli.keys.lease import lease_id_of
-from coord.cli.keys.txn_text import parse_condition
-from coord.cli.keys.txn_text import parse_operation
-from coord.cli.output import Column
-from coord.cli.output import bytes_cell
-from coord.cli.output import bytes_json
-from coord.cli.output import printable
-from coord.cli.output import raw
-from coord.cli.output import to_bytes
-from coord.cli.remote import Remote
-from coord.cli.remote import group
-from coord.cli.remote import remote
-from coord.cli.staleness import AtMost
-from coord.cli.staleness import HoweverOld
-from coord.cli.staleness import age_json
-from coord.cli.staleness import show_age
-from coord.cli.staleness import staleness
-from coord.cli.values import read_value
-from coord.client import Compare
-from coord.client import Delete
-from coord.client import DeleteResult
-from coord.client import Fence
-from coord.client import Get
-from coord.client import KeyValue
-from coord.client import Put
-from coord.client import PutResult
-from coord.client import RangeResult
-from coord.client import TxnResult
-from coord.client import WatchEvent
-from coord.terminal.options import whole
-from coord.terminal.text import counted
-from typing import Annotated
-from typing import Any
+
+from typing import Annotated, Any
+
 import typer
 
+from coord.cli.exits import REFUSED, USAGE, CommandError
+from coord.cli.keys.lease import lease_id_of
+from coord.cli.keys.txn_text import parse_condition, parse_operation
+from coord.cli.output import Column, bytes_cell, bytes_json, printable, raw, to_bytes
+from coord.cli.remote import Remote, group, remote
+from coord.cli.staleness import AtMost, HoweverOld, age_json, show_age, staleness
+from coord.cli.values import read_value
+from coord.client import (
+    Compare,
+    Delete,
+    DeleteResult,
+    Fence,
+    Get,
+    KeyValue,
+    Put,
+    PutResult,
+    RangeResult,
+    TxnResult,
+    WatchEvent,
+)
+from coord.terminal.options import whole
+from coord.terminal.text import counted
 
 Response = RangeResult | PutResult | DeleteResult | TxnResult
 
@@ -176,7 +165,9 @@ async def put(
     not_empty(key)
     content = read_value(value)
     async with cli.client() as client:
-        revision = await client.kv.put(to_bytes(key), content, lease=lease or 0, fence=fences_in(fence))
+        revision = await client.kv.put(
+            to_bytes(key), content, lease=lease or 0, fence=fences_in(fence)
+        )
     if cli.out.is_json:
         cli.out.json({**bytes_json("key", to_bytes(key)), "revision": revision})
     else:
