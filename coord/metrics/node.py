@@ -1,24 +1,16 @@
 """The metrics that each node exports about itself."""
 
 from __future__ import annotations
+
 from collections.abc import Callable
-from coord.metrics.families import Counter
-from coord.metrics.families import Durations
-from coord.metrics.families import Family
-from coord.metrics.families import Gauge
-from coord.metrics.families import LabelValues
-from coord.metrics.families import Node
-from coord.replication.port import PeerProgress
-from coord.replication.port import Role
-from coord.runtime.state_quota import Usage
-from coord.runtime.state_quota import is_limited
-from coord.security.bundle import ends_at
-from coord.security.bundle import read_bundle
-from functools import cache
-from functools import lru_cache
+from functools import cache, lru_cache
 from importlib.metadata import version
 from typing import Final
 
+from coord.metrics.families import Counter, Durations, Family, Gauge, LabelValues, Node
+from coord.replication.port import PeerProgress, Role
+from coord.runtime.state_quota import Usage, is_limited
+from coord.security.bundle import ends_at, read_bundle
 
 # These are exported as 0 while they are not raised. Any other alarm appears when it is raised.
 _ALARMS: Final = (
@@ -217,6 +209,8 @@ NODE: Final[tuple[Family, ...]] = (
         "coord_history_failing",
         "1 if the node cannot record runs, because its disk is nearly full or fails.",
         lambda node: bool(node.backend.history.problem),
+    ),
+    Gauge(
         "coord_watchers",
         "Watches of keys that the node serves.",
         lambda node: node.backend.key_watches.count,
