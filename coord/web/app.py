@@ -14,8 +14,10 @@ from starlette.responses import Response
 
 from coord.client.transport.errors import CoordError, InternalError
 from coord.web import dashboard
+from coord.web.api import routes as api
 from coord.web.context import Web
 from coord.web.errors import HttpError, error_response
+from coord.web.etcd import gateway
 from coord.web.guard import Guard
 from coord.web.settings import WebSettings
 
@@ -44,7 +46,7 @@ def create_app(settings: WebSettings) -> Starlette:
             )
         )
     app = Starlette(
-        routes=[*dashboard.routes(web)],
+        routes=[*api.routes(), *gateway.routes(), *dashboard.routes(web)],
         middleware=middleware,
         exception_handlers={CoordError: _failed, HTTPException: _failed, Exception: _failed},
         lifespan=lifespan,

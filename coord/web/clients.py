@@ -19,6 +19,7 @@ from coord.web.errors import busy, invalid
 from coord.web.settings import WebSettings
 
 IDLE_S: Final = 60.0
+_REJECTED_IDLE_S: Final = 0.25  # it keeps looking for the leader, which fills the audit log
 _MAX_TOKEN_CHARS: Final = 7_000  # gRPC allows 8 KiB for all metadata
 _MAX_NAMESPACE_CHARS: Final = 256
 
@@ -100,7 +101,8 @@ class ClientPool:
         finally:
             entry.users -= 1
             if not entry.users and not self._is_closed:
-                entry.expiry = asyncio.get_running_loop().call_later(IDLE_S, self._discard, key)
+                idle_s = _REJECTED_IDLE_S if entry.is_rejected else IDLE_S
+                entry.expiry = asyncio.get_running_loop().call_later(idle_s, self._discard, key)
 
     def _new_entry(self, key: Credentials) -> _Entry:
         settings = self._settings

@@ -87,7 +87,12 @@ def http_status(error: CoordError) -> int:
     """Return the HTTP status code for an error."""
     if isinstance(error, HttpError):
         return error.status
-    return _STATUS_OF_REASON.get(error.reason) or _STATUS_OF_CODE.get(grpc_code(error), 500)
+    return _STATUS_OF_REASON.get(error.reason) or status_of_code(grpc_code(error))
+
+
+def status_of_code(code: int) -> int:
+    """Return the HTTP status code for a gRPC status code."""
+    return _STATUS_OF_CODE.get(code, 500)
 
 
 def error_json(error: CoordError) -> str:

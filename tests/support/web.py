@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import ssl
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
@@ -45,3 +46,36 @@ async def served_web(
     url = f"{'https' if tls else 'http'}://127.0.0.1:{listener.getsockname()[1]}"
     async with serving(settings_for(endpoints, **settings), listener, tls):
         yield url
+
+
+async def call(http: httpx.AsyncClient, method: str, body: Any = None, **headers: str) -> Any:
+    """The response of a method of coord.v1, such as "Tasks/Submit", which must succeed."""
+    response = await post(http, method, body, **headers)
+    assert response.status_code == 200, response.text
+    return response.json()
+
+
+async def refusal(
+    http: httpx.AsyncClient, method: str, body: Any = None, **headers: str
+) -> tuple[int, str]:
+    """The status code and the reason with which a call fails."""
+    response = await post(http, method, body, **headers)
+    assert response.status_code != 200, response.text
+    return response.status_code, response.json()["error"]["reason"]
+
+
+async def post(http: httpx.AsyncClient, method: str, body: Any, **headers: str) -> httpx.Response:
+    content = body if isinstance(body, bytes) else json.dumps(body or {})
+    named = {name.replace("_", "-"): value for name, value in headers.items()}
+    return await http.post(f"/coord.v1.{method}", content=content, headers=named)
+
+
+def events_in(text: str) -> list[tuple[str, str, Any]]:
+    """The name, the ID and the data of each complete server-sent event."""
+    found = []
+    for block in text.split("\n\n")[:-1]:
+        lines = [line.partition(": ") for line in block.split("\n")]
+        if data := "\n".join(value for name, _, value in lines if name == "data"):
+            fields = {name: value for name, _, value in lines}
+            found.append((fields.get("event", ""), fields.get("id", ""), json.loads(data)))
+    return found

@@ -1,0 +1,147 @@
+"""One unary call: from the JSON body to the cluster, and back.
+
+A write that names no session is made in the session of this process's client, so it is retried
+safely across a failover. Leases of tasks and locks are never tied to that session, which would end
+with this process. Callers open their own, which live in the cluster and work on any replica."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from coord.client import Client
+from coord.client.journal_types import JOURNAL_FORMAT
+from coord.pb import auth_pb2, common_pb2, output_pb2, session_pb2, task_pb2
+from coord.security.tokens import Token, TokenKind, new_token
+from coord.web.api import idempotency
+from coord.web.api.json_reader import read_message
+from coord.web.api.json_writer import write_message
+from coord.web.api.large_values import Downloads, uploaded
+from coord.web.api.methods import ApiMethod
+from coord.web.callers import check_writable, client_for, while_connected
+from coord.web.context import web_of
+from coord.web.errors import invalid
+
+MAX_WAIT_MS: Final = 600_000
+DEFAULT_TTL_MS: Final = 15_000
+TOKEN_REQUESTS: Final = (auth_pb2.LoginRequest, auth_pb2.CreateTokenRequest)
+"""Without `secret_hash`, these get a secret from this process, and their response has the token."""
+
+_SMALL_BYTES: Final = 64 * 1024  # larger messages are converted in a thread
+# Writes whose second execution does no harm, so that they are retried even without a sequence.
+_REPEATABLE: Final = (
+    session_pb2.OpenSessionRequest,
+    session_pb2.KeepAliveRequest,
+    task_pb2.ClaimRequest,
+    task_pb2.HeartbeatRequest,
+)
+
+T = TypeVar("T")
+
+
+async def serve_call(method: ApiMethod, request: Request) -> Response:
+    """Return the response to a POST of a method. Raises CoordError."""
+    if not (method.reads or method.public):
+        check_writable(request)
+    body = await request.body()
+    message = await converted(len(body), partial(read_message, body, method.call.request))
+    if (key := request.headers.get(idempotency.HEADER)) is not None:
+        idempotency.apply_key(method, message, key)
+    _fill_defaults(message)
+    token = _draw_token(message)
+    lease = web_of(request).clients.for_login() if method.public else client_for(request)
+    async with lease as client:
+        async with uploaded(client, message):
+            calling = _call(client, method, message)
+            is_waiting = getattr(message, "wait_ms", 0)
+            reply = await (
+                while_connected(request, calling, method.reads) if is_waiting else calling
+            )
+        await Downloads(client).resolve(message, reply)
+        fingerprint = client._core.caller.discovery.access.fingerprint
+    extra = {"token": replace(token, fingerprint=fingerprint).text} if token else None
+    return json_response(await converted(reply.ByteSize(), partial(write_message, reply, extra)))
+
+
+async def converted(size: int, convert: Callable[[], T]) -> T:
+    """Return the result of converting a message of this size, without holding up other requests."""
+    return convert() if size <= _SMALL_BYTES else await asyncio.to_thread(convert)
+
+
+def json_response(text: str) -> Response:
+    """Return a successful response with a JSON text."""
+    return Response(text + "\n", 200, {"Cache-Control": "no-store"}, "application/json")
+
+
+def _fill_defaults(message: Any) -> None:
+    """Fill in what the Python client would."""
+    if getattr(message, "wait_ms", 0) > MAX_WAIT_MS:
+        raise invalid(
+            f"wait_ms must be at most {MAX_WAIT_MS} over HTTP; repeat the call to wait longer",
+            "wait_ms",
+        )
+    if hasattr(message, "accept_pointers"):
+        message.accept_pointers = True
+    if isinstance(message, session_pb2.OpenSessionRequest):
+        message.nonce = message.nonce or os.urandom(16)
+        message.ttl_ms = message.ttl_ms or DEFAULT_TTL_MS
+    elif isinstance(message, task_pb2.ClaimRequest):
+        message.max_tasks = message.max_tasks or 1
+        message.lease_ttl_ms = message.lease_ttl_ms or DEFAULT_TTL_MS
+        message.journal_format = message.journal_format or JOURNAL_FORMAT
+
+
+def _draw_token(message: Any) -> Token | None:
+    if not isinstance(message, TOKEN_REQUESTS) or message.secret_hash:
+        return None
+    if getattr(message, "node_id", ""):
+        raise invalid("a join token needs secret_hash; use `coord token create`", "secret_hash")
+    token = new_token(TokenKind.ACCESS)
+    message.secret_hash = token.secret_hash
+    return token
+
+
+async def _call(client: Client, method: ApiMethod, message: Any) -> Any:
+    core, wait_ms = client._core, getattr(message, "wait_ms", 0)
+    deadline = core.deadline(None, wait_ms=wait_ms)
+    if method.reads or method.public:
+        return await core.ask(method.call, message, deadline, None, wait_ms=wait_ms)
+    if isinstance(message, output_pb2.EmitRequest) and not message.term:
+        # A leader ignores output for another term than its own, which its response names.
+        while True:
+            reply = await core.caller.call(method.call, message, deadline)
+            if reply.header.term == message.term:
+                return reply
+            message.term = reply.header.term
+    if method.has_header and not message.header.session_id:
+        _check_without_session(method, message.header)
+        build = partial(_with_header, message)
+        return await core.writer.write(method.call, build, deadline, wait_ms=wait_ms)
+    repeatable = isinstance(message, _REPEATABLE) or (
+        method.has_header and message.header.sequence > 0
+    )
+    return await core.caller.call(
+        method.call, message, deadline, repeatable=repeatable, wait_ms=wait_ms
+    )
+
+
+def _check_without_session(method: ApiMethod, header: common_pb2.RequestHeader) -> None:
+    if method.needs_session or header.ByteSize():
+        what = method.path if method.needs_session else "a request with a header"
+        raise invalid(
+            f"{what} needs a session: open one with /coord.v1.Sessions/Open, and pass its ID as "
+            "header.session_id",
+            "header.session_id",
+        )
+
+
+def _with_header(message: Any, header: common_pb2.RequestHeader) -> Any:
+    message.header.CopyFrom(header)
+    return message

@@ -1,0 +1,63 @@
+"""What the HTTP API and etcd's gateway know of a request's caller."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from contextlib import AbstractAsyncContextManager, closing
+from typing import Any, Final, TypeVar
+
+from starlette.requests import Request
+
+from coord.client import Client
+from coord.client.transport.errors import (
+    OutcomeUnknownError,
+    PermissionDeniedError,
+    UnauthenticatedError,
+)
+from coord.web.context import web_of
+from coord.web.events import disconnected, shutting_down
+
+NAMESPACE_HEADER: Final = "Coord-Namespace"
+
+T = TypeVar("T")
+
+
+def client_for(request: Request) -> AbstractAsyncContextManager[Client]:
+    """Lend the client with a request's token and namespace. Cookies never count: a browser would
+    send them by itself."""
+    scheme, _, token = request.headers.get("authorization", "").strip().rpartition(" ")
+    if scheme.strip().lower() not in {"", "bearer"}:  # etcd's clients send no scheme
+        message = "the Authorization header must have the form 'Bearer TOKEN'"
+        raise UnauthenticatedError(message, "UNAUTHENTICATED")
+    namespace = request.query_params.get("namespace") or request.headers.get(NAMESPACE_HEADER, "")
+    return web_of(request).clients.use(token, namespace)
+
+
+def check_writable(request: Request) -> None:
+    """Refuse a write if the process is read-only."""
+    if web_of(request).settings.read_only:
+        raise PermissionDeniedError(
+            "this coord web was started with --read-only, so it accepts no changes",
+            "PERMISSION_DENIED",
+        )
+
+
+async def while_connected(request: Request, call: Coroutine[Any, Any, T], reads: bool) -> T:
+    """Await a call that waits on purpose. It counts as a stream, and is cancelled when the caller
+    disconnects, so that no task or lock is assigned to a caller that has gone."""
+    with closing(call), web_of(request).streams.place() as stop:
+        calling = asyncio.ensure_future(call)
+        leaving = asyncio.ensure_future(disconnected(request.receive))
+        try:
+            await asyncio.wait((calling, leaving, stop), return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            calling.cancel()
+            leaving.cancel()
+            await asyncio.gather(calling, leaving, return_exceptions=True)
+    if not calling.cancelled():
+        return calling.result()
+    if reads:
+        raise shutting_down()
+    message = "coord web stopped waiting before a response arrived"
+    raise OutcomeUnknownError(message, "OUTCOME_UNKNOWN", None, True)
