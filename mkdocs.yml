@@ -43,6 +43,7 @@ nav:
           - guides/testing.md
           - guides/deploying.md
           - guides/any-language.md
+          - guides/http.md
       - Workflows:
           - guides/workflows.md
           - guides/workflow-files.md
@@ -87,6 +88,7 @@ nav:
       - operations/upgrading.md
       - operations/doctor.md
       - operations/monitoring.md
+      - operations/web.md
       - operations/alerts.md
       - operations/troubleshooting.md
   - Reference:
@@ -112,6 +114,7 @@ nav:
           - reference/errors.md
           - reference/metrics.md
           - reference/etcd.md
+          - reference/etcd-gateway.md
       - Nodes:
           - reference/configuration.md
           - reference/connections.md

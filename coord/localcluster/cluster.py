@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from coord.localcluster import launch, members, probe, state
+from coord.localcluster import launch, members, probe, state, web
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.ports import require_free
 from coord.localcluster.processes import (
@@ -114,6 +114,12 @@ class LocalCluster:
         return self._load().metrics_urls
 
     @property
+    def web_url(self) -> str | None:
+        """The address of `coord web`; None if it is not running."""
+        cluster = self._load()
+        return web.url_of(cluster) if web.running(cluster) else None
+
+    @property
     def credentials_file(self) -> Path | None:
         """The credentials of the administrator; None if the cluster is not secured."""
         return self._secured.credentials_file if self._load().secure else None
@@ -204,6 +210,14 @@ class LocalCluster:
             self._start(cluster, down, timeout_ms)
             return down
 
+    def start_web(self, timeout_ms: int = READY_TIMEOUT_MS) -> None:
+        """Start `coord web` unless it is running. It stops with `down`."""
+        with self._changing():
+            cluster = self._load()
+            if not web.running(cluster):
+                cluster.web = web.start(cluster, self.directory, self.credentials_file, timeout_ms)
+                state.save(self._state_file, cluster)
+
     def prepare_data(self, cluster_id: str, fill: Callable[[Path, str, bool], object]) -> None:
         """Create the cluster under this name without starting it, and call `fill` with the data
         directory and the id of each node, and whether the cluster is secured. An existing cluster
@@ -241,7 +255,7 @@ class LocalCluster:
         with state.exclusive(self._lock_file):
             cluster = self._load()
             alive = self._alive(cluster)
-            terminate(list(alive.values()), grace_ms)
+            terminate([*alive.values(), *web.running(cluster)], grace_ms)
             cluster.processes.clear()
             state.save(self._state_file, cluster)
             if wipe:
@@ -504,6 +518,7 @@ class LocalCluster:
         for node in cluster.nodes:
             shutil.rmtree(self.directory / node.node_id, ignore_errors=True)
         self._secured.wipe()
+        (self.directory / web.LOG_FILE).unlink(missing_ok=True)
         self._state_file.unlink(missing_ok=True)
         self._lock_file.unlink(missing_ok=True)
         if not any(self.directory.iterdir()):

@@ -46,6 +46,8 @@ class ClusterState:
     secure: bool = False
     metrics: bool = False  # nodes serve /metrics and the probes
     http_ports: dict[str, int] = field(default_factory=dict)  # as of each node's last start
+    web: ProcessRecord | None = None  # the last `coord web`, and its port
+    web_port: int = 0
 
     def assign_http_port(self, node: NodeLayout) -> str:
         """Choose the HTTP port of a node that is about to start, and return its address. If the
@@ -127,6 +129,8 @@ def save(path: Path, state: ClusterState) -> None:
         "secure": state.secure,
         "metrics": state.metrics,
         "http_ports": state.http_ports,
+        "web": state.web and {"pid": state.web.pid, "started": state.web.started},
+        "web_port": state.web_port,
         "nodes": [
             {"id": node.node_id, "client_port": node.client_port, "peer_port": node.peer_port}
             for node in state.nodes
@@ -168,6 +172,10 @@ def _from_json(raw: dict[str, Any]) -> ClusterState:
             for node_id, record in raw["processes"].items()
         },
         secure=bool(raw.get("secure")),
+        web=ProcessRecord(int(web["pid"]), str(web["started"]))
+        if (web := raw.get("web"))
+        else None,
+        web_port=int(raw.get("web_port", 0)),
         metrics=bool(raw.get("metrics")),
         http_ports={str(name): int(port) for name, port in dict(raw.get("http_ports", {})).items()},
     )

@@ -2,8 +2,8 @@
 
 Every node is a child process that runs `coord serve`. The logs of the nodes appear in this
 terminal, with the name of the node in front of each line. A node that dies is started again, so a
-user can kill one and watch the others take over. Whatever ends the command, no process and no
-temporary file is left.
+user can kill one and watch the others take over. `coord web` is kept running in the same way.
+Whatever ends the command, no process and no temporary file is left.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ import sys
 import tempfile
 import time
 from asyncio.subprocess import PIPE, STDOUT, Process
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -29,6 +29,7 @@ import grpc
 import grpc.aio
 
 from coord.channels import aio_channel
+from coord.localcluster import web
 from coord.localcluster.errors import LocalClusterError
 from coord.localcluster.leash import Leash
 from coord.localcluster.ports import require_free
@@ -43,6 +44,7 @@ MAX_NODES: Final = 9
 LAYOUT_FILE: Final = "dev.json"
 OLD_CLUSTER_ID: Final = "dev"  # of data that was kept before layouts were stored
 
+_WEB: Final = "web"  # the name of `coord web` among the processes
 _HURRY_AFTER_S = 0.5
 _KILL_AFTER_S = 10.0
 _LOOK_EVERY_S = 0.1
@@ -102,6 +104,7 @@ def run(
     log_level: str = "info",
     secure: bool = False,
     output: TextIO | None = None,
+    with_web: bool = False,
 ) -> int:
     """Run until Ctrl-C or SIGTERM. Return 0, or 1 when no node is left.
 
@@ -124,7 +127,7 @@ def run(
         secured = _secure(folder, layout) if layout.secure else None
         leash = Leash(folder if temporary else None)
         cluster = _DevCluster(folder, layout, log_level, output or sys.stdout, leash, secured)
-        return asyncio.run(cluster.run())
+        return asyncio.run(cluster.run(with_web))
     finally:
         if temporary:
             shutil.rmtree(folder, ignore_errors=True)
@@ -220,13 +223,16 @@ class _DevCluster:
         self._stopping = asyncio.Event()
         nodes = make_layout(layout.nodes, layout.base_port, PEER_PORT_OFFSET)
         self._http = ClusterState(layout.cluster_id, nodes)  # assigns the HTTP ports
+        self._web_pipe = -1
 
-    async def run(self) -> int:
+    async def run(self, with_web: bool) -> int:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self._stopping.set)
         keepers = [asyncio.create_task(self._keep(n)) for n in self._layout.addresses]
-        others = [asyncio.create_task(self._announce()), asyncio.create_task(self._stopping.wait())]
+        web_keepers = [asyncio.create_task(self._keep_web())] if with_web else []
+        announcer = asyncio.create_task(self._announce(web_keepers))
+        others = [announcer, asyncio.create_task(self._stopping.wait())]
         all_gone = asyncio.gather(*keepers)
         try:
             await asyncio.wait((all_gone, others[-1]), return_when=asyncio.FIRST_COMPLETED)
@@ -239,7 +245,24 @@ class _DevCluster:
             for job in others:
                 job.cancel()
             await self._stop_all()
-            await asyncio.gather(all_gone, *others, return_exceptions=True)
+            await asyncio.gather(all_gone, *web_keepers, *others, return_exceptions=True)
+
+    async def _keep_web(self) -> None:
+        """Run `coord web`, and kill the nodes that its dashboard names on a pipe."""
+        requests, self._web_pipe = os.pipe()
+        loop = asyncio.get_running_loop()
+        loop.add_reader(requests, self._kill_named, requests)
+        try:
+            await self._keep(_WEB)
+        finally:
+            loop.remove_reader(requests)
+            os.close(requests)
+            os.close(self._web_pipe)
+
+    def _kill_named(self, requests: int) -> None:
+        for name in os.read(requests, 65_536).decode(errors="replace").splitlines():
+            if name in self._layout.addresses and name in self._processes:
+                _signal(self._processes[name], signal.SIGKILL)
 
     async def _keep(self, node_id: str) -> None:
         """Run the node, again and again, until all nodes stop or this one ends for good."""
@@ -268,7 +291,7 @@ class _DevCluster:
             if code < 0
             else f"exited with code {code}"
         )
-        if code in _ENDS_FOR_GOOD:
+        if code in _ENDS_FOR_GOOD and node_id != _WEB:
             self._print(f"coord dev: {node_id} {_ENDS_FOR_GOOD[code]}; it will not be restarted")
             return False
         if failed_starts >= _MAX_FAILED_STARTS:
@@ -281,6 +304,8 @@ class _DevCluster:
         return not self._stopping.is_set()
 
     async def _start(self, node_id: str) -> Process:
+        if node_id == _WEB:
+            return await self._start_web()
         environment = {k: v for k, v in os.environ.items() if not k.startswith("COORD_")}
         environment |= {
             "COORD_NODE_ID": node_id,
@@ -294,20 +319,17 @@ class _DevCluster:
         if self._secured is not None:
             settings = self._secured.settings_of(node_id)
             environment |= {f"COORD_{name.upper()}": str(value) for name, value in settings.items()}
-        return await asyncio.create_subprocess_exec(
-            sys.executable,
-            "-P",  # a file in the working directory must not shadow a module
-            "-m",
-            "coord.cli",
-            "serve",
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=PIPE,
-            stderr=STDOUT,
-            env=environment,
-            limit=_MAX_LINE_BYTES,
-            # Ctrl-C in the terminal reaches this process only, which stops the nodes in order.
-            start_new_session=True,
-        )
+        # -P: a file in the working directory must not shadow a module
+        return await _spawn([sys.executable, "-P", "-m", "coord.cli", "serve"], environment)
+
+    async def _start_web(self) -> Process:
+        before = self._http.web_port
+        web.choose_port(self._http)
+        if before not in {0, self._http.web_port}:
+            self._print(f"coord dev: the dashboard is now at {web.url_of(self._http)}")
+        command = web.command(self._http, self._secured.credentials_file if self._secured else None)
+        environment = web.environment(self._folder) | {web.CONTROL_VARIABLE: str(self._web_pipe)}
+        return await _spawn(command, environment, self._web_pipe)
 
     def _http_address(self, node_id: str) -> str:
         before = self._http.http_ports.get(node_id)
@@ -330,23 +352,28 @@ class _DevCluster:
                 return
             self._print(f"{node_id} | {line.decode(errors='replace').rstrip()}")
 
-    async def _announce(self) -> None:
-        """Wait for a leader, then print how to use the cluster."""
+    async def _announce(self, web_keepers: Sequence[asyncio.Task[None]]) -> None:
+        """Wait for a leader and the dashboard, then print how to use the cluster."""
         leader = ""
         access = Access(self._secured.credentials_file if self._secured else None)
         while not leader:
             await asyncio.sleep(_LOOK_EVERY_S)
             for address in self._layout.addresses.values():
                 leader = leader or await _leader_seen_by(address, self._layout.cluster_id, access)
+        has_web = False
+        while not has_web and any(not keeper.done() for keeper in web_keepers):
+            await asyncio.sleep(_LOOK_EVERY_S)
+            has_web = web.is_listening(self._http)
         nodes = (
             "1 node is running"
             if self._layout.nodes == 1
             else f"{self._layout.nodes} nodes are running"
         )
-        pids = ", ".join(f"{name} {process.pid}" for name, process in self._processes.items())
+        pids = ", ".join(f"{name} {self._processes[name].pid}" for name in self._layout.addresses)
         for line in (
             "",
             f"{nodes}, {leader} is the leader. Data: {self._folder}",
+            *([f"Dashboard and HTTP API: {web.url_of(self._http)}"] if has_web else []),
             f"Metrics: {' '.join(self._http.metrics_urls.values())}",
             "In another terminal:",
             *self._how_to_use(),
@@ -392,6 +419,20 @@ class _DevCluster:
         with suppress(BrokenPipeError):
             self._output.write(line + "\n")
             self._output.flush()
+
+
+async def _spawn(command: Sequence[str], environment: Mapping[str, str], *pipes: int) -> Process:
+    return await asyncio.create_subprocess_exec(
+        *command,
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=PIPE,
+        stderr=STDOUT,
+        env=environment,
+        limit=_MAX_LINE_BYTES,
+        pass_fds=pipes,
+        # Ctrl-C in the terminal reaches this process only, which stops the others in order.
+        start_new_session=True,
+    )
 
 
 def _signal(process: Process, number: signal.Signals) -> None:

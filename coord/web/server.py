@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import socket
 import ssl
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from typing import Final
+from typing import Any, Final
 
 import uvicorn
 
@@ -40,11 +41,20 @@ class _Server(uvicorn.Server):
             self.has_started.set()
 
 
-def listen(address: str) -> socket.socket:
-    """Return a socket that listens at HOST:PORT. Raises OSError."""
+def is_local(address: str) -> bool:
+    """Return whether only this machine could connect to HOST:PORT. Raises OSError."""
+    return ipaddress.ip_address(_resolved(address)[4][0]).is_loopback
+
+
+def _resolved(address: str) -> tuple[Any, ...]:
     host, _, port = address.rpartition(":")
     found = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM)
-    family, kind, protocol, _, place = min(found, key=lambda one: one[0] != socket.AF_INET)
+    return min(found, key=lambda one: one[0] != socket.AF_INET)
+
+
+def listen(address: str) -> socket.socket:
+    """Return a socket that listens at HOST:PORT. Raises OSError."""
+    family, kind, protocol, _, place = _resolved(address)
     # asyncio disables Nagle's algorithm only on sockets that name TCP as their protocol.
     listener = socket.socket(family, kind, protocol)
     try:

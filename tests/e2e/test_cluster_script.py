@@ -12,10 +12,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import httpx
 import psutil
 import pytest
 
 from coord.localcluster import LocalCluster, free_base_port
+from coord.localcluster.ports import port_is_free
 from tests.support.coord_command import coord_here, coord_process
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -55,10 +57,13 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
         assert done.returncode == 0, done.stderr
         endpoints = done.stdout.splitlines()[-1].removeprefix("export COORD_ENDPOINTS=")
         assert endpoints == ",".join(f"127.0.0.1:{port + i}" for i in range(3))
+        assert f"dashboard and HTTP API: {LocalCluster(directory).web_url}\n" in done.stderr
         yield directory
     finally:
         pids = LocalCluster(directory).pids if directory.exists() else {}
+        url = LocalCluster(directory).web_url if directory.exists() else None
         assert cluster_script(directory, "down", "--wipe").returncode == 0
+        assert url is None or port_is_free(int(url.rpartition(":")[2]))
         assert not any(psutil.pid_exists(pid) for pid in pids.values())
         assert not directory.exists()
 
@@ -87,6 +92,11 @@ def test_status_names_three_members_and_a_leader(shell: Shell) -> None:
 def test_a_second_up_says_that_it_is_up(shell: Shell) -> None:
     done = shell.cluster("up")
     assert (done.returncode, done.stdout.splitlines()[0]) == (0, "already up")
+
+
+def test_the_http_api_is_served(shell: Shell) -> None:
+    url = json.loads(shell.cluster("status", "-o", "json").stdout)["web"]
+    assert httpx.get(f"{url}/scale/none", trust_env=False).json()["wanted_slots"] == 0
 
 
 def test_tasks_from_submit_to_cancel(shell: Shell) -> None:

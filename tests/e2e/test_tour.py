@@ -37,7 +37,7 @@ def port(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
 def commands(page: Page, port: int) -> str:
     """Return the page's commands, from the start of its cluster onward."""
     _, up, rest = "".join(page.blocks("bash")).partition("coord local up")
-    return f"{up} --base-port {port}{rest}"
+    return f"{up} --no-web --base-port {port}{rest}"
 
 
 def test_the_workflow_of_the_tour_is_that_of_the_example() -> None:

@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import httpx
 import psutil
 import pytest
 
@@ -20,6 +21,7 @@ from coord.client import Client
 from coord.localcluster import free_base_port
 from tests.support.coord_command import bare_environment
 from tests.support.waiting import eventually
+from tests.support.web import call, refusal
 
 pytestmark = pytest.mark.integration
 
@@ -47,9 +49,9 @@ class Dev:
                 assert line, self.text
                 self.lines.append(line)
 
-    def nodes(self) -> list[psutil.Process]:
+    def nodes(self, command: str = "serve") -> list[psutil.Process]:
         children = psutil.Process(self.process.pid).children(recursive=True)
-        return [child for child in children if "serve" in child.cmdline()]
+        return [child for child in children if command in child.cmdline()]
 
     async def rest(self) -> None:
         out, _ = await asyncio.wait_for(self.process.communicate(), 30)
@@ -119,7 +121,7 @@ async def test_starts_announces_survives_a_kill_and_leaves_nothing(tmp_path: Pat
         assert err.count(b"\n") == 1
         assert not (tmp_path / "other").exists()
 
-        nodes = running.nodes()
+        nodes = [*running.nodes(), *running.nodes("web")]
         running.process.send_signal(signal.SIGINT)
         await running.rest()
         assert running.process.returncode == 0, running.text
@@ -138,8 +140,13 @@ async def test_a_dev_that_is_killed_takes_its_nodes_and_its_temporary_files_alon
         assert line is not None
         async with Client(credentials=line[1], use_session=False) as client:
             assert (await client.auth.whoami()).user == "admin"
-        nodes = running.nodes()
-        assert len(nodes) == 1
+            token = (await client.auth.create_token()).text
+        url = re.search(r"Dashboard and HTTP API: (\S+)", running.text)[1]
+        async with httpx.AsyncClient(base_url=url, trust_env=False, timeout=30) as http:
+            assert await refusal(http, "Auth/WhoAmI") == (401, "UNAUTHENTICATED")
+            assert (await call(http, "Auth/WhoAmI", Authorization=token))["user"] == "admin"
+        nodes = [*running.nodes(), *running.nodes("web")]
+        assert len(nodes) == 2
         running.process.kill()
         await running.process.wait()
         await eventually(gone(nodes))

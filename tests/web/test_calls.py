@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
+from coord.pb.comments import COMMENTS
 from coord.rpc import server
 from coord.testing import LocalCluster
 from coord.web.api.methods import api_methods
@@ -47,6 +48,7 @@ async def test_a_worker_outlives_the_replicas_that_it_talks_to(cluster) -> None:
     [
         ("Tasks/Claim", {"queues": ["q"]}),
         ("Locks/Acquire", {"name": "l"}),
+        ("Locks/Join", {"name": "l"}),
         ("Scheduling/SetWorker", {}),
         ("Tasks/Submit", {"header": {"sequence": 1}, **TASK}),
     ],
@@ -55,6 +57,12 @@ async def test_nothing_is_tied_to_the_session_of_the_process(http, method, body)
     response = await post(http, method, body)
     assert response.status_code == 400
     assert "Sessions/Open" in response.json()["error"]["message"]
+
+
+def test_every_method_that_asks_for_a_session_gets_the_callers_own() -> None:
+    for method in api_methods().values():
+        about = COMMENTS.get(f"{method.descriptor.input_type.full_name}.header", "")
+        assert method.needs_session or "session is required" not in about, method.path
 
 
 async def test_a_write_waits_for_the_next_leader_and_happens_once(cluster, http) -> None:

@@ -13,7 +13,7 @@ from coord.web.etcd.gateway import METHODS
 KEY = "aw=="
 
 
-async def v3(http, name: str, **body):
+async def v3(http, name: str, /, **body):
     response = await http.post(f"/v3/{name}", json=body)
     assert response.status_code == 200, response.text
     return response.json()
@@ -81,3 +81,20 @@ async def test_one_body_may_create_several_watches(cluster, http) -> None:
     http.app.state.web.streams.close()
     notified = [one.get("watch_id", "0") for one in results_in(await watching) if "events" in one]
     assert sorted(notified) == ["0", "1"]
+
+
+async def test_a_lock_waits_and_an_election_is_observed(cluster, http) -> None:
+    first, second = [(await v3(http, "lease/grant", TTL=600))["ID"] for _ in range(2)]
+    held = await v3(http, "lock/lock", name=KEY, lease=first)
+    waiting = asyncio.ensure_future(v3(http, "lock/lock", name=KEY, lease=second))
+    observing = asyncio.ensure_future(http.post("/v3/election/observe", json={"name": "ZQ=="}))
+    await cluster.advance(60)
+    assert not waiting.done()
+    await v3(http, "lock/unlock", key=held["key"])
+    assert (await waiting)["key"] != held["key"]
+    leader = (await v3(http, "election/campaign", name="ZQ==", lease=first, value="MQ=="))["leader"]
+    await cluster.lose_leader(4)
+    await v3(http, "election/proclaim", leader=leader, value="Mg==")
+    await cluster.advance(2)
+    http.app.state.web.streams.close()
+    assert [one["kv"]["value"] for one in results_in(await observing)] == ["MQ==", "Mg=="]

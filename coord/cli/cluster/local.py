@@ -139,6 +139,9 @@ def up(
         ),
     ] = None,
     key_file: KeyFile = None,
+    no_web: Annotated[
+        bool, typer.Option("--no-web", help="Do not start the dashboard and the HTTP API.")
+    ] = False,
 ) -> None:
     """Create the cluster if necessary, start it, and wait until it has a leader."""
     cluster = LocalCluster(local.directory, nodes, base_port, secure=secure, metrics=True)
@@ -154,6 +157,13 @@ def up(
     facts["credentials"] = file and str(file)
     facts["metrics"] = list(cluster.metrics_urls.values())
     _note_metrics(local, cluster.metrics_urls)
+    if not no_web:
+        try:
+            cluster.start_web()
+        except LocalClusterError as error:  # the nodes are usable without it
+            note(f"warning: {error}")
+    facts["web"] = cluster.web_url
+    _note_web(local)
     if manifest is None:
         local.report(facts, *lines)
     else:
@@ -185,7 +195,7 @@ def down(
     local: Local,
     wipe: Annotated[bool, typer.Option("--wipe", help="Also delete the data.")] = False,
 ) -> None:
-    """Stop all nodes. The data stays unless --wipe is given."""
+    """Stop all nodes and the dashboard. The data stays unless --wipe is given."""
     stopped = local.cluster.down(wipe=wipe)
     line = f"stopped {', '.join(stopped)}" if stopped else "nothing was running"
     local.report({"stopped": stopped}, line)
@@ -208,13 +218,15 @@ def status(local: Local) -> None:
         for node in local.cluster.status()
     ]
     if local.out.is_json:
-        local.out.json({"nodes": rows, "metrics": list(local.cluster.metrics_urls.values())})
+        metrics = list(local.cluster.metrics_urls.values())
+        local.out.json({"nodes": rows, "metrics": metrics, "web": local.cluster.web_url})
         return
     local.out.table(
         ("node", "state", "role", "term", "applied", Column("pid", rank=1), "clients", "peers"),
         [["" if cell is None else cell for cell in row.values()] for row in rows],
     )
     _note_metrics(local, local.cluster.metrics_urls)
+    _note_web(local)
 
 
 @command
@@ -321,6 +333,11 @@ def _note_metrics(local: Local, urls: Mapping[str, str]) -> None:
     """Print the URLs to standard error, because scripts read the lines on standard output."""
     if urls and not local.out.is_json:
         note(f"metrics: {' '.join(urls.values())}")
+
+
+def _note_web(local: Local) -> None:
+    if (url := local.cluster.web_url) and not local.out.is_json:
+        note(f"dashboard and HTTP API: {url}")
 
 
 def _note_new_metrics(local: Local, before: Mapping[str, str]) -> None:

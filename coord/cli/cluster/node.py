@@ -191,6 +191,9 @@ def dev(
             help="Enable TLS, authentication and access control (docs/operations/security.md).",
         ),
     ] = False,
+    no_web: Annotated[
+        bool, typer.Option("--no-web", help="Do not start the dashboard and the HTTP API.")
+    ] = False,
 ) -> None:
     """Run a development cluster in this terminal until Ctrl-C.
 
@@ -205,7 +208,14 @@ def dev(
             f"--log-level must be {' or '.join(LOG_LEVELS)}, not {log_level!r}", USAGE
         )
     try:
-        code = run(data_dir, base_port=base_port, nodes=nodes, log_level=log_level, secure=secure)
+        code = run(
+            data_dir,
+            base_port=base_port,
+            nodes=nodes,
+            log_level=log_level,
+            secure=secure,
+            with_web=not no_web,
+        )
     except ConfigError as error:
         raise CommandError("; ".join(error.lines), USAGE) from error
     except DevError as error:

@@ -105,16 +105,7 @@ async def web(
         max_streams=max_streams,
     )
     await serve.find_roots(trust, settings.endpoints, given.token)
-    with _listener(listen) as listener:
-        is_local = ipaddress.ip_address(listener.getsockname()[0]).is_loopback
-        if not (is_local or settings.secured or insecure):
-            raise CommandError(
-                f"refusing to listen on {listen}, because the cluster is not secured and anyone "
-                "could control it; listen on 127.0.0.1, secure the cluster, or pass --insecure",
-                USAGE,
-            )
-        if not is_local and settings.secured and certificate is None:
-            note("warning: tokens travel unencrypted; use --tls-cert or a proxy with HTTPS")
+    with _listener(listen.strip(), settings, insecure, certificate is not None) as listener:
         url = f"{'https' if certificate else 'http'}://{listen}{settings.root_path}"
 
         def announce() -> None:
@@ -145,11 +136,20 @@ def _network(text: str) -> str:
         raise CommandError(message, USAGE) from None
 
 
-def _listener(address: str) -> socket.socket:
-    from coord.web.server import listen
+def _listener(address: str, settings: WebSettings, insecure: bool, has_tls: bool) -> socket.socket:
+    from coord.web.server import is_local, listen
 
     try:
-        return listen(address.strip())
+        is_exposed = not is_local(address)
+        if is_exposed and not (settings.secured or insecure):
+            raise CommandError(
+                f"refusing to listen on {address}, because the cluster is not secured and anyone "
+                "could control it; listen on 127.0.0.1, secure the cluster, or pass --insecure",
+                USAGE,
+            )
+        if is_exposed and settings.secured and not has_tls:
+            note("warning: tokens travel unencrypted; use --tls-cert or a proxy with HTTPS")
+        return listen(address)
     except OSError as error:
         raise CommandError(
             f"cannot listen on {address}: {error.strerror}; choose another address with --listen"

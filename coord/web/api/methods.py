@@ -1,4 +1,5 @@
-"""The methods of the HTTP API, found in the proto descriptors. A new method needs no code here."""
+"""The methods of the HTTP API, found in the proto descriptors. A new method needs no code here,
+unless it acquires something for its caller's session."""
 
 from __future__ import annotations
 
@@ -18,10 +19,13 @@ from coord.client.transport.channel import ClientMethod
 _REQUEST_HEADER: Final = "coord.v1.RequestHeader"
 # A method that is not recognized here counts as a write, which is the safe mistake.
 _READ: Final = re.compile(
-    r"(Get|List|Read|Wait|Explain|Find|Diagnose|WhoAmI|Results|History|QueueStats"
+    r"(Get|List|Read|Wait|Explain|Find|Observe|Await|Diagnose|WhoAmI|Results|History|QueueStats"
     r"|Status|NodeStatus|NodeDigest|BackupBarrier)([A-Z].*)?"
 )
-_TIED_TO_SESSION: Final = re.compile(r"Claim|SetWorker|Acquire.*")
+_TIED_TO_SESSION: Final = (
+    *("/coord.v1.Tasks/Claim", "/coord.v1.Scheduling/SetWorker"),
+    *("/coord.v1.Locks/Acquire", "/coord.v1.Locks/Join", "/coord.v1.Locks/Leave"),
+)
 _PUBLIC: Final = ("/coord.v1.Auth/Login", "/coord.v1.Auth/GetRoots")
 
 
@@ -80,8 +84,8 @@ def _method(path: str, descriptor: Any) -> ApiMethod:
     return ApiMethod(
         descriptor,
         client_method(path),
-        reads=not has_header and _READ.fullmatch(descriptor.name) is not None,
+        reads=_READ.fullmatch(descriptor.name) is not None,
         public=path in _PUBLIC,
         has_header=has_header,
-        needs_session=_TIED_TO_SESSION.fullmatch(descriptor.name) is not None,
+        needs_session=path in _TIED_TO_SESSION,
     )

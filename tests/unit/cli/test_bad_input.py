@@ -28,6 +28,7 @@ ALONE = {"coord serve", "coord dev", "coord init", "coord certificate create", "
     "coord backup restore",
     "coord backup verify",
     "coord recover",
+    "coord web",
     "coord user recover",
     "coord workflow validate",
 }

@@ -115,5 +115,5 @@ def test_dev(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     assert cli("dev", "--nodes", "10").code == 2
     assert calls[0] == (
         None,
-        {"base_port": None, "nodes": None, "log_level": "info", "secure": False},
+        {"base_port": None, "nodes": None, "log_level": "info", "secure": False, "with_web": True},
     )

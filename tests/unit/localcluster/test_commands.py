@@ -42,14 +42,14 @@ def run(
 @pytest.mark.slow
 def test_a_clusters_life(run: Run, tmp_path: Path) -> None:
     port = free_base_port(2)
-    code, out, err = run("up", "--nodes", "2", "--base-port", str(port))
+    code, out, err = run("up", "--no-web", "--nodes", "2", "--base-port", str(port))
     assert code == 0
     assert err.count("/metrics") == 2
     assert out.splitlines()[0].startswith("started n1, n2; leader ready after ")
     endpoints = f"127.0.0.1:{port},127.0.0.1:{port + 1}"
     assert out.splitlines()[1] == f"export COORD_ENDPOINTS={endpoints}"
     assert run("endpoints") == (0, endpoints + "\n", "")
-    assert run("up")[1].startswith("already up\n")
+    assert run("up", "--no-web")[1].startswith("already up\n")
     assert run("kill", "n2") == (0, "killed n2\n", "")
     rows = [line.split() for line in run("status")[1].splitlines()]
     assert rows[0][:3] == ["NODE", "STATE", "ROLE"]
@@ -57,11 +57,12 @@ def test_a_clusters_life(run: Run, tmp_path: Path) -> None:
     nodes = json.loads(run("status", "-o", "json")[1])["nodes"]
     assert [(node["id"], node["state"]) for node in nodes] == [("n1", "running"), ("n2", "down")]
     assert run("start") == (0, "started n2\n", "")
-    assert json.loads(run("up", "-o", "json")[1]) == {
+    assert json.loads(run("up", "--no-web", "-o", "json")[1]) == {
         "started": [],
         "endpoints": endpoints.split(","),
         "credentials": None,
         "metrics": list(LocalCluster(tmp_path / "c").metrics_urls.values()),
+        "web": None,
     }
     assert run("start") == (0, "already running\n", "")
     assert run("pause", "n1") == (0, "paused n1\n", "")

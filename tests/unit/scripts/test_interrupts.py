@@ -72,7 +72,7 @@ def test_without_a_handler_it_would_be_ignored() -> None:
     "words",
     [
         ("-m", "chaos", "sim", "--seeds", "0:1000000", "--jobs", "1"),
-        ("-m", "coord.cli", "dev", "--nodes", "1", "--base-port", "{port}"),
+        ("-m", "coord.cli", "dev", "--no-web", "--nodes", "1", "--base-port", "{port}"),
         (
             "-m",
             "coord.cli",

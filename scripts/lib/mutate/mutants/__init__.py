@@ -32,6 +32,7 @@ from scripts.lib.mutate.mutants import (
     value_store,
     waits,
     wal,
+    web,
 )
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
@@ -44,6 +45,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *keys.MUTANTS,
     *grants.MUTANTS,
     *wal.MUTANTS,
+    *web.MUTANTS,
     *value_store.MUTANTS,
     *backups.MUTANTS,
     *waits.MUTANTS,
