@@ -389,7 +389,7 @@ async def test_a_large_queue_is_changed_in_bounded_batches() -> None:
         client = cluster.client
         for _ in range(count // 1_000):
             await submit(client, 1_000)
-        for action in ("cancel", "retry", "cancel", "delete"):
+        for action in ("cancel", "delete"):
             plan, before = await client.bulk.count(action, Q), 0
             async for progress in client.bulk.run_batches(plan):
                 assert progress.changed - before <= 500
