@@ -41,6 +41,11 @@ class Element:
         ]
         return [inner for one in found for inner in one.all(rest)] if rest else found
 
+    @property
+    def forms(self) -> list[Element]:
+        """The forms of actions, including those in dialogs."""
+        return [form for form in self.all("form") if "data-action" in form.attrs]
+
     def texts(self, selector: str) -> list[str]:
         return [one.text for one in self.all(selector)]
 
@@ -80,11 +85,6 @@ class Page(Element):
             assert not any(name == "style" or name.startswith("on") for name in one.attrs), one
             assert one.tag not in {"script", "style"} or not one.children, one
 
-    @property
-    def forms(self) -> list[Element]:
-        """The forms of actions, including those in dialogs."""
-        return [form for form in self.all("form") if "data-action" in form.attrs]
-
     def link(self, text: str) -> str:
         return next(str(one.attrs["href"]) for one in self.all("a") if one.text == text)
 
@@ -117,7 +117,7 @@ class Dashboard:
         return response.json()
 
     async def press(
-        self, page: Page, label: str, /, *, status: int = 200, **fields: Any
+        self, page: Element, label: str, /, *, status: int = 200, **fields: Any
     ) -> dict[str, Any]:
         """Submit the first form of a page that has this button, with its default values."""
         form = next(form for form in page.forms if label in form.texts("button"))

@@ -13,7 +13,9 @@ import jinja2
 from markupsafe import Markup
 from starlette.responses import HTMLResponse, Response
 
+from coord.client import NotFoundError
 from coord.escapes import escape_text
+from coord.pointers import TOO_LARGE_TO_SHOW
 from coord.web.dashboard import formats
 from coord.web.dashboard.cookies import Cookies
 from coord.web.dashboard.visit import Visit
@@ -107,5 +109,7 @@ def render(
 
 def download(name: str, content: bytes) -> Response:
     """Return a stored value as a file that the browser saves and never displays."""
+    if content == TOO_LARGE_TO_SHOW:
+        raise NotFoundError("the history does not return values of more than 1 MiB")
     headers = {**HEADERS, "Content-Disposition": f'attachment; filename="{name}"'}
     return Response(content, 200, headers, "application/octet-stream")

@@ -3,6 +3,7 @@
 from coord.web.dashboard.pages import (
     approvals,
     audit,
+    bulk,
     find,
     keys,
     limits,
@@ -10,12 +11,16 @@ from coord.web.dashboard.pages import (
     overview,
     queues,
     remedies,
+    runs,
+    task,
     workers,
+    workflow,
 )
 
 MODULES = (
     approvals,
     audit,
+    bulk,
     find,
     keys,
     limits,
@@ -23,6 +28,9 @@ MODULES = (
     overview,
     queues,
     remedies,
+    runs,
+    task,
     workers,
+    workflow,
 )
 SECTIONS = tuple(module.section for module in MODULES)

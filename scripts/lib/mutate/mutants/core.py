@@ -213,8 +213,8 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "page-begins-with-the-last-task-again",
         "coord/core/tasks/queries.py",
-        "return index.between(after, None, (False, False))",
-        "return index.between(after, None, (True, False))",
+        "return index.between(low, high, (False, False), reverse)",
+        "return index.between(low, high, (True, False), reverse)",
         "tests/unit/core/test_queries.py",
     ),
     mutant(

@@ -1,0 +1,85 @@
+"""Bulk actions on the runs that match a filter: first a count, then the action in steps."""
+
+from __future__ import annotations
+
+from contextlib import aclosing
+from typing import Final
+
+from coord.client import BulkAction, BulkPlan, BulkProgress, TaskFilter, WorkflowFilter
+from coord.web.dashboard import formats
+from coord.web.dashboard.run_filter import RunFilter, run_filter
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.visit import BadInput, Done, Visit
+
+section = Section()
+
+STEP_RUNS: Final = 5_000
+"""A request ends after it has changed this many runs, and the browser sends the next one."""
+
+_PAST: Final = {"retry": "Retried", "cancel": "Cancelled"}
+
+
+@section.page("bulk", nav="runs", refresh_ms=0)
+async def count(visit: Visit) -> dict[str, object]:
+    action, where = _action(visit), run_filter(visit, visit.now_ms)
+    plan = await visit.client.bulk.count(action, _conditions(where))
+    return {
+        "title": f"{action.capitalize()} {where.kind}",
+        "where": where,
+        "plan": plan,
+        "amount": formats.counted(plan.count, where.kind.removesuffix("s")),
+        "fields": _fields(where, plan, visit.now_ms),
+    }
+
+
+@section.action("bulk/run")
+async def run(visit: Visit) -> Done:
+    counted_at_ms, revision, total = (
+        _required(visit, name) for name in ("counted_at", "revision", "count")
+    )
+    where, earlier = run_filter(visit, counted_at_ms), visit.number("changed") or 0
+    plan = BulkPlan(_action(visit), _conditions(where), revision, total)
+    progress = BulkProgress(total)
+    async with aclosing(visit.client.bulk.run_batches(plan, reason=visit.text("reason"))) as steps:
+        async for progress in steps:
+            if progress.changed >= STEP_RUNS:
+                break
+    changed, noun = earlier + progress.changed, where.kind.removesuffix("s")
+    message = f"{_PAST[plan.action]} {changed:,} of {formats.counted(max(total, changed), noun)}."
+    if not progress.finished:
+        fields = {**_fields(where, plan, counted_at_ms), "changed": changed}
+        return Done(message, again=visit.action_url("bulk/run", fields), progress=(changed, total))
+    if progress.failures:
+        first = progress.failures[0]
+        message += f" {progress.failed:,} failed, such as {first.id}: {first.message}."
+    if (skipped := total - changed - progress.failed) > 0:
+        message += f" {skipped:,} no longer matched."
+    return Done(message, visit.url("runs", kind=where.kind, **where.fields))
+
+
+def _action(visit: Visit) -> BulkAction:
+    if visit.text("action") not in _PAST:
+        raise BadInput("The action must be “retry” or “cancel”.")
+    return BulkAction(visit.text("action"))
+
+
+def _required(visit: Visit, name: str) -> int:
+    if not (value := visit.number(name)):
+        raise BadInput("Count the matching runs first.")
+    return value
+
+
+def _conditions(where: RunFilter) -> TaskFilter | WorkflowFilter:
+    return where.of_tasks if where.kind == "tasks" else where.of_workflows
+
+
+def _fields(where: RunFilter, plan: BulkPlan, counted_at_ms: int) -> dict[str, object]:
+    """Return all that any replica needs to act on exactly what was counted."""
+    return {
+        "action": plan.action,
+        "kind": where.kind,
+        **where.fields,
+        "counted_at": counted_at_ms,
+        "revision": plan.revision,
+        "count": plan.count,
+    }

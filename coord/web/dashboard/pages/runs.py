@@ -1,0 +1,165 @@
+"""Lists of tasks and workflows, in the cluster or in the history."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from starlette.responses import RedirectResponse, Response
+
+from coord.client import HistoryGap, NotFoundError, PermissionDeniedError, Workflow, WorkflowState
+from coord.web.dashboard.rendering import HEADERS
+from coord.web.dashboard.run_filter import PERIODS, RunFilter, run_filter
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.visit import BadInput, Visit
+
+section = Section()
+
+PAGE_ROWS: Final = 50
+_SEARCHED_WORKFLOWS: Final = 500
+_SEARCH_REFRESH_MS: Final = 10_000
+_HISTORY_ONLY: Final = ("workflow", "parent")
+
+
+class _Row(NamedTuple):
+    id: str
+    type: str
+    state: str
+    began_ms: int
+    ended_ms: int
+    error: str
+    labels: Mapping[str, object]
+    queue: str = ""
+    attempt: int = 0
+    progress: tuple[int, int] | None = None
+    note: str = ""
+
+
+class _Listing(NamedTuple):
+    rows: Sequence[_Row]
+    next_before: int | str = ""
+    gaps: Sequence[HistoryGap] = ()
+    enabled: bool = True
+
+
+@section.page("runs", title="Runs")
+async def runs(visit: Visit) -> dict[str, object]:
+    where, in_history = run_filter(visit, visit.now_ms), bool(visit.text("history"))
+    of_parents = {name: visit.text(name) for name in _HISTORY_ONLY if visit.text(name)}
+    if of_parents and not in_history:
+        raise BadInput("Only the history can be filtered by workflow or parent.")
+    source = _history if in_history else _tasks if where.kind == "tasks" else _workflows
+    listing, problem = _Listing(()), ""
+    try:
+        listing = await source(visit, where)
+    except (NotFoundError, PermissionDeniedError) as error:
+        problem = str(error)  # the filter stays on the page, since another one may work
+    is_costly = in_history or where.fields.keys() - {"queue", "state"}
+    return {
+        "where": where,
+        "in_history": in_history,
+        "of_parents": of_parents,
+        "listing": listing,
+        "problem": problem,
+        "is_short": len(listing.rows) < PAGE_ROWS,
+        "states": [name for name, one in where.states.items() if one.finished or not in_history],
+        "periods": PERIODS,
+        "refresh_ms": _SEARCH_REFRESH_MS if is_costly else 3_000,
+    }
+
+
+async def _tasks(visit: Visit, where: RunFilter) -> _Listing:
+    page = await visit.client.tasks.search(
+        where.queue,
+        where.of_tasks.states,
+        type=where.type,
+        labels=where.labels,
+        error=where.error,
+        since_unix_ms=where.since_unix_ms,
+        limit=PAGE_ROWS,
+        before=visit.text("before"),
+    )
+    rows = [
+        _Row(
+            task.task_id,
+            task.type,
+            str(task.state),
+            task.submitted_unix_ms,
+            task.finished_unix_ms if task.finished else 0,
+            task.last_error,
+            task.labels,
+            task.queue,
+            task.attempt,
+            note=task.worker and f"on {task.worker}",
+        )
+        for task in page.tasks
+    ]
+    return _Listing(rows, page.next_before)
+
+
+async def _workflows(visit: Visit, where: RunFilter) -> _Listing:
+    """List workflows. The cluster has no index of errors, so those are searched here."""
+    wanted, error = where.of_workflows, where.error.casefold()
+    limit = _SEARCHED_WORKFLOWS if error else PAGE_ROWS
+    seen = await visit.client.workflows.list(
+        wanted.name,
+        wanted.states[0] if wanted.states else WorkflowState.UNKNOWN,
+        attributes=wanted.attributes,
+        limit=limit + 1,
+        before=visit.number("before") or 0,
+    )
+    recent = [one for one in seen if one.started_unix_ms >= where.since_unix_ms]
+    found = [one for one in recent[:limit] if error in one.error.casefold()]
+    rows = [_workflow_row(one) for one in found[:PAGE_ROWS]]
+    if len(found) > PAGE_ROWS:
+        return _Listing(rows, found[PAGE_ROWS - 1].create_revision)
+    return _Listing(rows, recent[limit - 1].create_revision if len(recent) > limit else "")
+
+
+def _workflow_row(one: Workflow) -> _Row:
+    return _Row(
+        one.workflow_id,
+        one.name,
+        "queued" if one.queued else str(one.state),
+        one.started_unix_ms,
+        one.ended_unix_ms if one.finished else 0,
+        one.error,
+        one.attributes,
+        progress=(one.nodes_ended, one.node_count),
+        note=one.stuck,
+    )
+
+
+async def _history(visit: Visit, where: RunFilter) -> _Listing:
+    if where.state and not where.states[where.state].finished:
+        raise BadInput("The history has only finished runs.")
+    page = await visit.client.history.list(
+        kind=where.kind.removesuffix("s"),
+        queue=where.queue,
+        type=where.type,
+        states=[where.state] if where.state else [],
+        labels=where.labels,
+        error=where.error,
+        since_unix_ms=where.since_unix_ms,
+        workflow_id=visit.text("workflow"),
+        parent_task_id=visit.text("parent"),
+        limit=PAGE_ROWS,
+        before=visit.number("before") or 0,
+    )
+    rows = [
+        _Row(
+            run.id,
+            run.type,
+            run.state,
+            run.submitted_unix_ms,
+            run.finished_unix_ms,
+            run.error,
+            run.labels,
+            run.queue,
+            run.attempt,
+        )
+        for run in page.runs
+    ]
+    return _Listing(rows, page.next_before, page.gaps, page.enabled)

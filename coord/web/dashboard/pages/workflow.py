@@ -1,0 +1,215 @@
+"""The page of a workflow, which the cluster still has or only the history remembers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from starlette.responses import Response
+
+from coord.client import NodeState, NotFoundError, Workflow, WorkflowEvent, WorkflowNode
+from coord.web.dashboard import explain, formats, graph, timeline
+from coord.web.dashboard.recorded import if_recorded
+from coord.web.dashboard.rendering import download
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.visit import BadInput, Done, Visit
+
+section = Section()
+
+ROWS_PER_PAGE: Final = 100
+MAX_BOXES: Final = 200
+_UNFOLDED_NODES: Final = 60  # in a larger workflow, the nodes that a task added are collapsed
+_TIMELINE_EVENTS: Final = 1_000
+_TABS: Final = ("timeline", "nodes", "history", "data")
+_FINISHED_REFRESH_MS: Final = 10_000
+
+
+class _Box(NamedTuple):
+    """A node as the graph and the table show it. `collapsed` counts its hidden added nodes."""
+
+    node: WorkflowNode
+    state: str
+    detail: str
+    collapsed: int
+
+
+@section.page("workflow", title="Workflow", nav="runs", refresh_ms=2_000)
+async def workflow_page(visit: Visit) -> dict[str, object]:
+    workflow, recorded = await _load(visit)
+    nodes = {node.name: node for node in (*workflow.nodes, *workflow.handlers)}
+    tab, after = visit.text("tab", _TABS[0]), visit.number("after", 0, high=2**31) or 0
+    if tab not in _TABS:
+        raise BadInput(f"There is no such tab. Use one of {', '.join(_TABS)}.")
+    selected = nodes.get(visit.text("node"))
+    drawn = _unfolded(workflow.nodes, selected)
+    hidden = Counter(node.added_by for node in workflow.nodes)
+    hidden.subtract(node.added_by for node in drawn)
+    end_ms = workflow.ended_unix_ms if workflow.finished else visit.now_ms
+    page: dict[str, object] = {}
+    if tab == "timeline":
+        events = await _events(visit, workflow, recorded, 0, _TIMELINE_EVENTS)
+        end_ms = max(end_ms, events[-1].unix_ms if events and not workflow.finished else 0)
+        rows = timeline.node_rows(end_ms, nodes, events)
+        page["timeline"] = timeline.Timeline(workflow.started_unix_ms, end_ms, rows[:ROWS_PER_PAGE])
+        page["is_cut"] = len(rows) > ROWS_PER_PAGE or len(events) == _TIMELINE_EVENTS
+    elif tab == "history":
+        events = await _events(visit, workflow, recorded, after, ROWS_PER_PAGE + 1)
+        page["events"] = events[:ROWS_PER_PAGE]
+        page["next_after"] = events[-2].number if len(events) > ROWS_PER_PAGE else 0
+    elif tab == "nodes":
+        page["rows"] = [_box(node) for node in [*nodes.values()][after : after + ROWS_PER_PAGE]]
+        page["next_after"] = after + ROWS_PER_PAGE if len(nodes) > after + ROWS_PER_PAGE else 0
+    is_live = recorded is None
+    refresh_ms = _FINISHED_REFRESH_MS if workflow.cleaned_up else 2_000
+    return page | {
+        "title": workflow.name,
+        "workflow": workflow,
+        "is_live": is_live,
+        "end_ms": end_ms,
+        "tab": tab,
+        "tabs": _TABS,
+        "after": after,
+        "boxes": {node.name: _box(node, hidden[node.name]) for node in drawn},
+        "node_options": [(node.name, node.name) for node in drawn],
+        "layout": graph.layout_of(drawn),
+        "box_size": (graph.BOX_WIDTH, graph.BOX_HEIGHT),
+        "selected": selected and _box(selected),
+        "chain": await _chain(visit, workflow, selected) if is_live else [],
+        "signal": explain.signal_remedy("workflow", workflow.workflow_id),
+        "refresh_ms": refresh_ms if is_live else 0,
+    }
+
+
+async def _load(
+    visit: Visit, *, omit_large: bool = True
+) -> tuple[Workflow, Sequence[WorkflowEvent] | None]:
+    """Return the workflow, and its events if it comes from the history."""
+    client, run_id = visit.client, visit.required("id")
+    try:
+        return await client.workflows.get(run_id, omit_large=omit_large), None
+    except NotFoundError:
+        found = await if_recorded(client.history.get(run_id, kind="workflow"))
+        if found is None or found.workflow is None:
+            raise
+        return replace(found.workflow, input=found.input, result=found.result), found.events
+
+
+async def _events(
+    visit: Visit,
+    workflow: Workflow,
+    recorded: Sequence[WorkflowEvent] | None,
+    after: int,
+    limit: int,
+) -> Sequence[WorkflowEvent]:
+    if recorded is not None:
+        return [event for event in recorded if event.number > after][:limit]
+    return await visit.client.workflows.history(workflow.workflow_id, after=after, limit=limit)
+
+
+async def _chain(visit: Visit, workflow: Workflow, node: WorkflowNode | None) -> list[explain.Link]:
+    if workflow.cleaned_up and formats.tone(workflow.state) != "bad":
+        return []
+    name = node.name if node and node.state.may_run else ""
+    return await explain.workflow_chain(visit, workflow, name)
+
+
+def _unfolded(nodes: Sequence[WorkflowNode], selected: WorkflowNode | None) -> list[WorkflowNode]:
+    """Return the nodes to draw. In a large workflow, those are the definition's nodes, and what the
+    selected node and its ancestors have added. If they are still too many, a window is drawn
+    around the selected node, or else around the first one that is open or has failed."""
+    if len(nodes) <= _UNFOLDED_NODES:
+        return [*nodes]
+    added_by = {node.name: node.added_by for node in nodes}
+    unfolded, name = {""}, selected.name if selected else ""
+    while name not in unfolded:
+        unfolded.add(name)
+        name = added_by.get(name, "")
+    found = [node for node in nodes if node.added_by in unfolded]
+    active = (n for n in found if n.state in {NodeState.OPEN, NodeState.FAILED})
+    focus = selected if selected in found else next(active, found[0])
+    first = max(0, min(found.index(focus) - MAX_BOXES // 2, len(found) - MAX_BOXES))
+    return found[first : first + MAX_BOXES]
+
+
+def _box(node: WorkflowNode, collapsed: int = 0) -> _Box:
+    state = {NodeState.OPEN: "running", NodeState.BLOCKED: "pending"}.get(
+        node.state, f"{node.state}"
+    )
+    if state == "running" and (node.asks or node.kind in {"approve", "wait"}):
+        state = "dead" if node.asks else "waiting"
+    detail = formats.state_name(state)
+    if node.total:
+        detail = f"{node.done + node.failed:,} of {node.total:,}"
+    elif node.kind == "approve" and state == "waiting":
+        detail = "needs approval"
+    elif node.kind == "loop" and node.iteration:
+        detail = f"iteration {node.iteration:,}"
+    elif collapsed:
+        detail = f"+{formats.counted(collapsed, 'node')}"
+    return _Box(node, state, detail, collapsed)
+
+
+@section.page("workflow/value")
+async def value(visit: Visit) -> Response:
+    """Download the input or the result."""
+    workflow, _ = await _load(visit, omit_large=False)
+    if visit.text("part") == "input":
+        return download("workflow-input", workflow.input)
+    return download("workflow-result", workflow.result)
+
+
+@section.action("workflow/pause")
+async def pause(visit: Visit) -> str:
+    await visit.client.workflows.pause(visit.required("id"))
+    return "Paused the workflow. Its running tasks continue."
+
+
+@section.action("workflow/resume")
+async def resume(visit: Visit) -> str:
+    await visit.client.workflows.resume(visit.required("id"))
+    return "Resumed the workflow."
+
+
+@section.action("workflow/cancel")
+async def cancel(visit: Visit) -> str:
+    state = await visit.client.workflows.cancel(visit.required("id"), visit.text("reason"))
+    return f"The workflow is {formats.state_name(state)}."
+
+
+@section.action("workflow/redrive")
+async def redrive(visit: Visit) -> str:
+    await visit.client.workflows.redrive(visit.required("id"))
+    return "Resumed the workflow. Its failed nodes run again."
+
+
+@section.action("workflow/retry")
+async def retry_node(visit: Visit) -> str:
+    await visit.client.workflows.retry(visit.required("id"), node := visit.required("node"))
+    return f"Node {node} runs again."
+
+
+@section.action("workflow/skip")
+async def skip_node(visit: Visit) -> str:
+    await visit.client.workflows.skip(visit.required("id"), node := visit.required("node"))
+    return f"Skipped node {node}."
+
+
+@section.action("workflow/signal")
+async def signal(visit: Visit) -> str:
+    name, data = visit.required("name"), visit.json("value") or b"null"
+    await visit.client.workflows.signal(visit.required("id"), name, data)
+    return f"Sent signal {name}."
+
+
+@section.action("workflow/fork")
+async def fork(visit: Visit) -> Done:
+    made = await visit.client.workflows.fork(
+        visit.required("id"),
+        visit.required("node"),
+        new_id=visit.text("new_id").strip(),
+        input=visit.json("input") or None,
+    )
+    goto = visit.url("workflow", id=made.workflow_id)
+    return Done(f"Forked as workflow {made.workflow_id}.", goto)
