@@ -24,6 +24,7 @@ nav:
       - Getting started:
           - guides/tutorial.md
           - guides/tour.md
+          - guides/dashboard.md
           - guides/guarantees.md
       - Tasks:
           - guides/agents.md

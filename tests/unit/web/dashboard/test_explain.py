@@ -20,7 +20,7 @@ async def child_of(client: Client, queue: str, spec: TaskSpec) -> str:
     (held,) = await client.tasks.claim([queue])
     parent = Parent(held.task_id, held.fencing_token, called=True)
     (child,) = await client.tasks.submit_many([spec], parent=parent)
-    await client.tasks.suspend(held, "child", signals=[f"$task:{child.task_id}"])
+    await client.tasks.suspend(held, "child", [f"$task:{child.task_id}"])
     return child.task_id
 
 

@@ -6,7 +6,8 @@ import json
 
 import pytest
 
-from coord.client import Commit, JournalState, TaskSpec, TaskState, WorkflowState
+from coord.client import JournalState, TaskSpec, TaskState, WorkflowState
+from coord.pb.workflow_pb2 import Commit
 from coord.web.dashboard.pages import bulk, runs, task
 from tests.support.dashboard import Dashboard, Page, dashboard
 from tests.support.showcase import HOSTILE, hostile_data, showcase

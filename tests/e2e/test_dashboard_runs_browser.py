@@ -1,0 +1,140 @@
+"""The pages of runs, tasks and workflows in Chromium: their actions, live updates and keyboard."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+
+from coord.client import TaskSpec, TaskState, WorkflowState
+from coord.web.dashboard.pages import bulk
+from tests.support.browser import Tab, chromium
+from tests.support.rpc import local_node
+from tests.support.showcase import Showcase, showcase
+from tests.support.web import served_web
+
+pytestmark = pytest.mark.long
+
+
+@asynccontextmanager
+async def opened() -> AsyncIterator[tuple[Tab, str, Showcase]]:
+    async with (
+        local_node() as node,
+        showcase(node.address) as show,
+        served_web(node.address) as url,
+        chromium() as browser,
+    ):
+        yield await browser.tab(), url, show
+
+
+async def act(tab: Tab, button: str, toast: str, **fields: str) -> None:
+    dialog = tab.page.locator("#dialog")
+    await tab.press(button, tab.page.locator("main"))
+    if await dialog.is_visible():
+        for name, value in fields.items():
+            await dialog.locator(f"[name={name}]").fill(value)
+        await tab.press(button, dialog)
+    await tab.page.locator("#toasts .toast", has_text=toast).click()
+
+
+async def has_state(tab: Tab, state: str) -> None:
+    await tab.page.locator(".heading .badge", has_text=state).wait_for()
+
+
+async def test_the_actions_of_tasks_and_workflows(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bulk, "STEP_RUNS", 4)
+    monkeypatch.setattr("coord.client.bulk.bulk._BATCH", 4)
+    async with opened() as (tab, url, show):
+        page, client = tab.page, show.client
+        await tab.open(f"{url}/task?id={show.suspended_task}")
+        await tab.press("Send signal", page.locator(".chain"))
+        await page.get_by_label("Value").fill("thanks")
+        await tab.press("Send signal", page.locator("#dialog"))
+        await tab.sees("is not valid JSON")
+        await tab.check_accessibility()
+        await page.get_by_label("Value").fill('"thanks"')
+        await tab.press("Send signal", page.locator("#dialog"))
+        await has_state(tab, "completed")
+
+        await tab.open(f"{url}/task?id={show.running_task}")
+        await tab.sees("Drafting a reply")
+        await page.get_by_role("link", name="search_orders").click()
+        await tab.sees("hooli-1042")
+        assert (await page.locator("[data-stream]").inner_text()).count("Found 2") == 1
+        await act(tab, "Fork after this step", "Forked as task")
+        await tab.sees("Drafting a reply")
+        assert show.running_task != page.url.rpartition("=")[2]
+        await act(tab, "Cancel task", "is cancelled", reason="a duplicate")
+        await has_state(tab, "cancelled")
+        await act(tab, "Retry", "Requeued")
+        await has_state(tab, "running")
+
+        await tab.open(f"{url}/task?id={show.blocked_task}")
+        await act(tab, "Resume limit", "Resumed limit mail-provider")
+        await tab.open(f"{url}/task?id={show.paused_task}")
+        await act(tab, "Resume queue", "Resumed queue exports")
+
+        await tab.open(f"{url}/workflow?id={show.approval_workflow}")
+        await act(tab, "Pause", "Paused the workflow")
+        await has_state(tab, "paused")
+        await act(tab, "Resume", "Resumed the workflow")
+        await act(tab, "Fork", "Forked as workflow copy", new_id="copy")
+        await page.locator(".graph a", has_text="review").click()
+        await act(tab, "Skip node", "Skipped node review")
+        await tab.open(f"{url}/workflow?id={show.approval_workflow}")
+        await act(tab, "Cancel workflow", "The workflow is")
+        ended = await client.workflows.wait(show.approval_workflow)
+        assert ended.state is WorkflowState.CANCELLED
+
+        await tab.open(f"{url}/workflow?id={show.failed_workflow}")
+        await page.locator(".graph a", has_text="pay_refund").press("Enter")
+        await act(tab, "Retry node", "runs again")
+        assert (await client.workflows.wait(show.failed_workflow)).resumes == 1
+
+        for action, state in (("Cancel", TaskState.CANCELLED), ("Retry", TaskState.READY)):
+            await tab.open(f"{url}/runs")
+            await page.get_by_label("Queue", exact=True).fill("mail")
+            await tab.press("Filter")
+            await page.wait_for_url("**/runs?kind=tasks&queue=mail")
+            await page.get_by_role("link", name=f"{action} matching…").click()
+            await tab.sees(f"14 tasks to {action.lower()}")
+            await tab.check_accessibility()
+            await act(tab, f"{action} 14 tasks", "14 of 14 tasks")
+            assert {task.state for task in await client.tasks.list("mail")} == {state}
+
+
+async def test_live_updates_keep_the_focus_forms_and_dialogs() -> None:
+    async with opened() as (tab, url, show):
+        page, tasks = tab.page, show.client.tasks
+        await tab.open(f"{url}/runs?queue=exports")
+        await page.keyboard.press("j")
+        await page.keyboard.press("j")
+        focused = await page.locator(":focus").inner_text()
+        await tasks.submit_many([TaskSpec("exports", type="first_new")] * 2)
+        await tab.sees("first_new")
+        assert await page.locator(":focus").inner_text() == focused
+
+        await page.get_by_label("Error contains").fill("half-typed")
+        await tab.sees("Paused while you edit")
+        assert await page.get_by_label("Error contains").input_value() == "half-typed"
+
+        await tab.open(f"{url}/task?id={show.paused_task}")
+        await page.route("**/task?*", lambda route: route.fulfill(status=503), times=1)
+        await tab.press("Cancel task")
+        await page.get_by_label("Reason").fill("not needed")
+        await tab.sees("Reconnecting")
+        await show.client.queues.resume("exports")
+        await page.get_by_text("It is paused.").wait_for(state="detached")
+        assert await page.locator("#dialog :focus").input_value() == "not needed"
+        await page.keyboard.press("Escape")
+
+        await page.keyboard.press("/")
+        await page.keyboard.type(f"{show.running_workflow}\n")
+        await tab.sees("18 of 24")
+        await page.wait_for_load_state()
+        await page.keyboard.type("gr")
+        await page.wait_for_url("**/runs")
+        await tab.press("Switch between light and dark")
+        await page.reload()
+        assert await page.locator("html").get_attribute("data-theme") == "dark"
