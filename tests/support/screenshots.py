@@ -9,6 +9,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from urllib.parse import urlencode
 
+from structlog.testing import capture_logs
+
 from agentnode import Agent, Context, Node, Results, approve
 from agentnode.config import WorkerConfig
 from agentnode.runners.in_process import RegistryRunner
@@ -141,10 +143,10 @@ async def main(folder: Path | None) -> None:
         served_web(node.address) as url,
         out_of_budget(node.address),
     ):
-        tab = await browser.tab(viewport={"width": 1360, "height": 900}, device_scale_factor=1.5)
+        tab = await browser.tab(viewport={"width": 1360, "height": 1000}, device_scale_factor=1.5)
         await tab.open(f"{url}/workflow?id={RUN}")
         await tab.sees("Raise budget")
-        image = await tab.page.screenshot(full_page=True)
+        image = await tab.page.screenshot()
         await tab.page.close()
         if len(image) > MAX_BYTES:
             raise SystemExit(f"the screenshot has {len(image):,} bytes, more than {MAX_BYTES:,}")
@@ -157,4 +159,5 @@ async def main(folder: Path | None) -> None:
 if __name__ == "__main__":
     parser = argparse.ArgumentParser("scripts/screenshot", description=__doc__)
     parser.add_argument("directory", nargs="?", type=Path, help="where to save every page")
-    asyncio.run(main(parser.parse_args().directory))
+    with capture_logs():
+        asyncio.run(main(parser.parse_args().directory))

@@ -23,6 +23,7 @@ from coord.client import (
     TaskExplanation,
     TaskState,
     Workflow,
+    WorkflowExplanation,
     WorkflowNode,
     WorkflowState,
 )
@@ -35,6 +36,7 @@ MAX_RUNS: Final = 8
 _MAX_BRANCHES: Final = 3
 _MAX_UPSTREAM: Final = 4
 _QUOTED: Final = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*\""""
+_QUEUE_RESUMED: Final = "the queue is resumed"  # a limit may have the same name
 _RESUMABLE: Final = (WorkflowState.FAILED, WorkflowState.TIMED_OUT)
 _STARTED: Final = (NodeState.OPEN, NodeState.COMPENSATING)
 _OF_LIMITS: Final = {"limit": "slots", "budget": "budget", "rate": "rate"}
@@ -82,9 +84,11 @@ async def task_chain(visit: Visit, task: Task | str) -> list[Link]:
     return await _Walk(visit).task(task)
 
 
-async def workflow_chain(visit: Visit, workflow: Workflow | str, node: str = "") -> list[Link]:
-    """Return what a workflow, or one of its nodes, waits for."""
-    return await _Walk(visit).workflow(workflow, node)
+async def workflow_chain(
+    visit: Visit, workflow: Workflow | str, node: str = "", why: WorkflowExplanation | None = None
+) -> list[Link]:
+    """Return what a workflow, or one of its nodes, waits for. Pass `why` if you have it."""
+    return await _Walk(visit).workflow(workflow, node, why)
 
 
 async def queue_chain(visit: Visit, queue: str) -> list[Link]:
@@ -139,9 +143,13 @@ class _Walk:
         task_id = task if isinstance(task, str) else task.task_id
         return await self._once("task", task_id, partial(self._task, task))
 
-    async def workflow(self, workflow: Workflow | str, node: str = "") -> list[Link]:
+    async def workflow(
+        self, workflow: Workflow | str, node: str = "", why: WorkflowExplanation | None = None
+    ) -> list[Link]:
         workflow_id = workflow if isinstance(workflow, str) else workflow.workflow_id
-        return await self._once("workflow", workflow_id, partial(self._workflow, workflow, node))
+        return await self._once(
+            "workflow", workflow_id, partial(self._workflow, workflow, node, why)
+        )
 
     async def _once(
         self, kind: str, run_id: str, explain: Callable[[], Awaitable[list[Link]]]
@@ -244,14 +252,17 @@ class _Walk:
         why: TaskExplanation | None = None,
     ) -> list[Link]:
         found: list[Link] = []
-        for one in blockers[:_MAX_BRANCHES]:
+        distinct = {
+            (one.kind, one.name, one.unblocks_when == _QUEUE_RESUMED): one for one in blockers
+        }
+        for one in [*distinct.values()][:_MAX_BRANCHES]:
             if one.kind == "concurrency":
                 found += await self._key(one, why)
             elif one.kind in {"placement", "order"}:
                 found.append(await self._workers(queue, one))
             elif one.kind == "pause" and not one.name:
                 found.append(_on_hold())
-            elif one.unblocks_when == "the queue is resumed":
+            elif one.unblocks_when == _QUEUE_RESUMED:
                 found.append(self._paused_queue(queue))
             elif one.unblocks_when == "never":
                 found.append(Link(f"Queue {queue}", "It is being deleted.", tone="bad", root=True))
@@ -288,11 +299,13 @@ class _Walk:
 
     async def _key(self, blocker: Blocker, why: TaskExplanation | None) -> list[Link]:
         link = Link(f"Concurrency key {blocker.name}", f"It is free when {blocker.unblocks_when}.")
-        held = r"(?:is held by|allows \d+ tasks? at a time \(running:) (t\d+)"
+        key = f"key {re.escape(ascii(blocker.name))}"
         holder = re.search(
-            f"key {re.escape(ascii(blocker.name))} {held}", why.summary if why else ""
+            rf"{key} (?:is held by|allows \d+ tasks? at a time \(running:) (t\d+)"
+            rf"|(t\d+) holds the concurrency {key}",
+            why.summary if why else "",
         )
-        return _joined(link, await self.task(holder[1]) if holder else [])
+        return _joined(link, await self.task(holder[1] or holder[2]) if holder else [])
 
     async def _limit(self, blocker: Blocker, task: Task | None) -> Link:
         name = blocker.name
@@ -327,11 +340,13 @@ class _Walk:
 
     # ---- workflows
 
-    async def _workflow(self, workflow: Workflow | str, node: str) -> list[Link]:
+    async def _workflow(
+        self, workflow: Workflow | str, node: str, why: WorkflowExplanation | None
+    ) -> list[Link]:
         if isinstance(workflow, str):
             workflow = await self._client.workflows.get(workflow, omit_large=True)
         run_id = workflow.workflow_id
-        why = await self._client.workflows.explain(run_id)
+        why = why or await self._client.workflows.explain(run_id)
         reasons = {one.node: one for one in reversed(why.nodes)}
         nodes = {one.name: one for one in (*workflow.nodes, *workflow.handlers)}
         text = why.summary.removeprefix(f"Workflow {run_id!a} ")
@@ -350,12 +365,14 @@ class _Walk:
                 replace(link, tone="wait"), await self.workflow(holder) if holder else []
             )
         if why.state in _RESUMABLE:
-            if "Resume it with" in text:
+            if resumable := "Resume it with" in text:
                 redrive = Remedy("Retry workflow", "workflow/redrive", {"id": run_id})
                 text = text.rpartition(" Resume it with")[0]
                 link = replace(link, text=f"It {text}", remedies=[redrive])
             failed = [one for one in workflow.nodes if one.state is NodeState.FAILED]
-            return _joined(link, [self._failed(run_id, one) for one in failed[:_MAX_BRANCHES]])
+            return _joined(
+                link, [self._failed(run_id, one, resumable) for one in failed[:_MAX_BRANCHES]]
+            )
         if node:
             return await self._upstream(run_id, nodes, reasons, node)
         started = [one for one in nodes.values() if one.state in _STARTED]
@@ -384,9 +401,11 @@ class _Walk:
     def _node_link(self, run_id: str, name: str, text: str, tone: str = "wait") -> Link:
         return Link(f"Node {name}", text, self._url("workflow", id=run_id, node=name), tone=tone)
 
-    def _failed(self, run_id: str, node: WorkflowNode) -> Link:
+    def _failed(self, run_id: str, node: WorkflowNode, resumable: bool) -> Link:
         text = sentence(formats.gist(node.error or "it has failed", 400))
-        return replace(self._node_link(run_id, node.name, text, "bad"), root=True)
+        retry = Remedy("Retry node", "workflow/retry", {"id": run_id, "node": node.name})
+        link = self._node_link(run_id, node.name, text, "bad")
+        return replace(link, remedies=[retry] if resumable else [], root=True)
 
     async def _node(self, run_id: str, node: WorkflowNode, why: NodeReason | None) -> list[Link]:
         reason = why.reason if why else ""

@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from coord.client import FactValue, TaskFilter, TaskState, WorkflowFilter, WorkflowState
+from coord.client import TaskFilter, TaskState, WorkflowFilter, WorkflowState
+from coord.client.workflow_types import FactValue
 from coord.web.dashboard import formats
 from coord.web.dashboard.visit import BadInput, Visit
 

@@ -12,6 +12,10 @@ from coord.web.dashboard import formats
 
 _MIN_WIDTH: Final = 0.4  # percent, so that an instant is visible
 _ARGUMENTS_HASH: Final = re.compile(r":[\w-]{8,}(?=(#\d+)?( \(\w+\))?$)")
+# The entries with which the SDK tracks a child, apart from its start and the wait for it.
+_BOOKKEEPING: Final = re.compile(
+    r"\$(task|workflow):.*|child (t\d+|[0-9a-f]{24,}) (?!wait )[a-z]+ \d+"
+)
 _ATTEMPT_TONES: Final = {"failed": "bad", "lost": "bad", "cancelled": "idle"}
 _ENTRIES: Final = {
     JournalState.STEP: ("step", "ok"),
@@ -101,7 +105,8 @@ def step_rows(
         else:
             start_ms = at_ms if tone == "wait" else max(at_ms, began_ms.get(entry.fencing_token, 0))
             span, at_ms = Span(min(start_ms, end_ms), end_ms, tone), max(at_ms, end_ms)
-        rows.append(Row(step_name(entry), note, [span], entry.number))
+        if tone == "bad" or not _BOOKKEEPING.fullmatch(step_name(entry)):
+            rows.append(Row(step_name(entry), note, [span], entry.number))
     return rows
 
 
@@ -129,11 +134,11 @@ def node_rows(
     for event in events:
         if (node := nodes.get(event.node)) is None:
             continue
-        if event.kind in _NODE_ENDS:
-            close(node.name, event.unix_ms, _NODE_ENDS[event.kind])
-        elif event.kind in {"opened", "retried", "asks"}:
-            close(node.name, event.unix_ms, "bad" if event.kind == "asks" else "")
-            waits = event.kind == "asks" or node.kind in {"approve", "wait"}
+        if (kind := event.kind.lower()) in _NODE_ENDS:
+            close(node.name, event.unix_ms, _NODE_ENDS[kind])
+        elif kind in {"opened", "retried", "asks"}:
+            close(node.name, event.unix_ms, "bad" if kind == "asks" else "")
+            waits = kind == "asks" or node.kind in {"approve", "wait"}
             open_since[node.name] = (event.unix_ms, "wait" if waits else "run")
             note = formats.counted(node.total, "item") if node.total else node.kind
             rows.setdefault(node.name, Row(node.name, note, select=node.name))

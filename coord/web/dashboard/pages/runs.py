@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import Final, NamedTuple
 
-from starlette.responses import RedirectResponse, Response
-
 from coord.client import HistoryGap, NotFoundError, PermissionDeniedError, Workflow, WorkflowState
-from coord.web.dashboard.rendering import HEADERS
 from coord.web.dashboard.run_filter import PERIODS, RunFilter, run_filter
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Visit
@@ -92,7 +87,7 @@ async def _tasks(visit: Visit, where: RunFilter) -> _Listing:
             task.labels,
             task.queue,
             task.attempt,
-            note=task.worker and f"on {task.worker}",
+            note=_whereabouts(task.workflow_id, task.worker),
         )
         for task in page.tasks
     ]
@@ -116,6 +111,12 @@ async def _workflows(visit: Visit, where: RunFilter) -> _Listing:
     if len(found) > PAGE_ROWS:
         return _Listing(rows, found[PAGE_ROWS - 1].create_revision)
     return _Listing(rows, recent[limit - 1].create_revision if len(recent) > limit else "")
+
+
+def _whereabouts(workflow_id: str, worker: str = "") -> str:
+    return " ".join(
+        f"{word} {name}" for word, name in (("in", workflow_id), ("on", worker)) if name
+    )
 
 
 def _workflow_row(one: Workflow) -> _Row:
@@ -159,6 +160,7 @@ async def _history(visit: Visit, where: RunFilter) -> _Listing:
             run.labels,
             run.queue,
             run.attempt,
+            note=_whereabouts(run.workflow_id),
         )
         for run in page.runs
     ]

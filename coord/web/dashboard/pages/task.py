@@ -68,9 +68,11 @@ async def task_page(visit: Visit) -> dict[str, object]:
     task = await _load(visit)
     live, after = task.live, visit.number("after", 0, high=2**31) or 0
     end_ms = task.finished_ms or max(visit.now_ms, live.since_unix_ms if live else 0)
+    last = after + STEPS_PER_PAGE
     # The entry before the page marks the start of the first bar.
     entries = await _steps(visit, task, max(0, after - 1), STEPS_PER_PAGE + 2)
-    rows = timeline.step_rows(task.submitted_ms, entries, task.attempts)[bool(after) :]
+    rows = timeline.step_rows(task.submitted_ms, entries, task.attempts)
+    rows = [row for row in rows if after < int(row.select) <= last]
     spans = timeline.attempt_spans(task.submitted_ms, end_ms, task.attempts)
     is_complete = bool(task.attempts) or (live is not None and not live.attempt)
     whole = [timeline.Row("Task", "", spans)] if is_complete else []
@@ -82,11 +84,11 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "title": task.type or f"Task {task.id}",
         "task": task,
         "chain": await explain.task_chain(visit, live) if live and waits else [],
-        "timeline": timeline.Timeline(task.submitted_ms, end_ms, whole + rows[:STEPS_PER_PAGE]),
+        "timeline": timeline.Timeline(task.submitted_ms, end_ms, whole + rows),
         "waited_ms": sum(s.length_ms for s in spans if s.tone == "wait") if whole else None,
         "attempts": task.attempts[-_SHOWN_ATTEMPTS:],
         "after": after,
-        "next_after": after + STEPS_PER_PAGE if len(rows) > STEPS_PER_PAGE else 0,
+        "next_after": last if entries and entries[-1].number > last else 0,
         "step": step[0] if step else None,
         "step_name": timeline.step_name(step[0]) if step else "",
         "children": children,

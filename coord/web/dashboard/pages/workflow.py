@@ -47,6 +47,8 @@ async def workflow_page(visit: Visit) -> dict[str, object]:
     hidden = Counter(node.added_by for node in workflow.nodes)
     hidden.subtract(node.added_by for node in drawn)
     end_ms = workflow.ended_unix_ms if workflow.finished else visit.now_ms
+    is_live = recorded is None
+    chain, idle = await _explained(visit, workflow, selected) if is_live else ([], set())
     page: dict[str, object] = {}
     if tab == "timeline":
         events = await _events(visit, workflow, recorded, 0, _TIMELINE_EVENTS)
@@ -59,9 +61,10 @@ async def workflow_page(visit: Visit) -> dict[str, object]:
         page["events"] = events[:ROWS_PER_PAGE]
         page["next_after"] = events[-2].number if len(events) > ROWS_PER_PAGE else 0
     elif tab == "nodes":
-        page["rows"] = [_box(node) for node in [*nodes.values()][after : after + ROWS_PER_PAGE]]
+        page["rows"] = [
+            _box(node, idle) for node in [*nodes.values()][after : after + ROWS_PER_PAGE]
+        ]
         page["next_after"] = after + ROWS_PER_PAGE if len(nodes) > after + ROWS_PER_PAGE else 0
-    is_live = recorded is None
     refresh_ms = _FINISHED_REFRESH_MS if workflow.cleaned_up else 2_000
     return page | {
         "title": workflow.name,
@@ -71,12 +74,12 @@ async def workflow_page(visit: Visit) -> dict[str, object]:
         "tab": tab,
         "tabs": _TABS,
         "after": after,
-        "boxes": {node.name: _box(node, hidden[node.name]) for node in drawn},
+        "boxes": {node.name: _box(node, idle, hidden[node.name]) for node in drawn},
         "node_options": [(node.name, node.name) for node in drawn],
         "layout": graph.layout_of(drawn),
         "box_size": (graph.BOX_WIDTH, graph.BOX_HEIGHT),
-        "selected": selected and _box(selected),
-        "chain": await _chain(visit, workflow, selected) if is_live else [],
+        "selected": selected and _box(selected, idle),
+        "chain": chain,
         "signal": explain.signal_remedy("workflow", workflow.workflow_id),
         "refresh_ms": refresh_ms if is_live else 0,
     }
@@ -108,11 +111,16 @@ async def _events(
     return await visit.client.workflows.history(workflow.workflow_id, after=after, limit=limit)
 
 
-async def _chain(visit: Visit, workflow: Workflow, node: WorkflowNode | None) -> list[explain.Link]:
+async def _explained(
+    visit: Visit, workflow: Workflow, node: WorkflowNode | None
+) -> tuple[list[explain.Link], set[str]]:
+    """Return the explain chain, and the open nodes of which no task is on a worker."""
     if workflow.cleaned_up and formats.tone(workflow.state) != "bad":
-        return []
+        return [], set()
+    why = await visit.client.workflows.explain(workflow.workflow_id)
     name = node.name if node and node.state.may_run else ""
-    return await explain.workflow_chain(visit, workflow, name)
+    idle = {one.node for one in why.nodes if one.reason.startswith("Task ")}
+    return await explain.workflow_chain(visit, workflow, name, why), idle
 
 
 def _unfolded(nodes: Sequence[WorkflowNode], selected: WorkflowNode | None) -> list[WorkflowNode]:
@@ -133,11 +141,11 @@ def _unfolded(nodes: Sequence[WorkflowNode], selected: WorkflowNode | None) -> l
     return found[first : first + MAX_BOXES]
 
 
-def _box(node: WorkflowNode, collapsed: int = 0) -> _Box:
+def _box(node: WorkflowNode, idle: set[str], collapsed: int = 0) -> _Box:
     state = {NodeState.OPEN: "running", NodeState.BLOCKED: "pending"}.get(
         node.state, f"{node.state}"
     )
-    if state == "running" and (node.asks or node.kind in {"approve", "wait"}):
+    if state == "running" and (node.asks or node.name in idle or node.kind in {"approve", "wait"}):
         state = "dead" if node.asks else "waiting"
     detail = formats.state_name(state)
     if node.total:

@@ -160,5 +160,11 @@
     if (message && byId("toasts")) toast(message, "ok");
     const current = document.querySelector(".sidebar [aria-current]");
     if (current) current.parentNode.scrollLeft = current.offsetLeft - innerWidth / 3; // on a phone
+    const node = document.querySelector(".node.selected") ?? document.querySelector(".node:is(.bad, .wait, .run)");
+    if (node) {
+      const canvas = node.closest(".canvas");
+      const [box, view] = [node.getBoundingClientRect(), canvas.getBoundingClientRect()];
+      canvas.scrollBy(box.x - view.x - (view.width - box.width) / 2, box.y - view.y - (view.height - box.height) / 2);
+    }
   });
 })();

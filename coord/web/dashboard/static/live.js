@@ -87,6 +87,11 @@ const live = (() => {
     localize(fresh);
     patch(main(), fresh);
     document.title = page.title;
+    const pathOf = (link) => link.getAttribute("href").split("?")[0];
+    const loaded = [...document.querySelectorAll("link")].map(pathOf);
+    for (const link of page.querySelectorAll("link")) {
+      if (!loaded.includes(pathOf(link))) document.head.append(link); // after an error page
+    }
     if (focused !== document.activeElement && focused.isConnected) focused.focus({ preventScroll: true });
     followOutput();
   }

@@ -20,7 +20,7 @@ async def child_of(client: Client, queue: str, spec: TaskSpec) -> str:
     (held,) = await client.tasks.claim([queue])
     parent = Parent(held.task_id, held.fencing_token, called=True)
     (child,) = await client.tasks.submit_many([spec], parent=parent)
-    await client.tasks.suspend(held, "child", [f"$task:{child.task_id}"])
+    await client.tasks.suspend(held, "child", [f"$task:{child.task_id}"], keep_concurrency=True)
     return child.task_id
 
 
@@ -35,6 +35,7 @@ async def test_a_chain_leads_from_a_node_through_a_child_to_a_spent_budget() -> 
         found = await chain(d, "workflow", "w", node="send")
         subjects = ["Node send", "Node draft", f"Task {draft}", f"Task {child}", "Limit tokens"]
         assert found.texts("strong") == subjects
+        assert (await d.get("workflow", id="w")).texts(".graph title")[0] == "draft: waiting"
         assert found.texts(".root strong") == ["Limit tokens"]
         await d.press(found, "Raise budget")
         limit = await client.limits.get("tokens")

@@ -12,6 +12,7 @@ from coord.web.dashboard.pages import bulk, runs, task
 from tests.support.dashboard import Dashboard, Page, dashboard
 from tests.support.showcase import HOSTILE, hostile_data, showcase
 
+STEPS = ["search_orders", "child", "child", "ask_model"]
 LEASE = {"lease_ttl_ms": 600_000}
 TWO_NODES = {
     "name": "order",
@@ -51,7 +52,7 @@ async def test_runs_are_filtered_and_paged_by_the_url(monkeypatch: pytest.Monkey
         assert ids_in(await d.get("runs", label="n=3,x")) == [ids[3]]
         dead = await d.get("runs", error="card", state="dead")
         assert ids_in(dead) == ids_in(await d.get(dead.link("Task history"))) == [ids[0]]
-        assert "not found" in (await d.get("runs", queue="other")).text
+        assert "does not exist" in (await d.get("runs", queue="other")).text
         for bad in ("state=x", "since=1y", "label=x", "kind=x", "before=x", "history=1&before=-1"):
             await d.get(f"/runs?{bad}", status=400)
 
@@ -181,6 +182,8 @@ async def test_the_actions_of_a_workflow() -> None:
         assert (page.texts(".heading .badge"), page.forms) == (["cancelled"], [])
         assert page.texts(".graph title") == ["pay: done", "ship: cancelled"]
         assert "paused" in page.texts("tbody .badge")
+        bars = (await d.get("workflow", id="a/b")).all(".timeline rect")
+        assert [bar.attrs["class"] for bar in bars] == ["bad", "bad", "ok", "idle"]
         await d.get("workflow", id="copy", tab="x", status=400)
 
 
@@ -267,5 +270,5 @@ async def test_a_reader_sees_everything_and_changes_nothing() -> None:
         texts = [json.loads(line[6:]) for line in output.text.splitlines() if line[:7] == 'data: "']
         assert texts == ["Found 2 orders of acme.\n", "Drafting a reply...\n"]
         page = await d.get("task", id=show.finished_task)
-        assert page.texts(".timeline a")[0] == "search_orders"
+        assert [name.split()[0] for name in page.texts(".timeline a")] == STEPS
         assert "Children" in page.texts("h2")
