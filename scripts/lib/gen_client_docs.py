@@ -26,13 +26,14 @@ LINE = 96
 
 
 def _services() -> dict[str, type]:
-    """Return the classes by the way in which users reach them, in the order of the page. `work`
-    stands after the class that makes it."""
+    """Return the classes by the way in which users reach them, in the order of the page. `work` and
+    `watch` come after the classes that make them."""
     found: dict[str, type] = {"Client": Client}
     for name, part in vars(Client("127.0.0.1:7400")).items():
         if not name.startswith("_"):
             found[f"client.{name}"] = type(part)
             found |= {"work": Work} if isinstance(part, Tasks) else {}
+            found |= {"watch": coord.client.Watch} if name == "kv" else {}
     return found
 
 

@@ -269,7 +269,13 @@ async def watch(
         bool, typer.Option("--progress", help="Also report revisions reached without events.")
     ] = False,
     count: Annotated[
-        int, whole("--count", help="Exit after this many changes.", show_default="never")
+        int,
+        whole(
+            "--count",
+            high=(1 << 63) - 1,
+            help="Exit after this many changes.",
+            show_default="never",
+        ),
     ] = 0,
 ) -> None:
     """Print the changes of a key, or of all keys with a prefix, until interrupted.

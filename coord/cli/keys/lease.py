@@ -121,7 +121,9 @@ async def get(cli: Remote, lease: LeaseId) -> None:
 @remote(app, "list")
 async def list_leases(
     cli: Remote,
-    limit: Annotated[int, whole("--limit", low=1, help="Maximum number of leases.")] = 1_000,
+    limit: Annotated[
+        int, whole("--limit", low=1, high=1_000_000, help="Maximum number of leases.")
+    ] = 1_000,
 ) -> None:
     """List leases."""
     found: list[LeaseInfo] = []

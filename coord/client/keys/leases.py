@@ -45,36 +45,45 @@ class LeaseInfo:
     keys: tuple[bytes, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
 class HeldLease:
     """A lease that the client keeps alive. `lost` is set as soon as the lease may have expired, and
     at the next renewal if another client has revoked it. A lost lease is not renewed any more."""
 
-    def __init__(self, lease: KeyLease, sent_at_s: float) -> None:
-        self.id = lease.id
-        self.ttl_ms = lease.ttl_ms
+    id: int
+    ttl_ms: int
+    lost: asyncio.Event
+
+
+class _Renewals:
+    """The renewals of a held lease, which certainly lasts until `_until_s`."""
+
+    def __init__(self, leases: Leases, lease: KeyLease, sent_at_s: float) -> None:
+        self._leases = leases
+        self._lease = lease
         self._until_s = sent_at_s + lease.ttl_ms / 1_000
         self.lost = LostEvent(lambda: self._until_s, asyncio.get_running_loop())
 
-    async def _keep_alive(self, leases: Leases) -> None:
-        ttl_s = self.ttl_ms / 1_000
+    async def run(self) -> None:
+        ttl_s = self._lease.ttl_ms / 1_000
         try:
             while not self.lost.is_set():
                 # The next renewal is due when a third of the TTL has passed.
                 await asyncio.sleep(max(self._until_s - ttl_s * 2 / 3 - clock.now_s(), _RETRY_S))
                 sent_at_s = clock.now_s()
-                if await self._renew(leases) and not self.lost.is_set():
+                if await self._renew() and not self.lost.is_set():
                     self._until_s = sent_at_s + ttl_s
         except (NotFoundError, ClientClosedError, TimeoutError):
             return
         finally:
             self.lost.set()
 
-    async def _renew(self, leases: Leases) -> bool:
+    async def _renew(self) -> bool:
         if self.lost.is_set():
             return False
         try:
             async with asyncio.timeout(self._until_s - clock.now_s()):
-                await leases.keep_alive(self.id)
+                await self._leases.keep_alive(self._lease.id)
         except (NotFoundError, ClientClosedError):
             raise
         except CoordError:
@@ -146,8 +155,10 @@ class Leases:
         """Grant a lease, keep it alive for the duration of a block, and then revoke it. If the
         cluster cannot be reached at the end, the lease is left to expire."""
         sent_at_s = clock.now_s()
-        held = HeldLease(await self.grant(ttl_ms, timeout_ms=timeout_ms), sent_at_s)
-        keeping = asyncio.create_task(held._keep_alive(self))
+        lease = await self.grant(ttl_ms, timeout_ms=timeout_ms)
+        renewals = _Renewals(self, lease, sent_at_s)
+        held = HeldLease(lease.id, lease.ttl_ms, renewals.lost)
+        keeping = asyncio.create_task(renewals.run())
         self._keeping.add(keeping)
         keeping.add_done_callback(self._keeping.discard)
         try:

@@ -49,6 +49,7 @@ GIVEN = {
     "definition_file": str(Path(__file__).parents[3] / "examples" / "workflows" / "order.yaml"),
     "file": __file__,
     "serial": "7f",
+    "lease": "7",
     "after": "1",
 }
 EXTRA = {
