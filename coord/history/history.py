@@ -30,7 +30,7 @@ _BATCH_BYTES: Final = 2 * 1024 * 1024  # that are written before the next tick
 _MEMORY_BATCH_BYTES: Final = 64 * 1024
 _MEMORY_BUDGET_BYTES: Final = 64 * 1024 * 1024
 _ERASURES_AT_ONCE: Final = 1_000
-_MAX_READS: Final = 32  # that wait for the thread
+_MAX_JOBS: Final = 64  # that wait for the thread, before reads are refused
 _RETRY_MS: Final = 500
 _CLOSE_S: Final = 5.0
 
@@ -56,7 +56,7 @@ class History(Part):
         self._capture = Capture(machine.state, self._values)
         self._thread: ThreadPoolExecutor | None = None
         self._timer: asyncio.TimerHandle | None = None
-        self._jobs = self._reads = 0
+        self._jobs = 0
         self._settings = HistorySettings()  # of the last batch
         self.usage = Usage()
         # Until the store is loaded, it is unknown which values it refers to.
@@ -129,7 +129,9 @@ class History(Part):
         self._capture.skip_to(self._machine.state)
 
     async def flush(self) -> None:
-        """Bring the store and `usage` up to date."""
+        """Bring the store and `usage` up to date. Raises CallError."""
+        if self._jobs >= _MAX_JOBS:
+            raise errors.busy(_RETRY_MS, "too many reads of the history are waiting")
         if (
             self._is_open
             and self.tables.settings.began_wall_ms
@@ -142,15 +144,10 @@ class History(Part):
         applied. Raises CallError."""
         if not self.tables.settings.began_wall_ms:
             return query(Store(None))
-        if self._reads >= _MAX_READS:
-            raise errors.busy(_RETRY_MS, "too many reads of the history are waiting")
-        self._reads += 1
         try:
             return await self._read(query)
         except ERRORS as error:
             raise errors.busy(_RETRY_MS, f"cannot read the history: {error}") from error
-        finally:
-            self._reads -= 1
 
     async def _read(self, query: Callable[[Store], T]) -> T:
         needed = next(self.tables.erasures.keys_between(reverse=True), 0)

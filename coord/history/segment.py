@@ -20,7 +20,7 @@ from coord.history.terms import erasure_query, error_terms
 
 _FORMAT: Final = 1
 _PAGE_BYTES: Final = 4_096
-_MAX_PARAMETERS: Final = 8_192
+_ROWS_AT_ONCE: Final = 200
 _SETTINGS: Final = f"""
     PRAGMA locking_mode = EXCLUSIVE;
     PRAGMA page_size = {_PAGE_BYTES};
@@ -122,17 +122,18 @@ class Segment:
 
     def insert(self, rows: Sequence[Row], searched: dict[int, bytes], unlisted: set[int]) -> None:
         """Add rows, which are sorted. By revision, `searched` has the folded errors of runs, and
-        `unlisted` the runs that a later row supersedes."""
+        `unlisted` the leases, and the runs that a later row supersedes."""
         records: list[Any] = []
         words: list[Any] = []
         held: list[Any] = []
+        # sqlite3 binds int, str and bytearray several times faster than bytes, bool and None.
         for revision, serial, at_ms, terms, error, head, body, entries in rows:
-            search, text = searched.get(revision), error.encode(errors="replace") if error else None
-            listed = body is not None and revision not in unlisted
-            records += (revision, serial, at_ms, listed, head, search, text, body)
+            search, listed = searched.get(revision), 0 if revision in unlisted else 1
+            records += (revision, serial, at_ms, listed, bytearray(head))
+            records += (bytearray(search) if search else "", error, bytearray(body) if body else "")
             words += (revision, f"{terms} {error_terms(search)}" if search else terms)
             if entries:
-                held += (revision, entries)
+                held += (revision, bytearray(entries))
         self._insert("records", 8, records)
         self._insert("terms (rowid, words)", 2, words)
         self._insert("held", 2, held)
@@ -158,6 +159,12 @@ class Segment:
         erased = f"SELECT revision FROM records WHERE {where}"
         self._db.execute(f"DELETE FROM held WHERE revision IN ({erased})", given)
         return self._db.execute(f"DELETE FROM records WHERE {where}", given).rowcount > 0
+
+    def seal(self) -> None:
+        """Merge the index into one tree, which makes searches faster, and `sync`."""
+        self._db.execute("INSERT INTO terms (terms) VALUES ('optimize')")
+        self._measure()
+        self.sync()
 
     def sync(self) -> None:
         """Make all changes durable, and empty SQLite's log, which may contain erased records."""
@@ -230,12 +237,15 @@ class Segment:
         return self._db.execute(query, given).fetchone()[0]
 
     def _insert(self, table: str, width: int, fields: list[Any]) -> None:
-        most = min(_MAX_PARAMETERS, self._db.getlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER))
-        step, marks = most // width * width, f"({','.join('?' * width)})"
-        for start in range(0, len(fields), step):
-            group = fields[start : start + step]
-            values = ",".join([marks] * (len(group) // width))
-            self._db.execute(f"INSERT INTO {table} VALUES {values}", group)
+        """Insert rows in groups of one size, because compiling a statement costs more than running
+        it, and then the rest."""
+        step = min(_ROWS_AT_ONCE, self._db.getlimit(sqlite3.SQLITE_LIMIT_VARIABLE_NUMBER) // width)
+        step *= width
+        end = len(fields) // step * step
+        for groups in ([fields[at : at + step] for at in range(0, end, step)], [fields[end:]]):
+            if groups and groups[0]:
+                values = ",".join([f"({','.join('?' * width)})"] * (len(groups[0]) // width))
+                self._db.executemany(f"INSERT INTO {table} VALUES {values}", groups)
 
     def _measure(self) -> None:
         self.size_bytes = self._one("PRAGMA page_count") * _PAGE_BYTES

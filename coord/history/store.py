@@ -241,7 +241,7 @@ class Store:
     def _add_segment(self) -> None:
         extents = self._catalog.extents
         if extents:
-            self.attempt(extents[-1], self._segments[extents[-1].number].sync)
+            self.attempt(extents[-1], self._segments[extents[-1].number].seal)
         self._last_number = number = self._last_number + 1
         try:
             if self._directory is not None:

@@ -89,11 +89,20 @@ def query_of(wanted: Filter) -> str:
     }
     terms = [term(namespace, field, value) for field, value in fields.items() if value]
     terms += label_terms(namespace, wanted.labels)
-    if wanted.error:
-        lines = folded(wanted.error).split(b"\n")
-        trigrams = list(dict.fromkeys([one for line in lines for one in _trigrams(line)]))
-        terms += trigrams[:: 1 + len(trigrams) // _MAX_TRIGRAMS] or [_HAS_ERROR]
-    return " AND ".join([*terms, f"({' OR '.join(states)})"])
+    # The states select the namespace and the kind too, but they are the most expensive part.
+    if wanted.states or not terms or (len(wanted.kinds) == 1 and not wanted.queue):
+        terms.append(f"({' OR '.join(states)})")
+    return " AND ".join(terms + _text_terms(wanted.error))
+
+
+def _text_terms(text: str) -> list[str]:
+    """Return terms that every error with this text has. A shorter line is the prefix of one."""
+    if not text:
+        return []
+    lines = folded(text).split(b"\n")
+    terms = list(dict.fromkeys([one for line in lines for one in _trigrams(line)]))
+    terms = terms or [f"x{line.hex()}*" for line in lines if line][:1] or [_HAS_ERROR]
+    return terms[:: 1 + len(terms) // _MAX_TRIGRAMS]
 
 
 def erasure_query(erasure: Erasure) -> str:
@@ -104,11 +113,11 @@ def erasure_query(erasure: Erasure) -> str:
 
 def _trigrams(line: bytes) -> Iterable[str]:
     digits = line.hex()
-    return [digits[at : at + 6] for at in range(0, len(digits) - 4, 2)]
+    return ["x" + digits[at : at + 6] for at in range(0, len(digits) - 4, 2)]
 
 
 def _joined(line: bytes) -> str:
-    return " ".join(_trigrams(line))
+    return " ".join(_trigrams(line + b"\n\n"))
 
 
 _cached: Final = lru_cache(1_024)(_joined)

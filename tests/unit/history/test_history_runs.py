@@ -180,8 +180,8 @@ async def test_each_filter_and_paging(cluster, monkeypatch) -> None:
 
     monkeypatch.setattr(search, "MAX_EXAMINED", 1)
     for _ in range(6):
-        await finish(client, error="other")
-    assert await ids(client, error="2", limit=1) == [c]
+        await finish(client, error="ine 2 line")  # a candidate, because it has the same trigrams
+    assert await ids(client, error="line 2", limit=1) == [c]
 
 
 async def test_search_text_stays_text(cluster) -> None:
@@ -210,6 +210,7 @@ async def test_an_invalid_filter_is_rejected(cluster, filters) -> None:
         await cluster.client.history.list(**filters)
 
 
+@pytest.mark.slow
 async def test_a_purged_workflow_and_its_tasks_read_as_they_did_live(cluster) -> None:
     client, text = cluster.client, "a b " + "c" * 2_000
     cluster.work(agent)
@@ -251,6 +252,7 @@ async def test_failed_workflows_lists_of_results_and_children(cluster) -> None:
     assert (child.type, child.parent_task_id) == ("shout", handle.task_id)
 
 
+@pytest.mark.slow
 async def test_opting_out_erasing_and_expiry(cluster) -> None:
     client, history = cluster.client, cluster.client.history
     kept, erased = await finish(client, "kept"), await finish(client, "kept")
@@ -277,6 +279,7 @@ async def test_opting_out_erasing_and_expiry(cluster) -> None:
     assert (await ids(client), status.gaps) == ([], ())
 
 
+@pytest.mark.slow
 async def test_a_large_value_is_replaced_by_a_note_and_a_long_journal_is_paged(cluster) -> None:
     local = Agent(queue="long")
 

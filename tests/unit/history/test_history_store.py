@@ -77,6 +77,7 @@ def test_a_replayed_log_neither_repeats_nor_restores_runs(store: Store, tmp_path
     assert (listed(store), gaps(store)) == ([403, 404], [])
 
 
+@pytest.mark.slow
 def test_the_size_levels_off_at_the_budget() -> None:
     store, sizes = Store(None), []
     for number in range(1, 100):
