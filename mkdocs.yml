@@ -91,6 +91,7 @@ nav:
       - operations/monitoring.md
       - operations/web.md
       - operations/alerts.md
+      - operations/autoscaling.md
       - operations/troubleshooting.md
   - Reference:
       - Tasks and workers:

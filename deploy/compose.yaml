@@ -1,4 +1,4 @@
-# Three nodes with TLS and hourly backups, and a worker. See docs/operations/deploy.md.
+# Three nodes with TLS and hourly backups, a worker and `coord web`. See docs/operations/deploy.md.
 name: coord
 
 x-container: &container
@@ -21,7 +21,7 @@ x-node: &node
     init: {condition: service_completed_successfully}
   environment:
     COORD_DATA_DIR: /var/lib/coord/data
-    COORD_HTTP_LISTEN: 127.0.0.1:7600
+    COORD_HTTP_LISTEN: 0.0.0.0:7600
     # A directory or an s3:// URL. Set it to "" to disable scheduled backups.
     COORD_BACKUP_DESTINATION: ${BACKUP_DESTINATION-/var/backups/coord}
     COORD_BACKUP_INTERVAL_MS: ${BACKUP_INTERVAL_MS:-3600000}
@@ -60,17 +60,17 @@ services:
   n1:
     <<: *node
     command: coord serve --config /etc/coord/cluster/n1/coord.toml
-    ports: ["127.0.0.1:7400:7400"]
+    ports: ["127.0.0.1:7400:7400", "127.0.0.1:7600:7600"]
     volumes: ["n1:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
   n2:
     <<: *node
     command: coord serve --config /etc/coord/cluster/n2/coord.toml
-    ports: ["127.0.0.1:7401:7400"]
+    ports: ["127.0.0.1:7401:7400", "127.0.0.1:7601:7600"]
     volumes: ["n2:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
   n3:
     <<: *node
     command: coord serve --config /etc/coord/cluster/n3/coord.toml
-    ports: ["127.0.0.1:7402:7400"]
+    ports: ["127.0.0.1:7402:7400", "127.0.0.1:7602:7600"]
     volumes: ["n3:/var/lib/coord", "config:/etc/coord", "backups:/var/backups/coord"]
 
   # Gives the worker its own user and token, unless it has working ones.
@@ -99,10 +99,32 @@ services:
     depends_on:
       worker-credentials: {condition: service_completed_successfully}
     working_dir: /app
-    command: agentnode run ${AGENT_MODULE:-tasks.py} --slots ${WORKER_SLOTS:-8}
+    command: >-
+      agentnode run ${AGENT_MODULE:-tasks.py} --slots ${WORKER_SLOTS:-8}
+      --metrics-listen 0.0.0.0:7800
     environment:
       COORD_CREDENTIALS: /etc/coord-worker/credentials
     volumes: ["${AGENT_DIR:-../examples/hello}:/app:ro", "worker:/etc/coord-worker:ro"]
+
+  # Gives `coord web` the CA certificate, and none of the keys in the volume `config`.
+  web-ca:
+    <<: *container
+    depends_on:
+      init: {condition: service_completed_successfully}
+    command: cp /etc/coord/cluster/n1/tls/ca.crt /etc/coord-web/ca.crt
+    volumes: ["config:/etc/coord:ro", "web:/etc/coord-web"]
+
+  # The dashboard and the HTTP API. Each request brings its own token.
+  web:
+    <<: *container
+    restart: unless-stopped
+    depends_on:
+      web-ca: {condition: service_completed_successfully}
+    command: coord web --listen 0.0.0.0:7700 --ca /etc/coord-web/ca.crt --allow-host web
+    environment:
+      COORD_ENDPOINTS: n1:7400,n2:7400,n3:7400
+    ports: ["127.0.0.1:7700:7700"]
+    volumes: ["web:/etc/coord-web:ro"]
 
   # The command line, as the administrator: docker compose run --rm cli coord status
   cli:
@@ -114,6 +136,7 @@ volumes:
   config:
   backups:
   worker:
+  web:
   n1:
   n2:
   n3:

@@ -39,6 +39,7 @@ from bench.scenarios import (
     history,
     limits,
     load,
+    metrics,
     steps,
     streams,
     tls,
@@ -63,6 +64,7 @@ STEPS = ("steps", steps.SIDE_BY_SIDE, "per_second")
 STEP = ("steps", steps.ALONE, "times_slower")
 TLS_BATCH = ("tls", tls.BATCH, "of_plain")
 TLS_CYCLE = ("tls", tls.CYCLE, "of_plain")
+SCRAPED = (metrics.NAME, metrics.ROW, "of_plain")
 CHAIN = ("workflows", workflows.CHAIN, "of_plain")
 MAP = ("workflows", workflows.MAP, "of_plain")
 APPROVALS = ("approvals", workflows.approvals_row(100_000), "bytes_each")
@@ -340,6 +342,9 @@ CLAIMS: tuple[Claim, ...] = (
     _value(0, "10,000 idle watches: CPU", (*IDLE_WATCHES, "cpu_percent"), 2, "%"),
     _value(0, "100,000 leases expire together: longest pause", LEASE_EXPIRY, 50, "ms"),
     _ratio(0, LEASES, "etcd", 1),
+    _value(
+        0, "Cycle with a scrape every 5 s, times that without", SCRAPED, 0.97, "x", at_most=False
+    ),
     _ratio(0, CHAINS, "dbos", 3),
     _ratio(0, CHAINS, "celery", 3),
     _value(0, "Steps of chains, times plain tasks", CHAIN, 0.7, "x", at_most=False),

@@ -20,6 +20,7 @@ from bench.scenarios import (
     limits,
     load,
     memory,
+    metrics,
     placement,
     sizes,
     steps,
@@ -62,6 +63,7 @@ SCENARIOS: dict[str, Scenario] = {
         steps.SCENARIO,
         counts.SCENARIO,
         tls.SCENARIO,
+        metrics.SCENARIO,
         *workflows.SCENARIOS,
     )
 }

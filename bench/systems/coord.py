@@ -45,10 +45,16 @@ class CoordSystem(System):
     )
 
     def __init__(
-        self, nodes: int = 3, settings: Mapping[str, Any] | None = None, *, secure: bool = False
+        self,
+        nodes: int = 3,
+        settings: Mapping[str, Any] | None = None,
+        *,
+        secure: bool = False,
+        metrics: bool = False,
     ) -> None:
         self.nodes = nodes
         self._secure = secure
+        self._metrics = metrics
         self.settings: dict[str, Any] = {"log_level": "warning", **(settings or {})}
         self._cluster: LocalCluster | None = None
 
@@ -62,7 +68,7 @@ class CoordSystem(System):
         return self._cluster
 
     def another(self) -> CoordSystem:
-        return CoordSystem(self.nodes, self.settings, secure=self._secure)
+        return CoordSystem(self.nodes, self.settings, secure=self._secure, metrics=self._metrics)
 
     def check(self) -> None:
         """Do nothing, because this store is always available."""
@@ -75,6 +81,7 @@ class CoordSystem(System):
             base,
             settings=self.settings,
             secure=self._secure,
+            metrics=self._metrics,
             node_command=probed_command,
         )
         try:

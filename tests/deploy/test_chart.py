@@ -15,12 +15,15 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from http.client import HTTPSConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
+import httpx
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
+from ruamel.yaml import YAML
 
 from coord.node.config import load_config
 from coord.security.authority import Authority
@@ -61,6 +64,24 @@ def test_a_cluster_can_form_and_only_nodes_count_towards_its_budget() -> None:
     for selector in (service["spec"]["selector"], budget["selector"]["matchLabels"]):
         assert selector.items() <= nodes["template"]["metadata"]["labels"].items()
         assert not selector.items() <= worker_labels.items()
+
+
+def test_the_web_pods_get_no_node_key_and_monitors_select_their_ports(tmp_path: Path) -> None:
+    found = render(*REQUIRED, *WORKER, *values_from("web:", tmp_path))
+    pods = {
+        one["metadata"]["name"]: one["spec"]["template"]
+        for one in found
+        if "template" in one.get("spec", ())
+    }
+    (web,) = pods["coord-web"]["spec"]["containers"]
+    assert {"--allow-host=coord.example.com", "--ca=/etc/coord-web/ca.crt"} <= set(web["args"])
+    assert ".key" not in json.dumps(pods["coord-web"]["spec"]["volumes"])
+    monitors = [one["spec"] for one in found if one["kind"] == "PodMonitor"]
+    for monitor, name in zip(monitors, ("coord", "coord-worker"), strict=True):
+        assert monitor["selector"]["matchLabels"] == pods[name]["metadata"]["labels"]
+        ports = [one["name"] for one in pods[name]["spec"]["containers"][0]["ports"]]
+        assert monitor["podMetricsEndpoints"][0]["port"] in ports
+    assert 'metrics_names = ["*"]' in only(found, "ConfigMap")["data"]["coord.toml"]
 
 
 def test_values_become_settings_that_a_node_accepts(tmp_path: Path) -> None:
@@ -128,6 +149,33 @@ async def test_the_guide_installs_a_working_cluster(kubernetes: Kubernetes) -> N
     found = await findings_of(f"127.0.0.1:{kubernetes.ports['coord-1'][7400]}")
     assert has(found, "ok quorum"), found
     assert has(found, "ok certificates"), found
+
+
+@pytest.mark.long
+async def test_the_autoscaling_guide_gives_keda_its_number(kubernetes: Kubernetes) -> None:
+    shell, page = await install(kubernetes), Page("operations/autoscaling.md")
+    await shell.run(page.block("helm upgrade"))
+    await shell.run("coord task submit --queue reports --payload one")
+    authentication, scaled = (
+        one["spec"] for one in YAML(typ="safe").load_all(page.block("ScaledObject"))
+    )
+    workers = {one["metadata"]["name"]: one for one in kubernetes.manifests}[
+        scaled["scaleTargetRef"]["name"]
+    ]
+    assert "replicas" not in workers["spec"]
+    (secret,), trigger = authentication["secretTargetRef"], scaled["triggers"][0]["metadata"]
+    token, url = (
+        kubernetes.secrets[secret["name"]][secret["key"]].decode(),
+        urlsplit(trigger["url"]),
+    )
+    port = kubernetes.ports["web"][url.port]
+    await kubernetes.pods["web"].until_probe(port)
+    async with httpx.AsyncClient(headers={"Host": url.netloc}, trust_env=False) as http:
+        local = f"http://127.0.0.1:{port}{url.path}"
+        assert (await http.get(local)).status_code == 401
+        response = await http.get(local, headers={"Authorization": f"Bearer {token}"})
+    assert response.json()[trigger["valueLocation"]] == 1
+    await kubernetes.pods["worker"].until_probe(kubernetes.ports["worker"][7800], "/metrics")
 
 
 @pytest.mark.long
@@ -268,7 +316,7 @@ def test_an_api_server_accepts_the_manifests(api_server: ApiServer, tmp_path: Pa
         path = f"/{group}/namespaces/strict/{one['kind'].lower()}s"
         return api_server.call(f"{path}?dryRun=All&fieldValidation=Strict", one)
 
-    base = (*REQUIRED, *WORKER, "--namespace", "strict")
+    base = (*REQUIRED, *WORKER, "--set", "web.enabled=true", "--namespace", "strict")
     for options in (
         values_from("backup:", tmp_path),
         (*SHARED_BACKUPS, "--set", "maintenance=true,storage.className=ssd,worker.replicas=null"),

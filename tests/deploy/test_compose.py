@@ -50,6 +50,7 @@ class Compose:
         self.folder = folder
         self.services = rendered(folder)
         self.running: dict[str, Container] = {}
+        self.web_port, self.worker_port = free_port(), free_port()
         self._ports: list[tuple[int, int, int]] = []  # for clients, peers and probes
         while len(self._ports) < len(NODES):
             client = free_port()
@@ -89,11 +90,15 @@ class Compose:
 
     def _container(self, name: str) -> Container:
         service = self.services[name]
-        local: dict[str, str | Path] = {}
+        local: dict[str, str | Path] = {
+            "0.0.0.0:7700": f"127.0.0.1:{self.web_port}",
+            "0.0.0.0:7800": f"127.0.0.1:{self.worker_port}",
+        }
         for node, (client, _, http) in zip(NODES, self._ports, strict=True):
             local[f"{node}={node}"] = f"{node}=127.0.0.1:{client}"
+            local[f"{node}:7400"] = f"127.0.0.1:{client}"
             if node == name:
-                local["127.0.0.1:7600"] = f"127.0.0.1:{http}"
+                local["0.0.0.0:7600"] = local["127.0.0.1:7600"] = f"127.0.0.1:{http}"
         for volume in service["volumes"]:
             path = local[volume["target"]] = self.folder / volume["source"]
             path.mkdir(exist_ok=True)
@@ -113,7 +118,8 @@ def test_volumes_are_writable_and_only_the_worker_s_token_reaches_the_worker(
 ) -> None:
     services = rendered(tmp_path, BACKUP_DESTINATION="")
     assert services["n1"]["environment"]["COORD_BACKUP_DESTINATION"] == ""
-    assert "config" not in [one["source"] for one in services["worker"]["volumes"]]
+    for name in ("worker", "web"):
+        assert "config" not in [one["source"] for one in services[name]["volumes"]]
     # A named volume belongs to root unless the image has a directory at its mount point.
     owned = (
         (DEPLOY / "Containerfile").read_text().partition("install -d")[2].splitlines()[0].split()
@@ -129,6 +135,8 @@ def test_volumes_are_writable_and_only_the_worker_s_token_reaches_the_worker(
 async def test_the_guide_starts_a_working_cluster(compose: Compose) -> None:
     script = PAGE.block("task submit").replace("coord doctor", "coord status")
     assert "Hello, Ada!" in await Shell([], docker=compose.docker).run(script)
+    await compose.running["web"].until_probe(compose.web_port)
+    await compose.running["worker"].until_probe(compose.worker_port, "/metrics")
 
 
 @pytest.mark.long

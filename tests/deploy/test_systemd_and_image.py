@@ -17,7 +17,7 @@ from coord.provision.layout import ClusterPlan, NodePlan
 from tests.support.containers import DEPLOY, ROOT, Container, output_of, stop_all, tool
 from tests.support.ports import free_ports
 
-NODE, WORKER = "coord.service", "coord-worker@.service"
+UNITS = NODE, WORKER, WEB = "coord.service", "coord-worker@.service", "coord-web.service"
 
 
 def unit(name: str) -> str:
@@ -33,8 +33,8 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
     analyze = tool("systemd-analyze")
     if int(output_of(analyze, "--version").split()[1]) < 251:
         pytest.skip("the units need systemd 251")
-    files = [tmp_path / name.replace("@", "@reports") for name in (NODE, WORKER)]
-    for name, file in zip((NODE, WORKER), files, strict=True):
+    files = [tmp_path / name.replace("@", "@reports") for name in UNITS]
+    for name, file in zip(UNITS, files, strict=True):
         file.write_text(unit(name))
     # Without this option, a misspelled setting is only a warning.
     output_of(analyze, "verify", "--recursive-errors=no", *files)
@@ -42,8 +42,8 @@ def test_systemd_accepts_the_units(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-async def test_the_units_commands_run_a_node_and_a_worker(tmp_path: Path) -> None:
-    client_port, peer_port, http_port = free_ports(3)
+async def test_the_units_commands_run_a_node_a_worker_and_the_web_process(tmp_path: Path) -> None:
+    client_port, peer_port, http_port, web_port = free_ports(4)
     plan = ClusterPlan("coord", (NodePlan("n1", "127.0.0.1", client_port, peer_port),))
     files = create(tmp_path / "cluster", plan)
     shutil.copy(ROOT / "examples/hello/tasks.py", tmp_path / "agent.py")
@@ -51,17 +51,22 @@ async def test_the_units_commands_run_a_node_and_a_worker(tmp_path: Path) -> Non
     node = Container(tmp_path / "node.log", local, {"COORD_HTTP_LISTEN": f"127.0.0.1:{http_port}"})
     worker = Container(tmp_path / "worker.log", local, directory=str(tmp_path))
     variables = dict(one.split("=") for one in shlex.split(setting(WORKER, "Environment")))
+    local["%d/ca"] = tmp_path / "cluster/n1/tls/ca.crt"
+    web = Container(tmp_path / "web.log", local, {"COORD_ENDPOINTS": f"127.0.0.1:{client_port}"})
+    variables |= {"WEB_LISTEN": f"127.0.0.1:{web_port}", "WEB_OPTIONS": ""}
     try:
         node.start(setting(NODE, "ExecStart").split())
         await node.until_probe(http_port)
         worker.start(Template(setting(WORKER, "ExecStart")).substitute(variables).split())
+        web.start(Template(setting(WEB, "ExecStart")).substitute(variables).split())
+        await web.until_probe(web_port)
         async with Client(plan.endpoints, credentials=files.credentials) as client:
             task = await client.tasks.submit("hello", b'"Ada"')
             (done,) = await client.tasks.wait([task.task_id], timeout_ms=60_000)
         assert done.result == b'"Hello, Ada!"'
     finally:
-        codes = await stop_all([worker]) + await stop_all([node])
-    assert codes == [0, 0]
+        codes = await stop_all([worker, web]) + await stop_all([node])
+    assert codes == [0, 0, 0]
 
 
 @pytest.mark.long

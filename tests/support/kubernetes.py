@@ -12,7 +12,7 @@ from typing import Any
 from ruamel.yaml import YAML
 
 from tests.support.containers import DEPLOY, ROOT, Container, output_of, stop_all, tool
-from tests.support.ports import free_ports
+from tests.support.ports import free_port, free_ports
 
 CHART = DEPLOY / "helm/coord"
 NODES = ("coord-0", "coord-1", "coord-2")
@@ -45,6 +45,7 @@ class Kubernetes:
         self.pods: dict[str, Container] = {}
         self.manifests: list[Manifest] = []
         self.ports = {node: dict(zip(PORTS, free_ports(3), strict=True)) for node in NODES}
+        self.ports |= {"worker": {7800: free_port()}, "web": {7700: free_port()}}
         self._options = list(options)
 
     async def helm(self, verb: str, release: str, chart: str, *options: str) -> None:
@@ -59,7 +60,7 @@ class Kubernetes:
     async def kubectl(self, *words: str) -> None:
         match words:
             case ["create", "secret", "generic", name, source]:
-                self.secrets[name] = _secret_from(source.removeprefix("--from-file="))
+                self.secrets[name] = _secret_from(source)
             case ["delete", "pod", *names]:
                 await stop_all([self.pods.pop(name) for name in names])
                 self._create_missing_pods()
@@ -72,7 +73,8 @@ class Kubernetes:
 
     def _create_missing_pods(self) -> None:
         for one in self.manifests:
-            names = {"StatefulSet": NODES, "Deployment": ("worker",)}.get(one["kind"], ())
+            component = one["metadata"]["name"].removeprefix("coord-")
+            names = {"StatefulSet": NODES, "Deployment": (component,)}.get(one["kind"], ())
             for name in names:
                 if name not in self.pods:
                     self.pods[name] = self._start(name, one["spec"]["template"]["spec"])
@@ -144,7 +146,10 @@ def _field(variable: Manifest, pod_name: str) -> str:
 
 
 def _secret_from(source: str) -> dict[str, bytes]:
-    key, _, path = source.rpartition("=")
+    if source.startswith("--from-literal="):
+        _, key, value = source.split("=", 2)
+        return {key: value.encode()}
+    key, _, path = source.removeprefix("--from-file=").rpartition("=")
     if key:
         return {key: Path(path).read_bytes()}
     return {one.name: one.read_bytes() for one in Path(path).iterdir()}

@@ -61,7 +61,7 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
-# These two apply to nodes and workers.
+# These two apply to all pods.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -94,3 +94,27 @@ worker:
     requests: {cpu: 250m, memory: 256Mi}
   nodeSelector: {}
   tolerations: []
+
+# `coord web`: the dashboard and the HTTP API, as the Service RELEASE-web on port 7700.
+web:
+  enabled: false
+  replicas: 2
+  # Host names to accept in addition to those of the Service, such as that of your Ingress.
+  hosts: []
+  # A Secret of type kubernetes.io/tls. Without it, tokens travel over plain HTTP.
+  tlsSecret: ""
+  # Only with config.client_certificates: a Secret whose entry `credentials` has a client certificate.
+  credentialsSecret: ""
+  # Further options of `coord web`, such as --read-only.
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  nodeSelector: {}
+  tolerations: []
+
+# Has the Prometheus Operator scrape nodes and workers. See docs/operations/monitoring.md.
+podMonitor:
+  enabled: false
+  interval: 15s
+  # The labels by which your Prometheus selects PodMonitors.
+  labels: {}

@@ -12,3 +12,4 @@ spec:
   ports:
     - {name: client, port: 7400}
     - {name: peer, port: 7500}
+    - {name: http, port: 7600}

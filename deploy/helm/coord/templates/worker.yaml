@@ -37,6 +37,7 @@ spec:
             - --slots={{ int $worker.slots }}
             - --drain-timeout-ms={{ mul $worker.drainSeconds 1000 }}
             - --log-format=json
+            - --metrics-listen=0.0.0.0:7800
             {{- range $worker.args }}
             - {{ . | quote }}
             {{- end }}
@@ -47,6 +48,8 @@ spec:
             {{- end }}
             {{- with $worker.env }}{{ toYaml . | nindent 12 }}{{ end }}
           envFrom: {{- toYaml $worker.envFrom | nindent 12 }}
+          ports:
+            - {name: metrics, containerPort: 7800}
           resources: {{- toYaml $worker.resources | nindent 12 }}
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
           volumeMounts:

@@ -18,6 +18,7 @@ from scripts.lib.mutate.mutants import (
     history,
     identity,
     keys,
+    metrics,
     operations,
     operator_pages,
     ordering,
@@ -63,6 +64,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *output.MUTANTS,
     *sdk.MUTANTS,
     *replay.MUTANTS,
+    *metrics.MUTANTS,
     *testing.MUTANTS,
     *tracing.MUTANTS,
 )

@@ -1,0 +1,108 @@
+{{- if .Values.web.enabled }}
+{{- $web := .Values.web }}
+{{- $tls := ne .Values.tls.mode "none" }}
+{{- $name := printf "%s-web" .Release.Name }}
+{{- $scheme := ternary "HTTPS" "HTTP" (ne $web.tlsSecret "") }}
+{{- $service := printf "%s.%s" $name .Release.Namespace }}
+{{- $hosts := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) }}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "coord.selector" (list . "web") | nindent 4 }}
+spec:
+  selector: {{- include "coord.selector" (list . "web") | nindent 4 }}
+  ports:
+    - {name: web, port: 7700}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "coord.selector" (list . "web") | nindent 4 }}
+spec:
+  replicas: {{ $web.replicas }}
+  selector:
+    matchLabels: {{- include "coord.selector" (list . "web") | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "coord.selector" (list . "web") | nindent 8 }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      imagePullSecrets: {{- toYaml .Values.imagePullSecrets | nindent 8 }}
+      nodeSelector: {{- toYaml $web.nodeSelector | nindent 8 }}
+      tolerations: {{- toYaml $web.tolerations | nindent 8 }}
+      containers:
+        - name: web
+          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args:
+            - coord
+            - web
+            - --listen=0.0.0.0:7700
+            - --log-format=json
+            - {{ ternary "--ca=/etc/coord-web/ca.crt" "--insecure" $tls }}
+            {{- if $web.tlsSecret }}
+            - --tls-cert=/etc/coord-web/tls.crt
+            - --tls-key=/etc/coord-web/tls.key
+            {{- end }}
+            {{- if $web.credentialsSecret }}
+            - --credentials=/etc/coord-web/credentials
+            {{- end }}
+            {{- range concat $hosts $web.hosts }}
+            - {{ printf "--allow-host=%s" . | quote }}
+            {{- end }}
+            {{- range $web.args }}
+            - {{ . | quote }}
+            {{- end }}
+          env:
+            - {name: COORD_ENDPOINTS, value: {{ include "coord.endpoints" . | quote }}}
+          ports:
+            - {name: web, containerPort: 7700}
+          # Independent of the nodes, so that callers get an error that explains an outage.
+          readinessProbe:
+            httpGet: {path: /healthz, port: web, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          livenessProbe:
+            httpGet: {path: /healthz, port: web, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources: {{- toYaml $web.resources | nindent 12 }}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            {{- if or $tls $web.tlsSecret }}
+            - {name: tls, mountPath: /etc/coord-web, readOnly: true}
+            {{- end }}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+        {{- if or $tls $web.tlsSecret }}
+        - name: tls
+          projected:
+            defaultMode: 288 # 0440
+            sources:
+              {{- if $tls }}
+              # Only the CA certificate: the pod must not get the node's key.
+              - secret:
+                  name: {{ .Release.Name }}-0-tls
+                  items: [{key: ca.crt, path: ca.crt}]
+              {{- end }}
+              {{- with $web.tlsSecret }}
+              - secret:
+                  name: {{ . | quote }}
+                  items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+              {{- end }}
+              {{- with $web.credentialsSecret }}
+              - secret:
+                  name: {{ . | quote }}
+                  items: [{key: credentials, path: credentials}]
+              {{- end }}
+        {{- end }}
+{{- end }}
