@@ -1,6 +1,6 @@
 """Collects a node's metrics for a scrape, in Prometheus' text format.
 
-The state belongs to the event loop, so a scrape runs there, in slices of a millisecond. The port
+The state belongs to the event loop, so a scrape runs there, in short slices. The port
 needs no credentials, so concurrent scrapes share one collection, and collections are spaced out to
 use at most a tenth of the loop's time."""
 

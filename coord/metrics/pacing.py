@@ -9,7 +9,11 @@ from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-SLICE_S: Final = 0.001
+MIN_SLICE_S: Final = 0.001
+MAX_SLICE_S: Final = 0.01
+# An overloaded node has long turns. Slices grow with them, so that the scrape does not time out
+# when it is needed most.
+_SLICE_PER_PAUSE: Final = 0.125
 
 
 class Pacer:
@@ -17,6 +21,7 @@ class Pacer:
 
     def __init__(self) -> None:
         self._worked_s = 0.0
+        self._slice_s = MIN_SLICE_S
         self._resumed_at = perf_counter()
 
     @property
@@ -26,8 +31,11 @@ class Pacer:
 
     async def pause(self) -> None:
         """Let the event loop run if the current slice is used up."""
-        if perf_counter() - self._resumed_at >= SLICE_S:
+        now = perf_counter()
+        if now - self._resumed_at >= self._slice_s:
             await self.wait_for(asyncio.sleep(0))
+            share_s = (self._resumed_at - now) * _SLICE_PER_PAUSE
+            self._slice_s = min(max(MIN_SLICE_S, share_s), MAX_SLICE_S)
 
     async def wait_for(self, other: Awaitable[T]) -> T:
         """Await something whose duration does not count as work."""

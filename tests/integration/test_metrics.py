@@ -201,7 +201,8 @@ async def test_a_scrape_skips_claimed_tasks_a_few_at_a_time(
     node: Exporting, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(named, "_ARRIVALS_AT_ONCE", 10)
-    monkeypatch.setattr(pacing, "SLICE_S", 0)
+    monkeypatch.setattr(pacing, "MIN_SLICE_S", 0)
+    monkeypatch.setattr(pacing, "MAX_SLICE_S", 0)
     oldest = await node.client.tasks.submit("q", priority=-1)
     await fill(node.client, *["q"] * 101)
     await node.client.tasks.claim(["q"], max_tasks=100, lease_ttl_ms=600_000)
