@@ -151,6 +151,14 @@ groups:
           summary: "There is no recent backup."
           runbook: docs/operations/alerts.md#coordbackupoverdue
 
+      - alert: CoordHistoryFailing
+        expr: coord_history_failing == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot record the run history."
+          runbook: docs/operations/alerts.md#coordhistoryfailing
+
       - alert: CoordCertificateExpiresSoon
         expr: coord_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m

@@ -158,6 +158,15 @@ tests:
         eval_time: 33m
         exp_samples: [{labels: '{alertname="CoordBackupOverdue"}', value: 1}]
 
+  - name: CoordHistoryFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_history_failing{job="c", instance="n1"}', values: 1x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordHistoryFailing"}', value: 1}]
+
   - name: CoordCertificateExpiresSoon fires
     interval: 1m
     input_series:

@@ -99,6 +99,16 @@ ROWS = {
         panel("CPU cores", "short", rate("process_cpu_seconds_total", "instance")),
         panel("Resident memory", "bytes", most("process_resident_memory_bytes")),
     ),
+    "Run history": (
+        panel(
+            "Size",
+            "bytes",
+            most("coord_history_used_bytes"),
+            total("budget", "coord_history_budget_bytes"),
+        ),
+        panel("Gaps", "short", most("coord_history_gaps")),
+        panel("Evictions", "ops", rate("coord_history_evictions_total", "instance")),
+    ),
     "Storage and certificates": (
         panel(
             "Quotas used",
