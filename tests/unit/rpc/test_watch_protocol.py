@@ -146,6 +146,13 @@ async def test_a_huge_revision_needs_fragments(
     assert "`fragment`" in (await world.stream.read()).cancel_reason
 
 
+async def test_a_flood_of_filters_is_refused(world: World) -> None:
+    assert (
+        "at most 64 filters"
+        in (await world.stream.create(key=b"k", filters=[0] * 65)).cancel_reason
+    )
+
+
 async def test_only_hasleader_ends_a_stream_without_a_leader(world: World) -> None:
     strict = RawWatch(world.node.stubs.channel, (("hasleader", "true"),))
     await strict.create(key=b"k")

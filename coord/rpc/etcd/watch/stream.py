@@ -57,6 +57,7 @@ TOO_LARGE: Final = (
 )
 
 _NO_ID: Final = -1
+_MAX_FILTERS: Final = 64
 _NO_CEILING: Final = 1 << 63
 _MAX_NOTICES: Final = 1_024  # unsent responses without events, beyond one for each watcher
 _LOOK_AGAIN_S: Final = 0.1
@@ -161,6 +162,8 @@ class WatchStream(EtcdStream):
         invalid = validate_keys(interest.low, request.range_end)
         if invalid is not None:
             return etcd_refusal(invalid).metadata.get("message", invalid.message)
+        if len(request.filters) > _MAX_FILTERS:
+            return f"a watch may have at most {_MAX_FILTERS} filters"
         self.check_rights()
         try:
             if self._readable is not EVERYTHING:
@@ -402,7 +405,7 @@ class WatchStream(EtcdStream):
 
 def _interest_in(request: pb.WatchCreateRequest) -> Interest:
     low, high = interval(request.key or b"\0", request.range_end)
-    filters = request.filters
+    filters = request.filters[:_MAX_FILTERS]
     return Interest(
         low,
         high,
