@@ -52,7 +52,7 @@ def _cost(bench: Bench, _: System) -> Mapping[str, Metrics]:
             return runs[1] | {"per_second": on, "of_plain": on / fmean((off, off_again))}
 
         def agents(size: int) -> Metrics:
-            values = {"payload_bytes": size, "callers": RUNS_IN_FLIGHT}
+            values: dict[str, Any] = {"payload_bytes": size, "callers": RUNS_IN_FLIGHT}
             warm_up = agent_run.agent_job(bench, system, count=RUNS_IN_FLIGHT, **values)
             count = round(bench.run(system, warm_up)["per_second"] * bench.timing.duration_s)
             count = max(count, 2 * RUNS_IN_FLIGHT)
