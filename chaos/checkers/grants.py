@@ -97,7 +97,7 @@ def _writes_in_order(accepted: Sequence[Call]) -> Iterator[Wrong]:
 def _terms_grow(accepted: Sequence[Call]) -> Iterator[Wrong]:
     known = [call for call in _of(accepted, TAKE, LEADER) if call.result["token"]]
     ends = [call.returned or 0 for call in known]
-    newest = list(accumulate(known, lambda a, b: max(a, b, key=lambda one: one.result["token"])))
+    newest = list(accumulate(known, _newer))
     for call in known:
         if before := bisect_left(ends, call.invoked):
             older, newer = call.result["token"], newest[before - 1].result["token"]
@@ -106,3 +106,7 @@ def _terms_grow(accepted: Sequence[Call]) -> Iterator[Wrong]:
                     f"leader {older} was reported after leader {newer}",
                     [newest[before - 1], call],
                 )
+
+
+def _newer(first: Call, second: Call) -> Call:
+    return second if second.result["token"] > first.result["token"] else first

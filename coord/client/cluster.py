@@ -377,6 +377,7 @@ def _member(member: pb.MemberStatus) -> MemberStatus:
         version=member.version,
         peer_address=member.peer_address,
         checked_index=member.checked_index,
+        watchers=member.watchers,
         alarms=tuple(member.alarms),
         note=member.note,
         secured=member.secured,

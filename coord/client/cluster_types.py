@@ -15,7 +15,8 @@ class MemberStatus:
     `checked_index` is the last applied index at which the node confirmed that a majority, including
     itself, had identical state. `alarms` lists problems that need an operator's attention, such as
     SNAPSHOT_FAILED, and `note` describes anything unusual. A `secured` node accepts only TLS
-    connections; its certificate expires at `certificate_expires_unix_ms`.
+    connections; its certificate expires at `certificate_expires_unix_ms`. `watchers` is the number
+    of key watches that it serves.
     """
 
     id: str
@@ -32,6 +33,7 @@ class MemberStatus:
     note: str = ""
     secured: bool = False
     certificate_expires_unix_ms: int = 0
+    watchers: int = 0
 
 
 @dataclass(frozen=True, slots=True)

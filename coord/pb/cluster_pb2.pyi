@@ -11,7 +11,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class MemberStatus(_message.Message):
-    __slots__ = ("id", "address", "role", "term", "commit_index", "applied_index", "reachable", "version", "peer_address", "checked_index", "alarms", "note", "secured", "certificate_expires_unix_ms")
+    __slots__ = ("id", "address", "role", "term", "commit_index", "applied_index", "reachable", "version", "peer_address", "checked_index", "alarms", "note", "secured", "certificate_expires_unix_ms", "watchers")
     ID_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ROLE_FIELD_NUMBER: _ClassVar[int]
@@ -26,6 +26,7 @@ class MemberStatus(_message.Message):
     NOTE_FIELD_NUMBER: _ClassVar[int]
     SECURED_FIELD_NUMBER: _ClassVar[int]
     CERTIFICATE_EXPIRES_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
+    WATCHERS_FIELD_NUMBER: _ClassVar[int]
     id: str
     address: str
     role: str
@@ -40,7 +41,8 @@ class MemberStatus(_message.Message):
     note: str
     secured: bool
     certificate_expires_unix_ms: int
-    def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., reachable: bool = ..., version: _Optional[str] = ..., peer_address: _Optional[str] = ..., checked_index: _Optional[int] = ..., alarms: _Optional[_Iterable[str]] = ..., note: _Optional[str] = ..., secured: bool = ..., certificate_expires_unix_ms: _Optional[int] = ...) -> None: ...
+    watchers: int
+    def __init__(self, id: _Optional[str] = ..., address: _Optional[str] = ..., role: _Optional[str] = ..., term: _Optional[int] = ..., commit_index: _Optional[int] = ..., applied_index: _Optional[int] = ..., reachable: bool = ..., version: _Optional[str] = ..., peer_address: _Optional[str] = ..., checked_index: _Optional[int] = ..., alarms: _Optional[_Iterable[str]] = ..., note: _Optional[str] = ..., secured: bool = ..., certificate_expires_unix_ms: _Optional[int] = ..., watchers: _Optional[int] = ...) -> None: ...
 
 class BackupStatus(_message.Message):
     __slots__ = ("last_unix_ms", "last_revision", "last_node_id", "interval_ms", "failed_unix_ms", "error")

@@ -455,6 +455,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.MemberStatus.note": "A human-readable note on anything unusual, such as that none of the node's addresses is reachable.",
     "coord.v1.MemberStatus.role": "leader, follower, candidate or learner; empty when unreachable.",
     "coord.v1.MemberStatus.secured": "The node accepts only TLS connections.",
+    "coord.v1.MemberStatus.watchers": "The watches of keys that the node serves.",
     "coord.v1.MoveRunsRequest.target": "Empty = unpin the runs. Tasks that the target does not handle are not moved.",
     "coord.v1.MoveRunsRequest.workflow_id": "Set at most one of these IDs, to move only that run and its descendants.",
     "coord.v1.Needs": "What a task needs in order to start, in addition to a free slot.",

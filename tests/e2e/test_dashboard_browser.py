@@ -45,6 +45,9 @@ def details(show: Showcase) -> list[str]:
         page("worker", id=show.busy_worker),
         page("worker", id=show.idle_worker),
         page("lock", name=show.lock),
+        *(page("locks", kind=kind) for kind in ("semaphore", "election", "group", "barrier")),
+        page("lock", kind="semaphore", name="gpus"),
+        *("leases", "watchers"),
         page("key", name=show.key),
     ]
 

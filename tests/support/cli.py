@@ -87,6 +87,16 @@ class _Group:
     async def lock(self, *arguments: Any, **options: Any) -> AsyncIterator[Any]:
         yield self._client.answer(f"{self._group}.lock", arguments, options)
 
+    @asynccontextmanager
+    async def hold(self, *arguments: Any, **options: Any) -> AsyncIterator[Any]:
+        yield self._client.answer(f"{self._group}.hold", arguments, options)
+
+    lead = member = hold
+
+    async def observe(self, *arguments: Any, **options: Any) -> AsyncIterator[Any]:
+        for one in self._client.answer(f"{self._group}.observe", arguments, options):
+            yield one
+
     async def stream(self, *arguments: Any, **options: Any) -> AsyncIterator[Any]:
         for event in self._client.answer(f"{self._group}.stream", arguments, options):
             yield event

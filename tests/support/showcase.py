@@ -248,7 +248,17 @@ async def showcase(endpoints: Any = None, credentials: Any = None) -> AsyncItera
             show.client, show.lock, ["release-2.4.1", "release-2.4.2", "schema-migration"]
         )
         await show.client.locks.acquire("crm/customer-881", holder="sync_crm", ttl_ms=3_600_000)
+        await _primitives(show.client)
         yield show
+
+
+async def _primitives(client: Client) -> None:
+    for number in (1, 2):
+        holder, address = f"search-{number}", f"10.0.0.{number}:8080"
+        await client.locks.acquire("search/index", shared=True, holder=holder)
+        await client.semaphores.acquire("gpus", 8, permits=number + 1, holder=holder)
+        await client.groups.join("search", address, holder=holder)
+    await client.elections.campaign("scheduler", "10.0.0.1:8080", holder="search-1")
 
 
 async def _settings(show: Showcase) -> None:

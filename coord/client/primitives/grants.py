@@ -106,7 +106,7 @@ class _Held:
         return min(self._own_end_s, self.session.alive_until_s)
 
     def renew(self, left_ms: int) -> None:
-        """Note that the lock's own TTL ends after this time, unless somebody refreshes it."""
+        """Note that the lock's own TTL ends after this time, unless it is refreshed."""
         if self._expiry is not None:
             self._expiry.cancel()
         if self.lost.told:
@@ -348,8 +348,8 @@ class Grants:
         return f"{name}#{self._last_holder}"
 
     def _give_up(self, session: Session, name: str, token: int) -> None:
-        """Give up a lock that was reported as lost, so that nobody who waits for it has to wait for
-        the end of the session."""
+        """Give up a lock that was reported as lost, so that its waiters need not wait for the end
+        of the session."""
         self._forget(token)
         if not (self._core.closed or session.lost.is_set()):
             self._in_background(self._release_lost(session, name, token))

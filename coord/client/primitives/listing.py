@@ -7,6 +7,7 @@ import builtins
 from collections.abc import AsyncGenerator
 from typing import ClassVar, Final
 
+from coord import clock
 from coord.client.context import ClientContext
 from coord.client.primitives.grants import Grants
 from coord.client.primitives.methods import GET_LOCK, LIST_LOCKS, OBSERVE_LOCK
@@ -79,12 +80,13 @@ class Primitive:
         """Yield the holders now and after each change. Only the first read fails in an outage."""
         known = await self._holders(name, timeout_ms)
         yield known
+        wait_ms = max(_POLL_MS, clock.sure_contact_ms)
         while True:
             request = pb.ObserveLockRequest(
-                kind=self._kind, name=name, version=known.version, wait_ms=_POLL_MS
+                kind=self._kind, name=name, version=known.version, wait_ms=wait_ms
             )
             try:
-                reply = await self._core.read(OBSERVE_LOCK, request, timeout_ms, wait_ms=_POLL_MS)
+                reply = await self._core.read(OBSERVE_LOCK, request, timeout_ms, wait_ms=wait_ms)
             except CoordError as error:
                 if not (error.retryable or isinstance(error, IndefiniteError)):
                     raise

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
+from coord import clock
 from coord.client.context import ClientContext
 from coord.client.primitives.methods import AWAIT_LOSS
 from coord.client.session import Session
@@ -70,12 +71,11 @@ class LossWatch:
             poll.add_done_callback(self._polls.discard)
 
     async def _poll(self, session: Session, names: dict[int, str]) -> None:
+        wait_ms = max(_POLL_MS, clock.sure_contact_ms)
         grants = [pb.GrantId(name=name, fencing_token=token) for token, name in names.items()]
-        request = pb.AwaitLossRequest(
-            session_id=session.session_id, grants=grants, wait_ms=_POLL_MS
-        )
+        request = pb.AwaitLossRequest(session_id=session.session_id, grants=grants, wait_ms=wait_ms)
         try:
-            reply = await self._core.read(AWAIT_LOSS, request, None, wait_ms=_POLL_MS)
+            reply = await self._core.read(AWAIT_LOSS, request, None, wait_ms=wait_ms)
         except SessionExpiredError:
             self._core.keeper.lost(session)
         except CoordError as error:  # meanwhile the session's TTL bounds the holders' doubt

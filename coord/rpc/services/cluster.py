@@ -149,6 +149,7 @@ class ClusterService:
                 reachable=True,
                 version=_VERSION,
                 checked_index=status.checked_index,
+                watchers=backend.key_watches.count,
                 alarms=(*status.alarms, *backend.backups.alarms),
                 secured=backend.certificates is not None,
                 certificate_expires_unix_ms=_expires_ms(backend.certificates),

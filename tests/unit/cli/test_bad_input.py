@@ -51,6 +51,8 @@ GIVEN = {
     "serial": "7f",
     "lease": "7",
     "after": "1",
+    "limit": "2",
+    "parties": "2",
 }
 EXTRA = {
     "coord deployment move": ["--unpin"],

@@ -1,64 +1,166 @@
-"""Locks: their holders and waiters."""
+"""Locks, semaphores, elections, groups and barriers, with their holders and waiters. Also leases on
+keys, and the watchers of each node."""
 
 from __future__ import annotations
 
-from typing import Final
+import asyncio
+from dataclasses import replace
+from typing import Final, NamedTuple
 
-from coord.client import LockInfo
+from coord.client import LockExplanation, WaitLink
+from coord.client.primitives.listing import Primitive
 from coord.web.dashboard import explain
-from coord.web.dashboard.reading import optional
+from coord.web.dashboard.reading import optional, paged
 from coord.web.dashboard.section import Section
-from coord.web.dashboard.visit import Visit
+from coord.web.dashboard.visit import BadInput, Visit
 
 section = Section()
 
 _LISTED: Final = 50
+_SHOWN_BLOCKERS: Final = 5
+_SEVERAL_TASKS: Final = "If a session runs several tasks, the cycle can still resolve itself."
+_WARNING: Final = "The holder may still be working. Release its grant anyway?"
+
+
+class Kind(NamedTuple):
+    """The words of one kind. `command` creates an example."""
+
+    name: str
+    holder: str
+    waiter: str
+    command: str
+
+    @property
+    def plural(self) -> str:
+        return f"{self.name}s"
+
+
+_KINDS: Final = {
+    kind.name: kind
+    for kind in (
+        Kind("lock", "Holder", "Waiter", "coord lock acquire deploy"),
+        Kind("semaphore", "Holder", "Waiter", "coord semaphore acquire gpus --limit 4"),
+        Kind("election", "Leader", "Candidate", "coord election campaign scheduler"),
+        Kind("group", "Member", "", "coord group join search --value 10.0.0.1:8080"),
+        Kind("barrier", "", "Waiter", "coord barrier wait ready --parties 2"),
+    )
+}
 
 
 @section.page("locks", title="Locks", refresh_ms=3_000)
 async def locks(visit: Visit) -> dict[str, object]:
-    prefix, after = visit.text("prefix"), visit.text("after")
-    found = await optional(visit.client.locks.list(prefix, _LISTED + 1, after))
+    kind, prefix, after = _kind(visit), visit.text("prefix"), visit.text("after")
+    found = await optional(_part(visit, kind).list(prefix, _LISTED + 1, after))
     denied, found = found is None, found or []
+    query = {"kind": visit.text("kind"), "prefix": prefix}
     more = len(found) > _LISTED
     return {
+        "title": kind.plural.capitalize(),
+        "tabs": _tabs(visit, kind.plural),
+        "kind": kind,
         "locks": found[:_LISTED],
         "prefix": prefix,
         "denied": denied,
-        "next_url": visit.url("locks", prefix=prefix, after=found[_LISTED - 1].name)
-        if more
-        else "",
-        "first_url": visit.url("locks", prefix=prefix) if after else "",
+        "next_url": visit.url("locks", **query, after=found[_LISTED - 1].name) if more else "",
+        "first_url": visit.url("locks", **query) if after else "",
     }
 
 
 @section.page("lock", title="Lock", nav="locks", refresh_ms=3_000)
 async def lock(visit: Visit) -> dict[str, object]:
-    name = visit.required("name")
-    info = await visit.client.locks.get(name)
-    return {"title": name, "name": name, "lock": info, "chain": _chain(info)}
+    kind, name = _kind(visit), visit.required("name")
+    info = await _part(visit, kind).get(name)
+    why = None
+    if info is not None and info.held and info.waiters:
+        why = await optional(visit.client.locks.explain(name, kind=kind.name))
+        why = why or LockExplanation(info, (), complete=False)
+    chain = _chain(visit, why) if why is not None and why.lock.waiters else []
+    return {"title": name, "kind": kind, "lock": info, "chain": chain}
 
 
 @section.action("lock/release")
 async def release(visit: Visit) -> str:
     """The token identifies the holder that the user saw, so a later one keeps the lock."""
-    name = visit.required("name")
+    kind, name = _kind(visit), visit.required("name")
     await visit.client.locks.release_by_token(name, visit.number("token") or 0)
-    return f"Released lock {name}."
+    return f"Released {kind.name} {name}."
 
 
-def _chain(info: LockInfo | None) -> list[explain.Link]:
-    if info is None or not info.waiters:
-        return []
+@section.page("leases", title="Leases", nav="locks", refresh_ms=5_000)
+async def leases(visit: Visit) -> dict[str, object]:
+    client = visit.client.leases
+    ids = await optional(client.list())
+    shown, paging = paged(visit, "leases", ids or (), "{:x}".format)
+    found = await asyncio.gather(*(optional(client.get(one, keys=True)) for one in shown))
+    rows = [one for one in found if one is not None]
+    return paging | {"tabs": _tabs(visit, "leases"), "leases": rows, "denied": ids is None}
+
+
+@section.action("lease/revoke")
+async def revoke(visit: Visit) -> str:
+    lease_id = visit.number("id", low=-(2**63)) or 0
+    revoked = await visit.client.leases.revoke(lease_id)
+    return f"Revoked lease {lease_id:x}." if revoked else f"Lease {lease_id:x} had already ended."
+
+
+@section.page("watchers", title="Watchers", nav="locks", refresh_ms=5_000)
+async def watchers(visit: Visit) -> dict[str, object]:
+    status = await visit.client.cluster.status()
+    return {"tabs": _tabs(visit, "watchers"), "members": status.members}
+
+
+def _kind(visit: Visit) -> Kind:
+    kind = _KINDS.get(visit.text("kind") or "lock")
+    if kind is None:
+        raise BadInput(f"The field “kind” must be one of {', '.join(_KINDS)}.")
+    return kind
+
+
+def _part(visit: Visit, kind: Kind) -> Primitive:
+    part: Primitive = getattr(visit.client, kind.plural)
+    return part
+
+
+def _tabs(visit: Visit, current: str) -> list[tuple[str, str, bool]]:
+    urls = {kind.plural: visit.url("locks", kind=name) for name, kind in _KINDS.items()}
+    urls |= {page: visit.url(page) for page in ("leases", "watchers")}
+    return [(name.capitalize(), url, name == current) for name, url in urls.items()]
+
+
+def _chain(visit: Visit, why: LockExplanation) -> list[explain.Link]:
+    """Return the first waiter, followed by a deadlock cycle or else by the holders."""
+    info, cycle = why.lock, why.cycle
     first = info.waiters[0]
-    until = "stops refreshing it" if info.remaining_ms else "loses its session"
-    fields = {"name": info.name, "token": info.fencing_token}
-    warning = "The holder may still be working. Release its lock anyway?"
-    return [
-        explain.Link(first.holder or f"Session {first.session_id}", "It is next in line."),
-        explain.Link(
-            info.holder or f"Session {info.session_id}",
-            f"It holds the lock until it releases it or {until}.",
-            remedies=[explain.Remedy("Release", "lock/release", fields, confirm=warning)],
-        ),
-    ]
+    links = [explain.Link(first.holder or f"Session {first.session_id}", "It is next in line.")]
+    if len(cycle) > 1:
+        following = (*cycle[1:], cycle[0])
+        links += [_in_cycle(visit, *pair) for pair in zip(cycle, following, strict=True)]
+        return [*links[:-1], replace(links[-1], text=f"{links[-1].text} {_SEVERAL_TASKS}")]
+    for one in info.holders[:_SHOWN_BLOCKERS]:
+        what = f"{one.permits} of {info.limit} permits" if info.limit else f"the {info.kind}"
+        until = "stops refreshing it" if one.remaining_ms else "loses its session"
+        links.append(
+            explain.Link(
+                one.holder or f"Session {one.session_id}",
+                f"It holds {what} until it releases its grant or {until}.",
+                remedies=[_remedy(info.kind, info.name, one.fencing_token)],
+                root=True,
+            )
+        )
+    return links
+
+
+def _in_cycle(visit: Visit, link: WaitLink, following: WaitLink) -> explain.Link:
+    return explain.Link(
+        link.holder or f"Session {link.session_id}",
+        f"Deadlock cycle: its session holds {link.kind} {link.name} and waits for "
+        f"{following.kind} {following.name}.",
+        visit.url("lock", kind=link.kind, name=link.name),
+        [_remedy(link.kind, link.name, link.fencing_token)],
+        tone="bad",
+    )
+
+
+def _remedy(kind: str, name: str, token: int) -> explain.Remedy:
+    fields = {"kind": kind, "name": name, "token": token}
+    return explain.Remedy("Release", "lock/release", fields, confirm=_WARNING)
