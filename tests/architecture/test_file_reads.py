@@ -25,6 +25,7 @@ EXEMPT = {
     "chaos.workloads.journal": "what its handlers write",
     "coord.backup.directory": "backups, which are binary and streamed",
     "coord.cli.keys.guard": "/proc",
+    "coord.web.dashboard.rendering": "its own static files",
     "coord.cli.new": "templates in the package",
     "coord.demo": "the standard library, and its own report",
     "coord.wal": "the data directory",

@@ -113,6 +113,13 @@ def signal_remedy(kind: str, run_id: str, name: str = "") -> Remedy:
     return Remedy("Send signal", f"{kind}/signal", {"id": run_id}, inputs)
 
 
+def retry_remedy(task: Task) -> Remedy:
+    """Return the button that runs a task again. A node's task is retried through its workflow."""
+    if task.workflow_id and task.node not in {"on_failure", "on_exit"}:
+        return Remedy("Retry node", "workflow/retry", {"id": task.workflow_id, "node": task.node})
+    return Remedy("Retry", "task/retry", {"id": task.task_id})
+
+
 def sentence(text: str) -> str:
     """Return a clause of the cluster as a sentence."""
     return f"{text[:1].upper()}{text[1:].removesuffix('.')}."
@@ -196,10 +203,7 @@ class _Walk:
             return [signal_remedy("task", task.task_id, names[0])] if names else []
         if why.state is not TaskState.DEAD:
             return []
-        found = [Remedy("Retry", "task/retry", own)]
-        if task.workflow_id:
-            node = {"id": task.workflow_id, "node": task.node}
-            found = [Remedy("Retry node", "workflow/retry", node)]
+        found = [retry_remedy(task)]
         if "BLOCKS_KEY" in why.reasons:
             question = "The task is given up, and the next task with its key starts."
             found.append(Remedy("Cancel task", "task/cancel", own, confirm=question))

@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from starlette.responses import Response
@@ -26,7 +26,7 @@ from coord.client import (
 from coord.escapes import escape_text, json_text
 from coord.web.dashboard import explain, timeline
 from coord.web.dashboard.cookies import Cookies
-from coord.web.dashboard.recorded import if_recorded
+from coord.web.dashboard.recorded import BRIEFLY_MS, if_available, if_recorded
 from coord.web.dashboard.rendering import HEADERS, download
 from coord.web.dashboard.section import Section
 from coord.web.dashboard.visit import BadInput, Done, Visit
@@ -74,7 +74,8 @@ async def task_page(visit: Visit) -> dict[str, object]:
     rows = timeline.step_rows(task.submitted_ms, entries, task.attempts)
     rows = [row for row in rows if after < int(row.select) <= last]
     spans = timeline.attempt_spans(task.submitted_ms, end_ms, task.attempts)
-    is_complete = bool(task.attempts) or (live is not None and not live.attempt)
+    # Attempts that the history has missed would look like waiting.
+    is_complete = task.attempts[0].number <= 1 if task.attempts else live and not live.attempt
     whole = [timeline.Row("Task", "", spans)] if is_complete else []
     number = visit.number("step", 0, high=2**31)
     step = await _steps(visit, task, number - 1, 1, with_outcomes=True) if number else []
@@ -93,6 +94,7 @@ async def task_page(visit: Visit) -> dict[str, object]:
         "step_name": timeline.step_name(step[0]) if step else "",
         "children": children,
         "child_count": child_count,
+        "retry": live and explain.retry_remedy(live),
         "signal": explain.signal_remedy("task", task.id),
         "refresh_ms": _refresh_ms(task),
     }
@@ -106,22 +108,21 @@ def _refresh_ms(task: _Shown) -> int:
 
 async def _load(visit: Visit, *, omit_large: bool = True) -> _Shown:
     client, task_id = visit.client, visit.required("id").strip()
-
-    async def recorded() -> RunDetails | None:
-        return await if_recorded(client.history.get(task_id, kind="task"))
-
     try:
         live = await client.tasks.get(task_id, omit_large=omit_large)
     except NotFoundError:
-        if (details := await recorded()) is None:
+        if (details := await if_recorded(client.history.get(task_id, kind="task"))) is None:
             raise
         return _from_history(details)
-    if live.state is TaskState.COMPLETED and (details := await recorded()):
-        task = _from_history(details)  # completion has dropped the input and the journal
-        task.live, task.result = live, live.result
-        return task
     task = _from_state(live)
-    task.attempts = await if_recorded(client.history.attempts(task_id)) or ()
+    if live.state is TaskState.COMPLETED:  # completion has dropped the input and the journal
+        reading = client.history.get(task_id, kind="task", timeout_ms=BRIEFLY_MS)
+        if details := await if_available(reading):
+            return replace(_from_history(details), live=live, result=live.result)
+        return task
+    task.attempts = (
+        await if_available(client.history.attempts(task_id, timeout_ms=BRIEFLY_MS)) or ()
+    )
     task.charges = sum((Counter(one.charges) for one in task.attempts), Counter[str]())
     return task
 
@@ -181,8 +182,10 @@ async def _children(visit: Visit, task: _Shown) -> tuple[Sequence[Child], int]:
     """Return some children and their number. The history has those that the cluster has purged."""
     if task.live and (task.live.relatives.children or not task.live.finished):
         return task.live.relatives.children, task.live.relatives.child_count
-    listing = visit.client.history.list(parent_task_id=task.id, limit=_SHOWN_CHILDREN)
-    page = await if_recorded(listing)
+    listing = visit.client.history.list(
+        parent_task_id=task.id, limit=_SHOWN_CHILDREN, timeout_ms=BRIEFLY_MS
+    )
+    page = await if_available(listing)
     runs = page.runs if page else ()
     children = [Child(run.id, run.kind == "workflow", run.state, finished=True) for run in runs]
     return children, 0 if page and page.next_before else len(children)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 
 import pytest
 
-from coord.client import JournalState, TaskSpec, TaskState, WorkflowState
+from coord.client import BusyError, JournalState, TaskSpec, TaskState, WorkflowState
 from coord.pb.workflow_pb2 import Commit
 from coord.web.dashboard.pages import bulk, runs, task
 from tests.support.dashboard import Dashboard, Page, dashboard
@@ -57,6 +58,7 @@ async def test_runs_are_filtered_and_paged_by_the_url(monkeypatch: pytest.Monkey
             await d.get(f"/runs?{bad}", status=400)
 
 
+@pytest.mark.slow
 async def test_workflows_are_filtered_and_paged(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runs, "PAGE_ROWS", 1)
     monkeypatch.setattr(runs, "_SEARCHED_WORKFLOWS", 2)
@@ -157,6 +159,7 @@ async def test_the_actions_of_a_task(monkeypatch: pytest.MonkeyPatch) -> None:
         assert (await client.tasks.get(task_id)).state is TaskState.READY
 
 
+@pytest.mark.slow
 async def test_the_actions_of_a_workflow() -> None:
     async with dashboard() as d:
         client = d.cluster.client
@@ -187,6 +190,52 @@ async def test_the_actions_of_a_workflow() -> None:
         await d.get("workflow", id="copy", tab="x", status=400)
 
 
+async def test_a_task_without_history_claims_no_timings() -> None:
+    async with dashboard() as d:
+        client = d.cluster.client
+        await client.history.configure(enabled=False)
+        task_id = (await client.tasks.submit("q", b"secret")).task_id
+        await client.tasks.complete(await claim(d), b"done")
+        page = await d.get("task", id=task_id)
+        assert (stats_of(page)["Waiting"], stats_of(page)["Running"]) == ("–", "–")
+        assert "The input was discarded" in page.text
+        await d.get("task/value", id=task_id, part="input", status=404)
+        assert "not being recorded" in (await d.get("runs", history=1)).text
+
+
+async def test_a_damaged_history_does_not_hide_a_task(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def damaged(*_: object, **__: object) -> None:
+        raise BusyError("cannot read the history", "BUSY", retryable=True)
+
+    monkeypatch.setattr("coord.client.history.history.History._pages", damaged)
+    async with dashboard() as d:
+        task_id = (await d.cluster.client.tasks.submit("q", b"the input")).task_id
+        assert "the input" in (await d.get("task", id=task_id)).texts("pre")
+        assert "cannot read" in (await d.get("task", id="t999", status=429)).text.lower()
+
+
+async def test_a_failed_handler_is_retried_as_a_task() -> None:
+    definition = {"name": "w", "nodes": {"a": {"queue": "q"}}, "on_exit": {"queue": "q"}}
+    async with dashboard() as d:
+        tasks = d.cluster.client.tasks
+        await d.cluster.client.workflows.start(definition)
+        await tasks.complete(await claim(d))
+        await tasks.fail(handler := await claim(d), "bug", retryable=False)
+        await d.press(await d.get("task", id=handler.task_id), "Retry")
+        assert (await tasks.get(handler.task_id)).state is TaskState.READY
+
+
+async def test_a_page_recovers_when_the_leader_returns() -> None:
+    async with dashboard(timeout_ms=500) as d:
+        outage = asyncio.create_task(d.cluster.lose_leader(5))
+        await d.cluster.settle()
+        page = await d.get("runs", status=503)
+        assert page.all("main")[0].attrs["data-refresh-ms"] == "2000"
+        await outage
+        await d.get("runs")
+
+
+@pytest.mark.slow
 async def test_a_map_is_one_box_however_many_items_it_has() -> None:
     nodes = {
         "plan": {"queue": "q"},
@@ -206,6 +255,7 @@ async def test_a_map_is_one_box_however_many_items_it_has() -> None:
         assert len(page.response.content) < 30_000
 
 
+@pytest.mark.slow
 async def test_hostile_text_stays_text_and_names_survive_forms() -> None:
     async with dashboard() as d, hostile_data() as bad:
         client = bad.client
