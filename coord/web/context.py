@@ -16,6 +16,7 @@ class Web:
         self.settings = settings
         self.clients = ClientPool(settings)
         self.streams = Streams(settings.max_streams)
+        self.large_value_bytes = 0  # in responses that have not been sent yet
 
 
 def web_of(request: Request) -> Web:

@@ -103,7 +103,10 @@ async def test_starts_announces_survives_a_kill_and_leaves_nothing(tmp_path: Pat
         assert len(nodes) == 3
         assert os.listdir(tmp_path)
 
-        nodes[0].kill()
+        url = re.search(r"Dashboard and HTTP API: (\S+)", running.text)[1]
+        async with httpx.AsyncClient(base_url=url, trust_env=False, timeout=30) as http:
+            csrf = re.search(r'data-csrf="(.+?)"', (await http.get("/queues")).text)[1]
+            await http.post("/cluster/kill-leader", data={"csrf": csrf})
         await running.says("was killed by SIGKILL; restarting it")
         await running.says("coord dev: restarted")
         assert running.process.returncode is None

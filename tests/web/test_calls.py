@@ -138,7 +138,8 @@ async def test_scale_has_numbers_also_before_the_first_task(http) -> None:
     assert (await http.get("/scale/q?namespace=other")).json()["wanted_slots"] == 1
 
 
-async def test_values_above_a_mebibyte_travel_as_themselves() -> None:
+@pytest.mark.slow
+async def test_values_above_a_mebibyte_travel_as_themselves(monkeypatch) -> None:
     large = ["x" * 1_100_000]
     async with local_node() as node, web_client(node.address) as http:
         await call(http, "Tasks/Submit", {"tasks": [{"queue": "q", "payload": large}]})
@@ -156,3 +157,14 @@ async def test_values_above_a_mebibyte_travel_as_themselves() -> None:
         assert (await call(http, "Workflows/Get", {"id": "w1"}))["workflow"]["result"] == large
         results = await call(http, "Workflows/Results", {"id": "w1", "node": "a"})
         assert results["results"][0]["result"] == large
+        assert http.app.state.web.large_value_bytes == 0
+        monkeypatch.setattr("coord.web.api.large_values.MAX_UNSENT_BYTES", 0)
+        assert await refusal(http, "Workflows/Get", {"id": "w1"}) == (429, "BUSY")
+
+
+async def test_a_task_continues_the_trace_of_its_request(http) -> None:
+    parent = f"00-{'ab' * 16}-{'cd' * 8}-01"
+    await call(http, "Tasks/Submit", TASK, traceparent=parent, tracestate="a=1")
+    assert (await claim(http))[0]["trace"] == {"traceparent": parent, "tracestate": "a=1"}
+    await call(http, "Tasks/Submit", TASK, traceparent="malformed")
+    assert "trace" not in (await claim(http))[0]

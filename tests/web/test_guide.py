@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import shlex
 import shutil
 
 import pytest
+import typer
 
+from coord.cli.app import app
 from tests.support.pages import Page
 from tests.support.rpc import local_node
 from tests.support.web import served_web
@@ -32,3 +35,9 @@ async def test_the_snippets_print_what_their_comments_say(name: str) -> None:
         printed, _ = await shell.communicate()
     assert printed.decode().splitlines() == re.findall(r"^# (.*)", script, re.MULTILINE)
     assert shell.returncode == 0
+
+
+def test_the_command_on_the_operations_page_parses() -> None:
+    _, name, *arguments = shlex.split(Page("operations/web.md").block("--ca").replace("\\\n", ""))
+    command = typer.main.get_command(app).get_command(None, name)
+    assert command.make_context(name, arguments).params["listen"] == "0.0.0.0:7700"

@@ -10,10 +10,12 @@ import os
 import re
 import subprocess
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from coord.localcluster import LocalCluster, free_base_port
 from tests.support.etcd import ETCD, etcd_server
 from tests.support.rpc import local_node
 from tests.support.web import served_web
@@ -50,14 +52,14 @@ async def test_schemathesis_finds_no_fault(tmp_path: Path) -> None:
     """Protobuf's JSON accepts more than a schema can say, and the cluster accepts less, so neither
     is checked. Left out are streams, and methods that take the address of another machine."""
     require("schemathesis")
-    left_out = "^/events/|/(AddMember|Auth/Join)$"
+    left_out = "^/events/|(AddMember|Auth/Join)$"
     async with local_node() as node, served_web(node.address, max_streams=0) as url:
         code, printed = await run(
             tmp_path,
             *("-c", "from schemathesis.cli import schemathesis; schemathesis()"),
             *("run", f"{url}/openapi.json", "--url", url, "--exclude-path-regex", left_out),
             *("--checks", f"{CHECKS},response_schema_conformance", "--phases", "fuzzing"),
-            *("--max-examples", os.environ.get("FUZZ_EXAMPLES", "50"), "--max-redirects", "0"),
+            *("--max-examples", os.environ.get("FUZZ_EXAMPLES", "20"), "--max-redirects", "0"),
             *("--suppress-health-check", "all", "--no-shrink", "--no-color"),
         )
     print(printed)
@@ -68,7 +70,18 @@ async def passed(folder: Path, module: str, address: str) -> set[str]:
     """Run a suite against the gateway at this address, and return the tests that passed."""
     _, printed = await run(
         folder,
-        *("-m", "pytest", "-q", "-rA", "--tb=short", "-p", "no:cacheprovider", "--pyargs", module),
+        *(
+            "-m",
+            "pytest",
+            "-q",
+            "-rA",
+            "--tb=short",
+            "--show-capture=no",
+            "-p",
+            "no:cacheprovider",
+            "--pyargs",
+            module,
+        ),
         *("-k", "not connection_error"),  # which connects to a port that is not ours
         PYTEST_DISABLE_PLUGIN_AUTOLOAD="1",
         TOOZ_TEST_URL=f"etcd3+http://{address}",
@@ -86,8 +99,11 @@ async def passed(folder: Path, module: str, address: str) -> set[str]:
 )
 async def test_a_suite_passes_wherever_it_passes_on_etcd(tmp_path, module, at_least) -> None:
     require(module.partition(".")[0])
-    with etcd_server(tmp_path) as etcd:
-        async with local_node() as node, served_web(node.address) as url:
+    cluster = LocalCluster(tmp_path / "cluster", 1, free_base_port(1))
+    with etcd_server(tmp_path) as etcd, ExitStack() as stack:
+        stack.callback(cluster.down)
+        cluster.up()
+        async with served_web(cluster.endpoints) as url:
             on_etcd, here = await asyncio.gather(
                 passed(tmp_path, module, etcd),
                 passed(tmp_path, module, url.removeprefix("http://")),

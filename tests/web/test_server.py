@@ -136,6 +136,8 @@ async def test_https_takes_a_renewed_certificate_but_not_half_of_one(tmp_path) -
         certificate.refresh()
         assert await status(first) == 200
         third = write_pair(tmp_path, Authority.create("third"))
+        for file in (tmp_path / "web.crt", tmp_path / "web.key"):  # as PowerShell writes them
+            file.write_text(file.read_text(), encoding="utf-16", newline="\r\n")
         certificate.refresh()
         assert await status(third) == 200
 

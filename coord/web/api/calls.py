@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
 from starlette.requests import Request
 from starlette.responses import Response
+from starlette.types import Receive, Scope, Send
 
 from coord.client import Client
 from coord.client.journal_types import JOURNAL_FORMAT
@@ -34,6 +36,7 @@ DEFAULT_TTL_MS: Final = 15_000
 TOKEN_REQUESTS: Final = (auth_pb2.LoginRequest, auth_pb2.CreateTokenRequest)
 """Without `secret_hash`, these get a secret from this process, and their response has the token."""
 
+_NO_STORE: Final = {"Cache-Control": "no-store"}
 _SMALL_BYTES: Final = 64 * 1024  # larger messages are converted in a thread
 # Writes whose second execution does no harm, so that they are retried even without a sequence.
 _REPEATABLE: Final = (
@@ -55,19 +58,35 @@ async def serve_call(method: ApiMethod, request: Request) -> Response:
     if (key := request.headers.get(idempotency.HEADER)) is not None:
         idempotency.apply_key(method, message, key)
     _fill_defaults(message)
+    _fill_trace(message, request)
     token = _draw_token(message)
-    lease = web_of(request).clients.for_login() if method.public else client_for(request)
-    async with lease as client:
-        async with uploaded(client, message):
-            calling = _call(client, method, message)
-            is_waiting = getattr(message, "wait_ms", 0)
-            reply = await (
-                while_connected(request, calling, method.reads) if is_waiting else calling
-            )
-        await Downloads(client).resolve(message, reply)
-        fingerprint = client._core.caller.discovery.access.fingerprint
-    extra = {"token": replace(token, fingerprint=fingerprint).text} if token else None
-    return json_response(await converted(reply.ByteSize(), partial(write_message, reply, extra)))
+    web = web_of(request)
+    with ExitStack() as until_sent:
+        async with web.clients.for_login() if method.public else client_for(request) as client:
+            async with uploaded(client, message):
+                calling = _call(client, method, message)
+                if getattr(message, "wait_ms", 0):
+                    calling = while_connected(request, calling, method.reads)
+                reply = await calling
+            await until_sent.enter_context(closing(Downloads(client, web))).resolve(message, reply)
+            fingerprint = client._core.caller.discovery.access.fingerprint
+        extra = {"token": replace(token, fingerprint=fingerprint).text} if token else None
+        text = await converted(reply.ByteSize(), partial(write_message, reply, extra))
+        return _Answer(text, until_sent.pop_all())
+
+
+class _Answer(Response):
+    """A successful response that closes `until_sent` when its client has read it."""
+
+    def __init__(self, text: str, until_sent: ExitStack) -> None:
+        super().__init__(text + "\n", 200, _NO_STORE, "application/json")
+        self._until_sent = until_sent
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        with self._until_sent:
+            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+            await send({"type": "http.response.body", "body": self.body, "more_body": True})
+            await send({"type": "http.response.body"})  # which waits for the previous part
 
 
 async def converted(size: int, convert: Callable[[], T]) -> T:
@@ -77,7 +96,7 @@ async def converted(size: int, convert: Callable[[], T]) -> T:
 
 def json_response(text: str) -> Response:
     """Return a successful response with a JSON text."""
-    return Response(text + "\n", 200, {"Cache-Control": "no-store"}, "application/json")
+    return Response(text + "\n", 200, _NO_STORE, "application/json")
 
 
 def _fill_defaults(message: Any) -> None:
@@ -96,6 +115,18 @@ def _fill_defaults(message: Any) -> None:
         message.max_tasks = message.max_tasks or 1
         message.lease_ttl_ms = message.lease_ttl_ms or DEFAULT_TTL_MS
         message.journal_format = message.journal_format or JOURNAL_FORMAT
+
+
+def _fill_trace(message: Any, request: Request) -> None:
+    """Let a new task or workflow continue the trace in the W3C headers, unless it names one."""
+    if not (parent := request.headers.get("traceparent")):
+        return
+    state = ",".join(request.headers.getlist("tracestate"))
+    context = common_pb2.TraceContext(traceparent=parent, tracestate=state)
+    if isinstance(message, task_pb2.SubmitRequest) and not message.traces:
+        message.traces.append(context)
+    elif hasattr(message, "trace") and not message.HasField("trace"):
+        message.trace.CopyFrom(context)
 
 
 def _draw_token(message: Any) -> Token | None:

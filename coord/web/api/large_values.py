@@ -12,8 +12,11 @@ from coord.client.blobs.large_values import resolved
 from coord.client.blobs.transfer import Owner
 from coord.client.transport.errors import CoordError, DefiniteError, FailedPreconditionError
 from coord.pb import journal_pb2, task_pb2, workflow_pb2
-from coord.pointers import MARK, MAX_INLINE_BYTES, MAX_VALUE_BYTES, is_pointer
+from coord.pointers import MARK, MAX_INLINE_BYTES, MAX_VALUE_BYTES, Pointer, is_pointer, pieces
+from coord.web.context import Web
+from coord.web.errors import busy
 
+MAX_UNSENT_BYTES: Final = 128 * 1024 * 1024
 _RELEASE_DELAY_MS: Final = 1_000
 _DISCARD_TIMEOUT_MS: Final = 1_000
 
@@ -51,8 +54,14 @@ class Downloads:
     """Replaces the pointers in one response by their values. No further item of a list is
     loaded once they add up to 64 MiB."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: Client, web: Web) -> None:
         self._client = client
+        self._web = web
+        self._loaded = 0
+
+    def close(self) -> None:
+        """Stop counting the values against the memory of the process, once they are sent."""
+        self._web.large_value_bytes -= self._loaded
         self._loaded = 0
 
     async def resolve(self, request: Any, response: Any) -> None:
@@ -144,9 +153,12 @@ class Downloads:
             setattr(holder, name, await self._value(data, owner))
 
     async def _value(self, data: bytes, owner: Owner) -> bytes:
-        value = await resolved(self._client._core, data, owner, None)
-        self._loaded += len(value)
-        return value
+        size = _size_behind(data)
+        if size and self._web.large_value_bytes - self._loaded >= MAX_UNSENT_BYTES:
+            raise busy("too many large values are being sent")
+        self._loaded += size
+        self._web.large_value_bytes += size
+        return await resolved(self._client._core, data, owner, None)
 
     def _check_room(self) -> None:
         if self._loaded >= MAX_VALUE_BYTES:
@@ -154,3 +166,12 @@ class Downloads:
                 "the values in the response add up to more than 64 MiB; request fewer items",
                 "LARGE_VALUE",
             )
+
+
+def _size_behind(data: bytes) -> int:
+    """Return the bytes that the pointers in a value stand for."""
+    return sum(
+        piece.size if isinstance(piece, Pointer) else _size_behind(piece.text)
+        for piece in pieces(data)
+        if not isinstance(piece, bytes)
+    )

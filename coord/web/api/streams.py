@@ -10,7 +10,7 @@ import base64
 import json
 import re
 from collections.abc import AsyncGenerator, Callable
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from functools import partial
 from typing import Any, Final
 
@@ -28,7 +28,7 @@ from coord.web.api.json_writer import write_message
 from coord.web.api.large_values import Downloads
 from coord.web.api.methods import client_method
 from coord.web.callers import client_for
-from coord.web.context import web_of
+from coord.web.context import Web, web_of
 from coord.web.errors import invalid
 from coord.web.events import Event, EventStream
 
@@ -51,7 +51,7 @@ async def task_output(request: Request) -> Response:
 
 async def workflow_progress(request: Request) -> Response:
     """Stream the events and the progress of a workflow."""
-    return _stream(request, _progress)
+    return _stream(request, partial(_progress, web_of(request)))
 
 
 def _stream(request: Request, source: Callable[[Client, str, Position], Events]) -> Response:
@@ -103,7 +103,7 @@ def _chunk_json(value: Any) -> str:
         return _json({"value_text": json.dumps(value)})
 
 
-async def _progress(client: Client, workflow_id: str, after: Position) -> Events:
+async def _progress(web: Web, client: Client, workflow_id: str, after: Position) -> Events:
     """The position is the workflow's create revision, because an ID can be used again, and the
     number of one of its events."""
     (created, number), revision = after, 0
@@ -123,12 +123,12 @@ async def _progress(client: Client, workflow_id: str, after: Position) -> Events
             number = event.number
             yield Event(write_message(event), "history", f"{created}:{number}")
         workflow.ClearField("input")
-        await Downloads(client).resolve(request, reply)
-        text = await converted(workflow.ByteSize(), partial(write_message, workflow))
+        with closing(Downloads(client, web)) as downloads:
+            await downloads.resolve(request, reply)
+            text = await converted(workflow.ByteSize(), partial(write_message, workflow))
+            yield Event(text, "end", END) if is_finished else Event(text, "progress")
         if is_finished:
-            yield Event(text, "end", END)
             return
-        yield Event(text, "progress")
         await asyncio.sleep((_PAUSE_MS + len(workflow.nodes)) / 1_000)
 
 
