@@ -43,6 +43,8 @@ _LOADS: Final = 3  # of each page
 _ROWS: Final = 60  # limits, locks, approvals and key versions: more than a page shows
 _WINDOWS: Final = (False, True, True, False) * 3  # with tabs or without; the order cancels drift
 _FIRST_REFRESH_S: Final = 3.0
+_LOAD_SHARE: Final = 30  # as in live.js: after a slow load, a tab waits longer
+_MAX_WAIT_MS: Final = 10_000
 _DAY_MS: Final = 86_400_000
 _REFRESH: Final = re.compile(r'data-refresh-ms="(\d+)"')
 
@@ -162,7 +164,7 @@ def _open_tabs(port: int, paths: Sequence[str], times: list[float]) -> Iterator[
             refresh = _REFRESH.search(text)
             if refresh is None or not int(refresh[1]):
                 raise BenchError(f"{paths[number]} does not refresh")
-            wait_s = int(refresh[1]) / 1_000
+            wait_s = max(int(refresh[1]), min(_LOAD_SHARE * took_ms, _MAX_WAIT_MS)) / 1_000
 
     with ThreadPoolExecutor(len(paths)) as pool:
         tabs = [pool.submit(keep_open, number) for number in range(len(paths))]

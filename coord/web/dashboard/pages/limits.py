@@ -18,14 +18,14 @@ _KEYS: Final = 50
 _PERCENT: Final = re.compile(r"\d{1,3}(\.\d)?", re.ASCII)
 
 
-@section.page("limits", title="Limits", refresh_ms=3_000)
+@section.page("limits", title="Limits", refresh_ms=5_000)
 async def limits(visit: Visit) -> dict[str, object]:
     found, denied = await readable(visit, visit.client.limits.list(), visit.client.limits.get)
     shown, context = paged(visit, "limits", found, lambda one: one.name)
     return context | {"denied": denied, "limits": shown}
 
 
-@section.page("limit", title="Limit", nav="limits", refresh_ms=3_000)
+@section.page("limit", title="Limit", nav="limits", refresh_ms=5_000)
 async def limit(visit: Visit) -> dict[str, object]:
     name, after = visit.required("name"), visit.text("after") or None
     info = await visit.client.limits.get(name)

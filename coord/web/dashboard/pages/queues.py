@@ -15,7 +15,7 @@ from coord.web.dashboard.visit import Visit
 section = Section()
 
 
-@section.page("queues", title="Queues", refresh_ms=3_000)
+@section.page("queues", title="Queues", refresh_ms=5_000)
 async def queues(visit: Visit) -> dict[str, object]:
     client = visit.client
     found, denied = await readable(visit, client.queues.list(), client.queues.get)
@@ -27,7 +27,7 @@ async def queues(visit: Visit) -> dict[str, object]:
     }
 
 
-@section.page("queue", title="Queue", nav="queues", refresh_ms=3_000)
+@section.page("queue", title="Queue", nav="queues", refresh_ms=5_000)
 async def queue(visit: Visit) -> dict[str, object]:
     name, client = visit.required("name"), visit.client
     info, stats = await asyncio.gather(client.queues.get(name), client.queues.stats(name))

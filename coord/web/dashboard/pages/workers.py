@@ -18,7 +18,7 @@ _SHOWN_TASKS: Final = 25
 _EXPLAINED_QUEUES: Final = 5
 
 
-@section.page("workers", title="Workers", refresh_ms=3_000)
+@section.page("workers", title="Workers", refresh_ms=5_000)
 async def workers(visit: Visit) -> dict[str, object]:
     client = visit.client
     found, versions = await asyncio.gather(
@@ -35,7 +35,7 @@ async def workers(visit: Visit) -> dict[str, object]:
     }
 
 
-@section.page("worker", title="Worker", nav="workers", refresh_ms=3_000)
+@section.page("worker", title="Worker", nav="workers", refresh_ms=5_000)
 async def worker(visit: Visit) -> dict[str, object]:
     client, session_id = visit.client, visit.number("id", 0)
     info = next((w for w in await client.workers.list() if w.session_id == session_id), None)
