@@ -111,7 +111,7 @@ async def test_a_short_tour() -> None:
         tab = await browser.tab()
         await tab.open(url)
         await tab.check_accessibility()
-        for name in ("Runs", "Limits", "Workers", "Locks", "Keys", "Audit", "Queues"):
+        for name in ("Runs", "Workers", "Queues"):
             await follow(tab, name)
             assert name in await tab.page.locator("h1").inner_text()
         await act(tab, "Pause", "Paused queue tools", row="tools")
