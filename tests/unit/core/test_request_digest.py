@@ -22,8 +22,9 @@ from coord.core.base.values import Ref
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
+from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvPut, KvPutReply
-from coord.core.locks.commands import AcquireLock
+from coord.core.locks.commands import AcquireLock, JoinLock
 from coord.core.machine import Machine
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion
@@ -72,7 +73,12 @@ GIVEN: dict[str, Any] = {
 FILLED: dict[str, Any] = {"items": (CommittedItem(b"more"),)}
 digest_of = REGISTRY.digest_of
 # A client that has been upgraded may repeat a submit with the form of its payload.
-MAY_CHANGE = {(AcquireLock, "wait_ms"), (TaskSpec, "payload_form"), (ForkWorkflow, "values")}
+MAY_CHANGE = {
+    (AcquireLock, "wait_ms"),
+    (JoinLock, "wait_ms"),
+    (TaskSpec, "payload_form"),
+    (ForkWorkflow, "values"),
+}
 
 
 def others(value: Any) -> list[Any]:
@@ -108,6 +114,8 @@ def other(value: Any) -> Any:
         return {**value, "more": ""}
     if isinstance(value, TaskSpec):
         return replace(value, queue="more")
+    if isinstance(value, KvTxn):
+        return replace(value, success=value.failure, failure=value.success)
     if isinstance(value, Commit):
         return replace(value, facts=(*value.facts, ("more", 1)))
     if isinstance(value, Ref):
