@@ -244,6 +244,8 @@ def protocol() -> Record:
     record: Record = {}
     package = next(_existing(("coord.pb", "coord.rpc.gen")))
     for info in pkgutil.iter_modules(package.__path__):
+        if "_pb2" not in info.name:
+            continue
         module = importlib.import_module(f"{package.__name__}.{info.name}")
         if info.name.endswith("_grpc"):
             names = [name for name in vars(module) if re.search("Stub$|Servicer", name)]
