@@ -12,6 +12,7 @@ import structlog
 from coord.codec.values import ref_packer
 from coord.core.base.request import Event
 from coord.core.base.values import Ref
+from coord.core.history.state import HistorySettings
 from coord.core.journal.queries import journal_of
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.state import State
@@ -65,6 +66,7 @@ class Capture:
         self._flows, self._journal = flow_tables(state), journal_of(state)
         self._history = state.task_tables.history
         self._revision, self._wall_ms = state.revision, state.wall_ms  # of the previous entry
+        self._settings = self._history.settings  # the same
         state.task_tables.recorder = self
 
     def skip_to(self, state: State) -> None:
@@ -73,6 +75,7 @@ class Capture:
         to_ms = state.wall_ms if settings.enabled else settings.switched_wall_ms
         if settings.began_wall_ms and state.revision > self._revision:
             self.gaps.append(Gap(self._wall_ms, to_ms, GapReason.SNAPSHOT, state.revision))
+        self._note_settings(settings, state.revision)
         self.observe(state)
 
     def take(self) -> tuple[list[Row], list[Gap], int]:
@@ -118,6 +121,15 @@ class Capture:
                 if one is not None and one.state in TERMINAL and one.log[-1] > self._revision:
                     self._guarded(self._add_workflow, one)
         self._revision, self._wall_ms = self._ctx.revision, self._ctx.wall_ms
+        if self._history.settings is not self._settings:
+            self._note_settings(self._history.settings, self._revision)
+
+    def _note_settings(self, new: HistorySettings, revision: int) -> None:
+        """When recording resumes, the pause becomes a gap."""
+        old, self._settings = self._settings, new
+        if old.began_wall_ms and not old.enabled and new.switched_wall_ms != old.switched_wall_ms:
+            period = old.switched_wall_ms, new.switched_wall_ms
+            self.gaps.append(Gap(*period, GapReason.DISABLED, revision))
 
     def _guarded(self, add: Callable[..., None], *args: Any) -> None:
         """Add a record, or a gap. The history must never stop a node, not even by a bug."""
@@ -177,7 +189,8 @@ class Capture:
 
     def _add_workflow(self, workflow: Workflow) -> None:
         state, flows, namespace = self._state, self._flows, workflow.name[0]
-        if self._history.excluded.size and workflows.uses_excluded_queue(state, workflow):
+        queues = workflows.queues_used(state, workflow)
+        if not all(self._history.records((namespace, queue)) for queue in queues):
             return
         info, body = workflows.body_of(state, workflow)
         ended, labels = info.state.name.lower(), workflows.labels_of(workflow)
@@ -185,6 +198,7 @@ class Capture:
             run_terms(namespace, "", WORKFLOW, info.name, ended),
             term(namespace, WORKFLOW, info.id),
             *label_terms(namespace, labels),
+            *[term(namespace, "uses", queue) for queue in queues],
             *workflows.terms_within(flows, workflow.serial),
         ]
         head = (

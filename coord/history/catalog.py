@@ -19,6 +19,7 @@ class GapReason(StrEnum):
     """Why runs may be missing."""
 
     SNAPSHOT = "snapshot"  # the node did not apply their entries
+    DISABLED = "disabled"
     EVICTED = "evicted"
     OVERLOAD = "overload"
     DAMAGED = "damaged"

@@ -40,7 +40,8 @@ def list_runs(store: Store, wanted: Filter, limit: int, before: int = 0) -> Page
 
 
 def find_task(store: Store, namespace: str, serial: int, since_ms: int) -> Found:
-    """Return the records of a task. Its run is omitted if it finished before `since_ms`."""
+    """Return the records of a task. A run that finished before `since_ms` is omitted, with the
+    attempts that led to it."""
     found = _find(store, namespace, serial, since_ms)
     return found if found.records and found.records[0].head.queue else Found([])
 
@@ -106,6 +107,8 @@ def _find(store: Store, namespace: str, serial: int, since_ms: int) -> Found:
         records += found
         if run is None and (run := next((one for one in found if one.head.state), None)):
             body = store.attempt(extent, segment.body, run.head.revision)
-    if run is None or body is None or run.head.finished_ms < since_ms:
+    if run is not None and run.head.finished_ms < since_ms:
+        return Found([one for one in records if one.head.revision > run.head.revision])
+    if run is None or body is None:
         return Found(records)
     return Found(records, run, body)

@@ -107,7 +107,11 @@ def _text_terms(text: str) -> list[str]:
 
 def erasure_query(erasure: Erasure) -> str:
     """Return the query for the queue or the workflow that an erasure names."""
-    fields = {"queue": erasure.queue, "within": erasure.workflow_id, "definition": erasure.name}
+    if erasure.queue:
+        return " OR ".join(
+            [term(erasure.namespace, one, erasure.queue) for one in ("queue", "uses")]
+        )
+    fields = {"within": erasure.workflow_id, "definition": erasure.name}
     return " AND ".join([term(erasure.namespace, *field) for field in fields.items() if field[1]])
 
 

@@ -9,10 +9,11 @@ from coord.core.base.request import Labels
 from coord.core.base.values import Value, size_of
 from coord.core.state import State
 from coord.core.tasks.records import Task
-from coord.core.tasks.spec import PayloadForm
+from coord.core.tasks.spec import PayloadForm, TaskSpec
 from coord.core.workflows.data.inputs import input_of_task, results_handed_out
 from coord.core.workflows.data.results import Result, workflow_results
 from coord.core.workflows.definitions.graph import GONE
+from coord.core.workflows.definitions.model import Child, digests_of, queues_of
 from coord.core.workflows.queries import views
 from coord.core.workflows.state.records import Workflow, is_handler
 from coord.core.workflows.state.tables import FlowTables, flow_tables
@@ -42,11 +43,29 @@ def labels_of(workflow: Workflow) -> Labels:
     )
 
 
-def uses_excluded_queue(state: State, workflow: Workflow) -> bool:
-    """Return whether a task of a workflow is in a queue that has opted out."""
-    excluded = state.task_tables.history.excluded
-    tasks = map(state.tasks.get, workflow.made)
-    return any(task is not None and task.queue in excluded for task in tasks)
+def queues_used(state: State, workflow: Workflow) -> set[str]:
+    """Return the queues whose tasks may have left data in the record of a workflow.
+
+    Its nodes are examined too, because a deleted queue takes its tasks along, and a fork copies
+    results without their tasks. A child may be purged already, so its definition stands for it."""
+    tables = flow_tables(state)
+    queues = {task.queue[1] for task in map(state.tasks.get, workflow.made) if task is not None}
+    digests = set[str]()
+    for place, spec in enumerate(tables.graph(workflow).nodes):
+        node = None if spec is GONE else tables.nodes.get((workflow.serial, place))
+        if node is None or not (node.task or node.tasks or node.workflow or node.committed):
+            continue
+        if isinstance(spec.does, TaskSpec):
+            queues.add(spec.does.queue)
+        elif isinstance(spec.does, Child):
+            digests.add(spec.does.digest)
+    unseen = list(digests)
+    while unseen:
+        if (stored := tables.definitions.get((workflow.name[0], unseen.pop()))) is not None:
+            queues |= queues_of(stored.definition.nodes)
+            unseen += (nested := digests_of(stored.definition.nodes) - digests)
+            digests |= nested
+    return queues
 
 
 def input_of(state: State, task: Task) -> FlowInput | None:

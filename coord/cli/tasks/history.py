@@ -207,7 +207,10 @@ async def erase(
     queue: Annotated[
         str,
         typer.Option(
-            "--queue", "-q", metavar="QUEUE", help="Erase all tasks of this queue instead."
+            "--queue",
+            "-q",
+            metavar="QUEUE",
+            help="Erase this queue's tasks and their workflows instead.",
         ),
     ] = "",
     kind: KindOfId = None,

@@ -65,6 +65,7 @@ _GAPS: Final = {
     "evicted": "they were evicted to free disk space",
     "overload": "they finished faster than the node could record them",
     "damaged": "a file of the history was damaged or deleted",
+    "disabled": "the history was disabled",
     "write_failed": "the node could not write them",
     "erasure": "the node missed too many erasures and cleared its history",
 }

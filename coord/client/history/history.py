@@ -205,7 +205,7 @@ class History:
         return True
 
     async def erase_queue(self, queue: str, *, timeout_ms: int | None = None) -> None:
-        """Erase all tasks of a queue from every node's history. Deleting a queue does this too."""
+        """Erase a queue's tasks and their workflows from the history. Deleting it does this too."""
         await self._erase(timeout_ms, queue=queue)
 
     async def _erase(self, timeout_ms: int | None, **what: str) -> None:

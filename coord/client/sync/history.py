@@ -129,5 +129,5 @@ class History:
         return self._loop.run(self._inner.erase(run_id, kind=kind, timeout_ms=timeout_ms))
 
     def erase_queue(self, queue: str, *, timeout_ms: int | None = None) -> None:
-        """Erase all tasks of a queue from every node's history. Deleting a queue does this too."""
+        """Erase a queue's tasks and their workflows from the history. Deleting it does this too."""
         self._loop.run(self._inner.erase_queue(queue, timeout_ms=timeout_ms))

@@ -279,6 +279,50 @@ async def test_opting_out_erasing_and_expiry(cluster) -> None:
     assert (await ids(client), status.gaps) == ([], ())
 
 
+async def test_the_attempts_of_an_expired_task_are_hidden_with_it(cluster) -> None:
+    client = cluster.client
+    await client.history.configure(retention_ms=160_000)
+    expired = await finish(client, error="private")
+    await cluster.advance(8)
+    kept = await finish(client)  # which keeps their segment on disk
+    await cluster.advance(155)
+    assert (await ids(client), await client.history.attempts(expired)) == ([kept], [])
+
+
+async def test_deleting_a_queue_erases_the_workflows_that_used_it(cluster) -> None:
+    client = cluster.client
+    other = Agent(queue="other")
+
+    @other.task()
+    async def echo(text: str) -> str:
+        return text
+
+    @other.workflow()
+    def elsewhere(text: str) -> Node[str]:
+        return echo.node(text)
+
+    async with cluster.work(other):
+        await (await elsewhere.start("a", id="kept")).result()
+    async with cluster.work(agent):
+        await (await outer.start("a", id="nested")).result()
+        await cluster.advance(1)
+    assert len(await ids(client, kind="workflow")) == 3
+    await client.queues.delete("q")
+    assert await ids(client, kind="workflow") == ["kept"]
+
+
+async def test_an_opt_out_covers_parents_and_outlasts_the_deletion_of_the_queue(cluster) -> None:
+    client = cluster.client
+    await client.history.set_queue("q", enabled=False)
+    async with cluster.work(agent):
+        await (await outer.start("private")).result()
+    await listing.start("private", id="w")
+    await client.queues.delete("q", force=True)
+    await cluster.advance(1)
+    assert (await client.workflows.get("w")).state.finished
+    assert await ids(client) == []
+
+
 @pytest.mark.slow
 async def test_a_large_value_is_replaced_by_a_note_and_a_long_journal_is_paged(cluster) -> None:
     local = Agent(queue="long")
@@ -294,6 +338,16 @@ async def test_a_large_value_is_replaced_by_a_note_and_a_long_journal_is_paged(c
     found = await cluster.client.history.get(handle.task_id)
     assert found.input == b'"(too large to show)"'
     assert [json.loads(step.outcome) for step in found.steps] == [one * 900_000 for one in "abcd"]
+
+
+async def test_a_pause_in_the_recording_is_a_gap(cluster) -> None:
+    history = cluster.client.history
+    await history.configure(enabled=False)
+    await cluster.advance(60)
+    await history.configure(enabled=True)
+    await history.configure(retention_ms=timedelta(days=1))
+    (gap,) = (await history.list()).gaps
+    assert (gap.reason, (gap.to_unix_ms - gap.from_unix_ms) // 1_000) == ("disabled", 60)
 
 
 async def test_a_full_queue_or_a_fault_becomes_a_gap(cluster, monkeypatch) -> None:
