@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 
-from coord.client import TaskSpec, TaskState, WorkflowState
+from coord.client import Client, TaskSpec, TaskState, WorkflowState
 from coord.web.dashboard.pages import bulk
 from tests.support.browser import Tab, chromium
 from tests.support.rpc import local_node
@@ -138,3 +140,33 @@ async def test_live_updates_keep_the_focus_forms_and_dialogs() -> None:
         await tab.press("Switch between light and dark")
         await page.reload()
         assert await page.locator("html").get_attribute("data-theme") == "dark"
+
+
+async def test_a_lost_response_or_a_double_click_does_not_act_twice() -> None:
+    async with local_node() as node, served_web(node.address) as url, chromium() as browser:
+        tab = await browser.tab()
+        page, posts = tab.page, []
+
+        async def lose_response(route: Any) -> None:
+            await route.fetch()
+            await route.abort()
+
+        async with Client(node.address) as client:
+            await tab.open(f"{url}/task?id={(await client.tasks.submit('q')).task_id}")
+            await page.route("**/task/fork?*", lose_response, times=1)
+            await tab.press("Fork")
+            await tab.press("Fork", page.locator("#dialog"))
+            await tab.sees("The server did not respond")
+            await tab.press("Fork", page.locator("#dialog"))
+            await tab.sees("Forked as task")
+            assert len(await client.tasks.list("q")) == 2
+
+            await tab.open(f"{url}/queue?name=q")
+            page.on("request", lambda one: posts.append(one.url) if one.method == "POST" else None)
+            await tab.press("Pause")
+            await has_state(tab, "paused")
+            await page.locator(".heading").get_by_role("button", name="Resume").hover()
+            await page.mouse.down(click_count=2)
+            await page.mouse.up(click_count=2)
+            await act(tab, "Change", "Nothing was changed")
+            assert [urlsplit(one).path for one in posts] == ["/queue/pause", "/queue/change"]

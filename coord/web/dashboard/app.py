@@ -69,6 +69,7 @@ class _Dashboard:
         visit = Visit(request)
         frame = {"title": page.title, "nav": page.nav, "refresh_ms": page.refresh_ms}
         try:
+            visit.check_url()
             async with self._connected(visit):
                 loaded = await page.load(visit)
         except UnauthenticatedError:

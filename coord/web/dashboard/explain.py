@@ -28,6 +28,7 @@ from coord.client import (
     WorkflowState,
 )
 from coord.web.dashboard import formats
+from coord.web.dashboard.settings_form import fingerprint
 from coord.web.dashboard.visit import Visit
 
 MAX_RUNS: Final = 8
@@ -339,7 +340,8 @@ class _Walk:
             else ""
         )
         amount = Input(part, f"New {part}", max(1, 2 * now), "number", f"Now {now:,}{per}.", True)
-        remedy = Remedy(f"Raise {part}", "limit/raise", {"name": name}, [amount])
+        fields = {"name": name, "seen": fingerprint({part: now})}
+        remedy = Remedy(f"Raise {part}", "limit/raise", fields, [amount])
         return replace(link, remedies=[remedy])
 
     # ---- workflows

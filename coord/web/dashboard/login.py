@@ -74,7 +74,7 @@ def url_of(visit: Visit) -> str:
 
 
 async def show(request: Request) -> Response:
-    """Show the form, unless the cluster needs no login."""
+    """Show the form, unless the cluster needs no login or the user is logged in."""
     visit = Visit(request)
     with suppress(CoordError):
         async with visit.web.clients.use("", visit.settings.namespace) as client:
@@ -82,8 +82,16 @@ async def show(request: Request) -> Response:
         response = RedirectResponse(_target(visit) or visit.url(HOME), 303, HEADERS)
         Cookies(request).log_out(response)  # the token of an earlier cluster at this address
         return response
-    expired = "Your session has expired. Log in again." if Cookies(request).token else ""
-    return _form(visit, expired)
+    if not (token := Cookies(request).token):
+        return _form(visit, "")
+    try:
+        async with visit.web.clients.use(token, visit.settings.namespace) as client:
+            identity = await client.auth.whoami(timeout_ms=_WHOAMI_TIMEOUT_MS)
+    except UnauthenticatedError:
+        return _form(visit, "Your session has expired. Log in again.")
+    except CoordError:
+        return _form(visit, "")
+    return _onward(visit, identity)
 
 
 async def submit(request: Request) -> Response:
@@ -97,8 +105,7 @@ async def submit(request: Request) -> Response:
     except (CoordError, ValueError) as error:
         status = http_status(error) if isinstance(error, CoordError) else 400
         return _form(visit, f"Login failed: {str(error).removesuffix('.')}.", status)
-    home = visit.url(HOME, namespace=_home_namespace(visit, identity))
-    response = RedirectResponse(_target(visit) or home, 303, HEADERS)
+    response = _onward(visit, identity)
     Cookies(request).log_in(response, token, issued=not visit.text("token"))
     return response
 
@@ -128,6 +135,11 @@ async def _token_of(visit: Visit) -> str:
     if not (visit.text("user") and visit.text("password")):
         raise BadInput("enter a user name and a password, or a token")
     return (await visit.web.clients.login(visit.text("user").strip(), visit.text("password"))).text
+
+
+def _onward(visit: Visit, identity: CallerIdentity) -> Response:
+    home = visit.url(HOME, namespace=_home_namespace(visit, identity))
+    return RedirectResponse(_target(visit) or home, 303, HEADERS)
 
 
 def _home_namespace(visit: Visit, identity: CallerIdentity) -> str:

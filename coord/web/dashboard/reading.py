@@ -34,6 +34,8 @@ def paged(
     context for the search field and the pager."""
     search, start = visit.text("search"), visit.number("start", 0) or 0
     found = [one for one in rows if search.casefold() in text(one).casefold()]
+    if start >= len(found):  # the list has shrunk while the page was open
+        start = max(0, len(found) - 1) // PAGE_ROWS * PAGE_ROWS
     end = start + PAGE_ROWS
     return found[start:end], {
         "search": search,

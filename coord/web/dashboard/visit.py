@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, NoReturn
-from urllib.parse import urlencode
+from urllib.parse import unquote_to_bytes, urlencode
 
 from starlette.datastructures import QueryParams
 from starlette.requests import Request
@@ -52,12 +53,16 @@ class Visit:
         self.identity: CallerIdentity | None = None
         self.now_ms = time.time_ns() // 1_000_000
 
+    def check_url(self) -> None:
+        """Refuse a query that is not UTF-8. Its fields would name something else."""
+        _require_utf8("URL", self.request.scope["query_string"])
+
     async def read_form(self) -> None:
         """Add the fields of a submitted form to those of the query."""
-        try:
-            form = QueryParams((await self.request.body()).decode())
-        except UnicodeDecodeError:
-            raise BadInput("The form is not valid UTF-8.") from None
+        body = await self.request.body()
+        self.check_url()
+        _require_utf8("form", body)
+        form = QueryParams(body.decode())
         self.fields = QueryParams([*self.fields.multi_items(), *form.multi_items()])
 
     @property
@@ -67,6 +72,15 @@ class Visit:
             return False
         who = self.identity
         return who is None or _READER not in ({b.role for b in who.bindings}, {*who.token_roles})
+
+    @property
+    def idempotency_key(self) -> str:
+        """The same key whenever one form is submitted with the same values, so that the cluster
+        recognizes a repeat. It is empty unless the field `once` identifies the form."""
+        if not self.text("once"):
+            return ""
+        values = [pair for pair in self.fields.multi_items() if pair[0] != "csrf"]
+        return hashlib.sha256(json.dumps(values).encode()).hexdigest()[:16]
 
     def url(self, page: str, /, **query: object) -> str:
         """Return the URL of a page or action in the current namespace. Empty fields are omitted."""
@@ -125,6 +139,13 @@ class Visit:
                 f"The field “{name}” is not valid JSON: {error}. Put text in double quotes."
             ) from None
         return text.encode()
+
+
+def _require_utf8(part: str, encoded: bytes) -> None:
+    try:
+        unquote_to_bytes(encoded).decode()
+    except UnicodeDecodeError:
+        raise BadInput(f"The {part} is not valid UTF-8.") from None
 
 
 def _not_json(constant: str) -> NoReturn:

@@ -6,6 +6,8 @@ import asyncio
 import json
 from typing import Final, NamedTuple
 
+from starlette.responses import Response
+
 from coord.client import (
     NodeState,
     NotFoundError,
@@ -16,7 +18,9 @@ from coord.client import (
 )
 from coord.web.dashboard.answer_form import answer_of, fields_of, is_untouched
 from coord.web.dashboard.reading import optional
+from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
+from coord.web.dashboard.settings_form import fingerprint
 from coord.web.dashboard.visit import BadInput, Done, Visit
 
 section = Section()
@@ -29,11 +33,11 @@ _MAX_PROSE_BYTES: Final = 200_000
 
 
 class Evidence(NamedTuple):
-    """The first results of a node that an approval follows: each as bytes, or as text if it is a
-    JSON string."""
+    """The first results of a node that an approval follows, by position: each as bytes, or as text
+    if it is a JSON string."""
 
     node: WorkflowNode
-    results: list[bytes | str]
+    results: dict[int, bytes | str]
 
 
 @section.page("approvals", title="Approvals", refresh_ms=5_000)
@@ -55,8 +59,7 @@ async def approvals(visit: Visit) -> dict[str, object]:
 # Not live: what the user decides on must not change while they read it.
 @section.page("approval", title="Approval", nav="approvals", refresh_ms=0)
 async def approval(visit: Visit) -> dict[str, object]:
-    pending = await _pending(visit)
-    workflow = await visit.client.workflows.get(pending.workflow_id, omit_large=True)
+    pending, workflow = await _pending(visit)
     after = {edge.node for edge in workflow.node(pending.node).after}
     upstream = [one for one in workflow.nodes if one.name in after]
     shown = [_evidence(visit, workflow, one) for one in upstream[:_SHOWN_NODES]]
@@ -67,7 +70,22 @@ async def approval(visit: Visit) -> dict[str, object]:
         "evidence": await asyncio.gather(*shown),
         "more_nodes": len(upstream) - len(shown),
         "fields": fields_of(pending.answer_schema),
+        "seen": _identity(pending, workflow),
     }
+
+
+@section.page("approval/result")
+async def result(visit: Visit) -> Response:
+    """Download one result of a node, since the page may show only its beginning."""
+    results = visit.client.workflows.each_result(
+        visit.required("workflow"),
+        visit.required("node"),
+        first=visit.number("position", high=2**31) or 0,
+        limit=1,
+    )
+    if not (found := [one async for one in results if one is not None]):
+        raise NotFoundError("The node has no such result.", "NOT_FOUND")
+    return download("result", found[0])
 
 
 @section.action("approval/decide")
@@ -75,7 +93,7 @@ async def decide(visit: Visit) -> Done:
     decision = visit.required("decision")
     if decision not in ("approve", "reject"):
         raise BadInput("The decision must be approve or reject.")
-    pending, approve = await _pending(visit), decision == "approve"
+    pending, approve = await _as_seen(visit), decision == "approve"
     fields = fields_of(pending.answer_schema)
     has_answer = approve or not is_untouched(fields, visit.text)
     state = await visit.client.workflows.decide(
@@ -93,23 +111,37 @@ async def decide(visit: Visit) -> Done:
 
 @section.action("approval/retry")
 async def retry(visit: Visit) -> Done:
-    node = visit.required("node")
-    await visit.client.workflows.retry(visit.required("workflow"), node)
-    return Done(f"Retrying {node}.", goto=visit.url("approvals"))
+    pending = await _as_seen(visit)
+    await visit.client.workflows.retry(pending.workflow_id, pending.node)
+    return Done(f"Retrying {pending.node}.", goto=visit.url("approvals"))
 
 
 @section.action("approval/skip")
 async def skip(visit: Visit) -> Done:
-    node = visit.required("node")
-    await visit.client.workflows.skip(visit.required("workflow"), node)
-    return Done(f"Skipped {node}.", goto=visit.url("approvals"))
+    pending = await _as_seen(visit)
+    await visit.client.workflows.skip(pending.workflow_id, pending.node)
+    return Done(f"Skipped {pending.node}.", goto=visit.url("approvals"))
 
 
-async def _pending(visit: Visit) -> PendingDecision:
+async def _as_seen(visit: Visit) -> PendingDecision:
+    """Return the request for a decision, unless it is not the one that the user's page showed."""
+    pending, workflow = await _pending(visit)
+    if visit.text("seen") != _identity(pending, workflow):
+        raise BadInput("The request has changed since you opened this page. Reload and review it.")
+    return pending
+
+
+def _identity(pending: PendingDecision, workflow: Workflow) -> str:
+    """Identify a request. A node asks again after a retry, and a workflow's ID can be reused."""
+    run = (workflow.create_revision, workflow.resumes, workflow.digest)
+    return fingerprint({"run": run, "question": pending.question})
+
+
+async def _pending(visit: Visit) -> tuple[PendingDecision, Workflow]:
     workflow_id, node = visit.required("workflow"), visit.required("node")
     for one in await visit.client.workflows.approvals(workflow_id=workflow_id, limit=_MAX_NODES):
         if one.node == node:
-            return one
+            return one, await visit.client.workflows.get(workflow_id, omit_large=True)
     raise NotFoundError(
         f"Node {node} of workflow {workflow_id} is not waiting for a decision. It may have been "
         "decided or cancelled, or it may have timed out.",
@@ -118,13 +150,14 @@ async def _pending(visit: Visit) -> PendingDecision:
 
 
 async def _evidence(visit: Visit, workflow: Workflow, node: WorkflowNode) -> Evidence:
-    async def read() -> list[bytes | str]:
+    async def read() -> dict[int, bytes | str]:
         results = visit.client.workflows.each_result(
             workflow.workflow_id, node.name, limit=_SHOWN_RESULTS, omit_large=True
         )
-        return [_readable(one) async for one in results if one]
+        found = [one async for one in results]
+        return {at: _readable(one) for at, one in enumerate(found) if one}
 
-    return Evidence(node, (await optional(read()) or []) if node.state is NodeState.DONE else [])
+    return Evidence(node, (await optional(read()) or {}) if node.state is NodeState.DONE else {})
 
 
 def _readable(result: bytes) -> bytes | str:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from coord.client import FailedPreconditionError
 from coord.web.dashboard.section import Section
+from coord.web.dashboard.settings_form import require_seen
 from coord.web.dashboard.visit import BadInput, Visit
 
 section = Section()
@@ -31,10 +32,13 @@ async def raise_limit(visit: Visit) -> str:
     slots, amount, count = (visit.number(part, low=1) for part in ("slots", "budget", "rate"))
     limit = await visit.client.limits.get(visit.required("name"))
     if slots is not None:
+        require_seen(visit, {"slots": limit.slots})
         limit = replace(limit, slots=slots)
     elif amount is not None and limit.budget:
+        require_seen(visit, {"budget": limit.budget.amount})
         limit = replace(limit, budget=replace(limit.budget, amount=amount))
     elif count is not None and limit.rate:
+        require_seen(visit, {"rate": limit.rate.count})
         limit = replace(limit, rate=replace(limit.rate, count=count))
     else:
         raise BadInput("Enter a new value for a setting that the limit has.")

@@ -256,7 +256,8 @@ async def cancel(visit: Visit) -> str:
 @section.action("task/signal")
 async def signal(visit: Visit) -> str:
     name, data = visit.required("name"), visit.json("value") or b"null"
-    if await visit.client.tasks.signal(visit.required("id"), name, data):
+    task_id, key = visit.required("id"), visit.idempotency_key
+    if await visit.client.tasks.signal(task_id, name, data, signal_id=key):
         return f"Sent signal {name}."
     return f"Sent signal {name}. It is buffered until the task waits for it."
 
@@ -266,6 +267,7 @@ async def fork(visit: Visit) -> Done:
     made = await visit.client.tasks.fork(
         visit.required("id"),
         after=visit.number("steps", 0, high=2**31) or 0,
-        payload=visit.text("input").encode() or None,
+        payload=visit.text("input").replace("\r\n", "\n").encode() or None,  # forms submit CRLF
+        idempotency_key=visit.idempotency_key,
     )
     return Done(f"Forked as task {made.task_id}.", visit.url("task", id=made.task_id))

@@ -24,6 +24,7 @@ _UNFOLDED_NODES: Final = 60  # in a larger workflow, the nodes that a task added
 _TIMELINE_EVENTS: Final = 1_000
 _TABS: Final = ("timeline", "nodes", "history", "data")
 _FINISHED_REFRESH_MS: Final = 10_000
+_MAX_FORK_ID_BYTES: Final = 128  # leaves space for the IDs of child workflows
 
 
 class _Box(NamedTuple):
@@ -70,6 +71,8 @@ async def workflow_page(visit: Visit) -> dict[str, object]:
         "title": workflow.name,
         "workflow": workflow,
         "is_live": is_live,
+        # IDs can be reused, so a link from the history says when its own run ended.
+        "is_later": 0 < (visit.number("ended") or 0) < workflow.started_unix_ms,
         "end_ms": end_ms,
         "tab": tab,
         "tabs": _TABS,
@@ -207,7 +210,9 @@ async def skip_node(visit: Visit) -> str:
 @section.action("workflow/signal")
 async def signal(visit: Visit) -> str:
     name, data = visit.required("name"), visit.json("value") or b"null"
-    await visit.client.workflows.signal(visit.required("id"), name, data)
+    await visit.client.workflows.signal(
+        visit.required("id"), name, data, signal_id=visit.idempotency_key
+    )
     return f"Sent signal {name}."
 
 
@@ -216,8 +221,16 @@ async def fork(visit: Visit) -> Done:
     made = await visit.client.workflows.fork(
         visit.required("id"),
         visit.required("node"),
-        new_id=visit.text("new_id").strip(),
+        new_id=visit.text("new_id").strip() or _fork_id(visit),
         input=visit.json("input") or None,
     )
     goto = visit.url("workflow", id=made.workflow_id)
     return Done(f"Forked as workflow {made.workflow_id}.", goto)
+
+
+def _fork_id(visit: Visit) -> str:
+    """Return an ID that is the same for a repeat of this form, or "" to let the cluster choose."""
+    if not (key := visit.idempotency_key):
+        return ""
+    named = f"{visit.required('id')}-fork-{key[:8]}"
+    return named if len(named.encode()) <= _MAX_FORK_ID_BYTES else f"fork-{key}"

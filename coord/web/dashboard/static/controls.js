@@ -54,9 +54,15 @@
     return form.append(note);
   }
 
+  // A form keeps its token until it is reset, so the cluster recognizes a repeat after a lost
+  // response, or while the next page loads.
+  const tokens = new WeakMap();
+
   async function run(form, submitter) {
     if (form.hasAttribute("aria-busy")) return;
     const body = new URLSearchParams(new FormData(form, submitter));
+    if (!tokens.has(form)) tokens.set(form, crypto.getRandomValues(new Uint32Array(4)).join("-"));
+    body.set("once", tokens.get(form));
     form.setAttribute("aria-busy", "true");
     form.querySelector(".form-error")?.remove();
     try {
@@ -73,6 +79,7 @@
       }
       if (byId("dialog").contains(form)) byId("dialog").close();
       HTMLFormElement.prototype.reset.call(form); // a field may be named "reset"
+      tokens.delete(form);
       toast(outcome.message, "ok");
       live.refresh();
     } catch (error) {
@@ -86,6 +93,10 @@
     if (!event.target.hasAttribute("data-action")) return;
     event.preventDefault();
     run(event.target, event.submitter);
+  });
+  // The second click of a double click would hit what the first one put there, such as "Resume".
+  document.addEventListener("click", (event) => {
+    if (event.detail > 1 && event.target.closest("form[data-action] button")) event.preventDefault();
   });
   document.addEventListener("input", ({ target }) => target.form?.setAttribute("data-edited", ""));
   document.addEventListener("reset", ({ target }) => target.removeAttribute("data-edited"));

@@ -32,6 +32,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         f"{_TESTS}/test_operations.py::test_changing_a_limit_keeps_its_other_settings",
     ),
     mutant(
+        "approval-of-an-unseen-request",
+        f"{_PAGES}/approvals.py",
+        'if visit.text("seen") != _identity(pending, workflow):',
+        "if False:",
+        f"{_TESTS}/test_stale_pages.py::test_an_approval_applies_only_to_the_request_that_was_read",
+    ),
+    mutant(
         "decidable-approvals-reveal-unreadable-workflows",
         "coord/rpc/services/workflows/approvals.py",
         " and _may(caller, Verb.READ, namespace, one):",

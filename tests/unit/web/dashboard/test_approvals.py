@@ -108,3 +108,15 @@ def test_invalid_input_is_rejected_and_cannot_add_properties(entered: str) -> No
     for one in ({"type": "number"}, {"type": "boolean"})[: 1 if entered[:2] == "1e" else 2]:
         with pytest.raises(BadInput, match="A: enter"):
             answer_of(fields_of(json.dumps(of(one))), lambda _: entered)
+
+
+async def test_a_text_that_is_too_long_to_show_can_be_downloaded_before_approving() -> None:
+    async with dashboard() as d:
+        client, draft = d.cluster.client, json.dumps({"terms": "x" * 40_000}).encode()
+        nodes = {"draft": {"queue": "q"}, "review": {"approve": {}, "after": ["draft"]}}
+        await client.workflows.start({"name": "m", "nodes": nodes}, input=b"7", workflow_id="w")
+        await client.tasks.complete((await client.tasks.claim(["q"]))[0], draft)
+        page = await d.get("approval", workflow="w", node="review")
+        links = [one.attrs["href"] for one in page.all("a") if one.text == "Download"]
+        assert [(await d.http.get(str(one))).content for one in links] == [draft, b"7"]
+        await d.get("approval/result", workflow="w", node="draft", position=1, status=404)

@@ -169,3 +169,9 @@ async def test_an_action_works_without_javascript_and_in_its_namespace() -> None
         assert "Resumed queue mail." in (await d.http.post("/queue/resume", data=form)).text
         assert not await _is_paused(d)
         assert (await d.http.post("/queue/resume", content=b"\xff")).status_code == 400
+
+
+async def test_a_tab_at_the_login_page_continues_after_a_login_in_another() -> None:
+    async with dashboard(SECURED) as d:
+        await d.log_in_as("reader")
+        assert (await d.get("login", next="runs")).texts("h1") == ["Runs"]

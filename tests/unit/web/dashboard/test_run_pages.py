@@ -322,3 +322,20 @@ async def test_a_reader_sees_everything_and_changes_nothing() -> None:
         page = await d.get("task", id=show.finished_task)
         assert [name.split()[0] for name in page.texts(".timeline a")] == STEPS
         assert "Children" in page.texts("h2")
+
+
+async def test_the_input_of_a_fork_has_the_line_breaks_that_were_typed() -> None:
+    async with dashboard() as d:
+        tasks = d.cluster.client.tasks
+        await d.act("task/fork", id=(await tasks.submit("q")).task_id, input="a\r\nb")
+        assert (await tasks.list())[1].payload == b"a\nb"
+
+
+async def test_a_name_that_is_not_utf8_is_refused_instead_of_replaced() -> None:
+    async with dashboard() as d:
+        await d.cluster.client.kv.put("\ufffd", b"another key")
+        await d.get("/key?name=%FF", status=400)
+        await d.act("/queue/pause?queue=%FF", status=400)
+        form = await d.http.post("/queue/pause", content=f"csrf={d.csrf}&queue=%FF")
+        assert form.status_code == 400
+        assert await d.cluster.client.queues.list() == []
