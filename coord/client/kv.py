@@ -58,10 +58,19 @@ _FILTERS: dict[str | None, list[pb.WatchCreateRequest.FilterType]] = {
     "put": [pb.WatchCreateRequest.NODELETE],
     "delete": [pb.WatchCreateRequest.NOPUT],
 }
+_NOT_BYTES: tuple[type, ...] = (int, float, list, tuple, set, dict, type(None))
+"""bytes() accepts some of these, and would store 5 as five zero bytes."""
 
 
 def to_bytes(text: Key) -> bytes:
-    return text.encode() if isinstance(text, str) else bytes(text)
+    if isinstance(text, str):
+        return text.encode()
+    if isinstance(text, _NOT_BYTES):
+        raise TypeError(
+            f"keys and values must be str or bytes, not {type(text).__name__}: "
+            "convert it with str() or json.dumps()"
+        )
+    return bytes(text)
 
 
 def prefix_end(prefix: Key) -> bytes:

@@ -13,7 +13,9 @@ _ETCD: Final = {
     "etcdserver: key not found": "key not found",
     "etcdserver: value is provided": "a put that keeps the current value must not specify a value",
     "etcdserver: lease is provided": "a put that keeps the current lease must not specify a lease",
-    "etcdserver: requested lease not found": "lease not found",
+    "etcdserver: requested lease not found": (
+        "lease not found: it has expired, was revoked or never existed; grant a new one"
+    ),
     "etcdserver: duplicate key given in txn request": "the transaction writes the same key twice",
     "etcdserver: too many operations in txn request": "the transaction has too many operations",
     "etcdserver: invalid sort option": "invalid sort order",

@@ -69,3 +69,13 @@ async def test_a_holder_learns_of_a_revocation_and_of_an_outage(cluster: LocalCl
         assert (revoked.lost.is_set(), cut_off.lost.is_set()) == (True, False)
         await cluster.lose_leader(3)
         assert cut_off.lost.is_set()
+
+
+@pytest.mark.parametrize("wrong", [5, True, [1, 2], {}, None])
+async def test_only_text_and_bytes_are_stored(cluster: LocalCluster, wrong: object) -> None:
+    kv = cluster.client.kv
+    await kv.put("k", bytearray(b"v"))
+    for key, value in (("k", wrong), (wrong, "v")):
+        with pytest.raises(TypeError, match="must be str or bytes"):
+            await kv.put(key, value)
+    assert (await kv.get("k")).value == b"v"
