@@ -354,7 +354,8 @@ class LocalCluster:
         found = state.load(self._state_file)
         if found is None:
             raise LocalClusterError(
-                f"there is no cluster in {self.directory}; create one with 'coord local up'"
+                f"there is no cluster in {self.directory}; create one with 'coord local up', "
+                "or pass the --dir of an existing one"
             )
         return found
 

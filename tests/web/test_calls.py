@@ -136,6 +136,26 @@ async def test_scale_has_numbers_also_before_the_first_task(http) -> None:
     assert (figures["wanted_slots"], figures["ready"], figures["running"]) == (3, 2, 1)
     await call(http, "Tasks/Submit", TASK, Coord_Namespace="other")
     assert (await http.get("/scale/q?namespace=other")).json()["wanted_slots"] == 1
+    assert (await http.get("/scale/")).status_code == 400  # an unset $QUEUE must not scale to zero
+
+
+async def test_a_decision_must_say_whether_it_approves(http) -> None:
+    definition = {"name": "w", "nodes": [{"name": "a", "approve": {}}]}
+    await call(http, "Workflows/PutDefinition", {"definition": definition})
+    await call(http, "Workflows/Start", {"definition": "w", "id": "run"})
+    where = {"id": "run", "node": "a"}
+    for body in (where, {**where, "approve": None}):
+        assert await refusal(http, "Workflows/Decide", body) == (400, "INVALID_ARGUMENT")
+    decided = await call(http, "Workflows/Decide", {**where, "approve": False})
+    assert decided["state"] == "NODE_STATE_DONE"
+
+
+async def test_signals_without_an_id_are_distinct(http) -> None:
+    task_id = (await call(http, "Tasks/Submit", TASK))["tasks"][0]["task_id"]
+    signal = {"task_id": task_id, "name": "approval", "value": "Ada"}
+    first = await call(http, "Waits/Signal", signal)
+    second = await call(http, "Waits/Signal", signal)
+    assert (first["known"], second["known"]) == (False, False)
 
 
 @pytest.mark.slow

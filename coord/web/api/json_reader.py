@@ -101,6 +101,9 @@ class _Reader:
             self._field(message, field, suffix, where, depth)
             if field.full_name == fields.CHUNK_DATA and not message.format:
                 message.format = _CHUNK_FORMATS.get(suffix, output_pb2.OUTPUT_FORMAT_BYTES)
+        # The default, false, would reject the approval for good.
+        if message.DESCRIPTOR.name == "DecideRequest" and "approve" not in given.values():
+            raise _wrong("approve", "is required: true to approve, or false to reject")
 
     def _unknown(self, name: str, path: str, descriptor: Any) -> None:
         if not self._ignore_unknown:

@@ -14,6 +14,7 @@ from coord.web.api.calls import json_response
 from coord.web.api.methods import client_method
 from coord.web.callers import client_for
 from coord.web.context import Web, web_of
+from coord.web.errors import invalid
 
 SCALE_FIGURES: Final = (
     *("wanted_slots", "wanted_workers", "ready", "running"),
@@ -28,6 +29,8 @@ async def scale(request: Request) -> Response:
     """Return a queue's figures as JSON numbers. A queue exists only after its first task, and wants
     no workers until then."""
     queue = request.path_params["queue"]
+    if not queue:
+        raise invalid("the path has no queue name; use /scale/QUEUE", "queue")
     async with client_for(request) as client:
         try:
             question = task_pb2.QueueStatsRequest(queue=queue)
