@@ -14,12 +14,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 
 from coord import clock
 from coord.client.context import ClientContext
 from coord.client.lost import LostEvent
+from coord.client.primitives.cleanups import Cleanups, Contender
 from coord.client.primitives.fences import Fence
 from coord.client.primitives.losses import LossWatch
 from coord.client.primitives.methods import (
@@ -90,13 +92,18 @@ class Wanted:
     def is_exclusive(self) -> bool:
         return self.kind == "lock" and not self.permits
 
+    @property
+    def contender(self) -> Contender:
+        return (self.kind, self.name, self.holder)
+
 
 class _Held:
     """A lock that this client believes it holds. `lost` is its event; `lost.set` gives the lock
     up."""
 
-    def __init__(self, session: Session, on_lost: Callable[[], None]) -> None:
+    def __init__(self, session: Session, wanted: Wanted, on_lost: Callable[[], None]) -> None:
         self.session = session
+        self.wanted = wanted
         self.lost = _HeldLost(self._until_s, on_lost)
         self._own_end_s = math.inf
         self._expiry: asyncio.TimerHandle | None = None
@@ -147,8 +154,9 @@ class Grants:
     def __init__(self, core: ClientContext) -> None:
         self._core = core
         self._held: dict[int, _Held] = {}  # by fencing token
+        self._by_contender: dict[Contender, _Held] = {}
         self._losses = LossWatch(core, self._ended)
-        self._background: set[asyncio.Task[None]] = set()
+        self._cleanups = Cleanups(self._is_held)
         self._last_holder = 0
 
     async def acquire(
@@ -165,6 +173,13 @@ class Grants:
         if wanted.holder is None:
             wanted = replace(wanted, holder=self._new_holder())
         wait = Deadline(wait_ms) if wait_ms else None
+        await self._cleanups.wait(wanted.contender, deadline)
+        with self._cleanups.calling(wanted.contender):
+            return await self._contend(wanted, wait, deadline)
+
+    async def _contend(
+        self, wanted: Wanted, wait: Deadline | None, deadline: Deadline
+    ) -> tuple[LockGrant | None, pb.AcquireLockResponse]:
         renewed = False
         while True:
             session = await self._core.keeper.get(deadline)
@@ -179,7 +194,7 @@ class Grants:
             except (asyncio.CancelledError, IndefiniteError) as error:
                 if isinstance(error, CoordError) and error.reason == "SEQUENCE_FORGOTTEN":
                     continue  # other calls needed its place among the sequences
-                self._in_background(self._abandon(session, wanted))
+                self._abandon_soon(session, wanted)
                 raise
             if reply.acquired:
                 # The TTL is only certain from the time of the request, which a wait has used up.
@@ -189,7 +204,7 @@ class Grants:
                     return self._granted(session, wanted, reply, asked_at_s), reply
             elif wait is None or wait.remaining_ms == 0:
                 if reply.queued and wait is not None:
-                    self._in_background(self._abandon(session, wanted))
+                    self._abandon_soon(session, wanted)
                 return None, reply
 
     async def release(self, grant: LockGrant, *, timeout_ms: int | None = None) -> None:
@@ -265,12 +280,12 @@ class Grants:
         if grant.lost.is_set():
             grant.lost.set()  # and with that it is given up
             return
+        held = self._held.get(grant.fencing_token)
         try:
             await self._release_surely(grant, timeout_ms)
         except CoordError as error:
-            session = self._core.keeper.current
-            if session is not None and session.session_id == grant.session_id and error.retryable:
-                self._in_background(self._release_lost(session, grant.name, grant.fencing_token))
+            if held is not None and error.retryable:
+                self._give_up(held.session, held.wanted, grant.fencing_token)
             if not failed:
                 raise
 
@@ -280,10 +295,8 @@ class Grants:
             held.drop()
             held.lost.set()
         self._held.clear()
-        for task in self._background:
-            task.cancel()
-        if self._background:
-            await asyncio.wait(self._background)
+        self._by_contender.clear()
+        await self._cleanups.close()
 
     async def _ask(
         self, session: Session, wanted: Wanted, wait_ms: int, deadline: Deadline
@@ -321,8 +334,9 @@ class Grants:
         name, ttl_ms, token = wanted.name, wanted.ttl_ms, reply.fencing_token
         held = self._held.get(token)
         if held is None or held.lost.is_set():
-            held = _Held(session, lambda: self._give_up(session, name, token))
-            self._held[token] = held
+            self._ended(token)  # or its timer would give up the new grant, which has its token
+            held = _Held(session, wanted, lambda: self._give_up(session, wanted, token))
+            self._held[token] = self._by_contender[wanted.contender] = held
             self._losses.add(session, name, token)
         if ttl_ms:
             left_ms = reply.lock.remaining_ms or _left_ms(ttl_ms, asked_at_s)
@@ -334,7 +348,13 @@ class Grants:
         held = self._held.pop(token, None)
         if held is not None:
             held.drop()
+            if self._by_contender.get(held.wanted.contender) is held:
+                del self._by_contender[held.wanted.contender]
         return held
+
+    def _is_held(self, contender: Contender) -> bool:
+        held = self._by_contender.get(contender)
+        return held is not None and not held.lost.is_set()
 
     def _ended(self, token: int) -> None:
         """Notify the holder of a grant that the cluster has ended."""
@@ -347,12 +367,17 @@ class Grants:
         name = self._core.name.encode()[:_MAX_NAME_BYTES].decode(errors="ignore")
         return f"{name}#{self._last_holder}"
 
-    def _give_up(self, session: Session, name: str, token: int) -> None:
+    def _give_up(self, session: Session, wanted: Wanted, token: int) -> None:
         """Give up a lock that was reported as lost, so that its waiters need not wait for the end
         of the session."""
         self._forget(token)
-        if not (self._core.closed or session.lost.is_set()):
-            self._in_background(self._release_lost(session, name, token))
+        if self._core.closed or session.lost.is_set():
+            return
+        if self._cleanups.is_calling(wanted.contender):  # that call may get another token
+            self._abandon_soon(session, wanted)
+        else:
+            release = partial(self._release_lost, session, wanted.name, token)
+            self._cleanups.add(wanted.contender, release)
 
     async def _release_lost(self, session: Session, name: str, token: int) -> None:
         def build(header: common_pb2.RequestHeader) -> pb.ReleaseLockRequest:
@@ -406,10 +431,8 @@ class Grants:
                 release.exception()
             raise
 
-    def _in_background(self, work: Coroutine[None, None, None]) -> None:
-        task = asyncio.get_running_loop().create_task(work)
-        self._background.add(task)
-        task.add_done_callback(self._background.discard)
+    def _abandon_soon(self, session: Session, wanted: Wanted) -> None:
+        self._cleanups.add(wanted.contender, partial(self._abandon, session, wanted))
 
     async def _abandon(self, session: Session, wanted: Wanted) -> None:
         """Leave the queue, or release the grant. For an exclusive lock this uses only the methods

@@ -42,6 +42,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     ),
     mutant("overdue-fence-holds", "coord/core/fences.py", "settle=_settle,", "", _CORE),
     mutant(
+        "cleanup-overlaps-a-retry",
+        "coord/client/primitives/grants.py",
+        "await self._cleanups.wait(wanted.contender, deadline)",
+        "pass",
+        "tests/integration/test_named_holders.py",
+    ),
+    mutant(
         "holder-is-not-told-of-its-loss",
         "coord/client/primitives/losses.py",
         "self._on_lost(token)",
