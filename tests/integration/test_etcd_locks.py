@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import shutil
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +14,7 @@ import grpc
 import pytest
 
 from coord.channels import aio_channel
+from coord.core.base.levels import HIGHEST_LEVEL
 from coord.pb import etcd_election_pb2 as election_pb
 from coord.pb import etcd_lock_pb2 as lock_pb
 from coord.pb import etcd_rpc_pb2 as pb
@@ -23,6 +25,8 @@ from tests.support.etcd import ETCD, etcd_server
 from tests.support.founded_cluster import founded_cluster
 from tests.support.rpc import WithMetadata, local_node
 from tests.support.secured import secured_node
+from tests.support.virtual_time import on_virtual_time
+from tests.support.waiting import eventually
 
 needs_etcdctl = pytest.mark.skipif(not shutil.which("etcdctl"), reason="etcdctl is not installed")
 
@@ -32,7 +36,12 @@ class Etcd:
 
     def __init__(self, channel: Any) -> None:
         self.kv, self.leases = KVStub(channel), LeaseStub(channel)
-        self.locks, self.elections = LockStub(channel), ElectionStub(channel)
+        self.locks, self._channel = LockStub(channel), channel
+
+    @property
+    def elections(self) -> Any:
+        """Not available on virtual time, whose channel has no server streams."""
+        return ElectionStub(self._channel)
 
     async def grant(self) -> Etcd:
         for lease in (1, 2, 3, 4, 0xAB):
@@ -139,6 +148,46 @@ async def test_a_waiter_whose_lease_ends_never_gets_the_lock() -> None:
         await etcd.has(b"x/1", b"x/2")
         await etcd.leases.LeaseRevoke(pb.LeaseRevokeRequest(ID=2))
         assert await error_of(waiter) == ("UNKNOWN", "mutex: session is expired")
+
+
+@on_virtual_time
+async def test_a_waiter_whose_lease_is_overdue_never_gets_the_lock() -> None:
+    """Both leases expire together, but a log entry has room for the end of only one."""
+    async with local_node() as node:
+        await eventually(lambda: node.server.backend.state.level == HIGHEST_LEVEL)
+        etcd = Etcd(node.stubs.channel)
+        ctx = node.server.backend.state.ctx
+        ctx.limits = replace(ctx.limits, max_expiries_per_batch=1)
+        grants = [pb.LeaseGrantRequest(ID=lease, TTL=5) for lease in range(1, 10)]
+        await asyncio.gather(*[etcd.leases.LeaseGrant(one) for one in grants])
+        await etcd.lock(1)
+        assert await error_of(etcd.lock(9)) == ("UNKNOWN", "mutex: session is expired")
+
+
+@on_virtual_time
+@pytest.mark.parametrize("turns", range(4))
+async def test_a_cancelled_call_leaves_the_lock_to_its_retry(turns: int) -> None:
+    async with local_node() as node:
+        await eventually(lambda: node.server.backend.state.level == HIGHEST_LEVEL)
+        etcd = await Etcd(node.stubs.channel).grant()
+        await etcd.lock(1)
+        first = asyncio.ensure_future(etcd.lock(2))
+        await etcd.has(b"x/1", b"x/2")
+        retry = asyncio.ensure_future(etcd.lock(2))
+        await asyncio.sleep(0.1)
+        unlock = asyncio.ensure_future(etcd.locks.Unlock(lock_pb.UnlockRequest(key=b"x/1")))
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        first.cancel()
+        await unlock
+        assert (await retry).key == b"x/2"
+        await asyncio.sleep(0.1)
+        await etcd.has(b"x/2")
+
+
+async def test_a_name_is_not_blocked_by_keys_that_merely_begin_with_it(etcd: Etcd) -> None:
+    await etcd.kv.Put(pb.PutRequest(key=b"xyz"))
+    assert (await etcd.campaign(1, b"one")).leader.key == b"x/1"
 
 
 async def test_an_observer_hears_nothing_after_its_right_is_revoked() -> None:

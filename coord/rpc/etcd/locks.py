@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -48,12 +48,22 @@ READS_CONTENDERS: Final[Needs] = reads(
 """What a caller needs to see the keys of a name. Its request is that name."""
 
 
+@dataclass(slots=True)
+class _Attempt:
+    """The overlapping calls for one key, such as a call and its retry."""
+
+    calls: int = 0
+    entered: bool = False  # the transaction of one of them was accepted
+    created: bool = False  # one of them wrote the key
+    has_won: bool = False  # one of them returned it
+
+
 class EtcdLockService:
     """The unary methods of both services. Their writes are checked as key-value commands."""
 
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
-        self._calls: Counter[bytes] = Counter()  # by key: a retry may overlap the first call
+        self._attempts: dict[bytes, _Attempt] = {}  # by key
 
     def methods(self) -> Iterable[Method]:
         """Yield the methods of this service."""
@@ -127,27 +137,24 @@ class EtcdLockService:
                 lease = _accepted(await self._submit(call, LeaseKind.GRANT_LEASE, grant)).lease_id
             key = b"%s/%x" % (name, lease)
             proposal = self._submit(call, KvKind.KV_TXN, _entry(key, lease, value))
-            self._calls[key] += 1
-            has_won = False
+            attempt = self._attempts.setdefault(key, _Attempt())
+            attempt.calls += 1
             try:
                 await asyncio.wait({proposal})  # which continues if this call is cancelled
                 _accepted(proposal.result())
                 own = await self._wait_for_turn(name, key)
                 backend.rules.check(call, READS_CONTENDERS, name)
-                has_won = True
+                attempt.has_won = True
                 return own
             finally:
-                self._calls[key] -= 1
-                if not self._calls[key]:
-                    del self._calls[key]
-                if not has_won:
-                    proposal.add_done_callback(partial(self._withdraw, name, key))
+                proposal.add_done_callback(partial(self._end_call, name, key))
 
     async def _wait_for_turn(self, name: bytes, key: bytes) -> KeyValue:
         while True:
             state = self._backend.state
-            own = state.kv.live.get(key)
-            if own is None:
+            own, leases = state.kv.live.get(key), state.kv.leases
+            # The keys of an overdue lease exist until its turn comes.
+            if own is None or (own.lease and not leases.alive(own.lease, state.ctx.session_ms)):
                 raise _failure("mutex: session is expired")
             before = _predecessor(state, name, own)
             if before is None:
@@ -158,18 +165,28 @@ class EtcdLockService:
             with self._backend.watches.watch(changes) as watch:
                 await watch.wait(_LOOK_AGAIN_S)
 
-    def _withdraw(self, name: bytes, key: bytes, proposal: asyncio.Future[Reply]) -> None:
-        """Remove the key of a call that has ended, on behalf of the node: its user may have lost
-        its rights. A lock that the caller held before this call stays."""
-        if proposal.cancelled() or proposal.exception() is not None or key in self._calls:
-            return
-        reply, state = proposal.result(), self._backend.state
+    def _end_call(self, name: bytes, key: bytes, proposal: asyncio.Future[Reply]) -> None:
+        attempt = self._attempts[key]
+        attempt.calls -= 1
+        reply = None if proposal.cancelled() or proposal.exception() else proposal.result()
+        if isinstance(reply, KvTxnReply):
+            attempt.entered = True
+            attempt.created |= reply.succeeded
+        if not attempt.calls:
+            del self._attempts[key]
+            if attempt.entered and not attempt.has_won:
+                self._withdraw(name, key, created=attempt.created)
+
+    def _withdraw(self, name: bytes, key: bytes, *, created: bool) -> None:
+        """Remove the key of calls that have ended, on behalf of the node: their user may have lost
+        its rights. A lock that the caller held before these calls stays."""
+        state = self._backend.state
         own = state.kv.live.get(key)
-        if own is None or not isinstance(reply, KvTxnReply):
+        if own is None:
             return
         # If this node no longer leads, the key ends with its lease.
         with contextlib.suppress(CallError, ReplicationError):
-            if reply.succeeded or _predecessor(state, name, own) is not None:
+            if created or _predecessor(state, name, own) is not None:
                 txn = _deletion(key, own.create_revision)
                 done = self._backend.proposer.submit(
                     KvKind.KV_TXN, txn.SerializeToString(), txn_of(txn)
