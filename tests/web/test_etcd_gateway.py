@@ -6,8 +6,10 @@ import asyncio
 import base64
 import json
 
+from coord.pb import etcd_election_pb2 as election_pb
 from coord.rpc.etcd.cluster import ETCD_VERSION
 from coord.web.api.methods import descriptors
+from coord.web.etcd import streams
 from coord.web.etcd.gateway import METHODS
 
 KEY = "aw=="
@@ -98,3 +100,18 @@ async def test_a_lock_waits_and_an_election_is_observed(cluster, http) -> None:
     await cluster.advance(2)
     http.app.state.web.streams.close()
     assert [one["kv"]["value"] for one in results_in(await observing)] == ["MQ==", "Mg=="]
+
+
+async def test_an_observer_never_returns_to_an_earlier_leader(monkeypatch) -> None:
+    """The stream resumes on a node that lags. The second leader campaigned before the first one
+    changed its value, so its `mod_revision` is lower."""
+    leaders = [(1, 1), (1, 5), (2, 2)]
+
+    async def resumed(*_):
+        for created, changed in [*leaders, *leaders, (3, 3)]:
+            kv = {"create_revision": created, "mod_revision": changed}
+            yield election_pb.LeaderResponse(kv=kv)
+
+    monkeypatch.setattr(streams, "_resumed", resumed)
+    seen = [one.kv async for one in streams.observe(None, None, ()) if one is not None]
+    assert [(kv.create_revision, kv.mod_revision) for kv in seen] == [*leaders, (3, 3)]

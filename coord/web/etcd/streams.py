@@ -33,13 +33,14 @@ async def keep_alive(client: Client, method: Method, requests: Sequence[Any]) ->
 
 
 async def observe(client: Client, method: Method, requests: Sequence[Any]) -> Responses:
-    """Yield each new leader or value of an election."""
+    """Yield each new leader or value of an election. A node that lags may repeat earlier ones."""
     yield None
-    seen = 0
+    seen = (0, 0)
     async with aclosing(_resumed(client, method, requests)) as responses:
         async for response in responses:
-            if response.kv.mod_revision != seen:
-                seen = response.kv.mod_revision
+            position = (response.kv.create_revision, response.kv.mod_revision)
+            if position > seen:
+                seen = position
                 yield response
 
 
