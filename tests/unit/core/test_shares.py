@@ -282,6 +282,18 @@ def test_a_semaphore_with_another_holder_is_no_deadlock() -> None:
     world.join("p", "semaphore", limit=2), world.join("other", "semaphore", limit=2)
     world.write("q", "b"), world.write("p", "b"), world.join("q", "semaphore", limit=2)
     assert world.cycle("b") == ([], False)
+    world.write("busy", "c"), world.write("other", "c")
+    assert world.cycle("b") == ([], False), "its wait will end"
+    world.write("busy", "b")
+    assert world.cycle("b") == (["q:b", "p:x"], False)
+    assert world.cycle("b", hidden="c") == ([], True)
+
+
+def test_a_semaphore_is_deadlocked_if_the_other_holders_have_too_few_permits() -> None:
+    world = World()
+    world.join("p", "semaphore", limit=2), world.join("other", "semaphore", limit=2)
+    world.write("q", "b"), world.write("p", "b"), world.join("q", "semaphore", limit=2, permits=2)
+    assert world.cycle("b") == (["q:b", "p:x"], False)
 
 
 def test_a_fence_holds_exactly_as_long_as_its_grant() -> None:
