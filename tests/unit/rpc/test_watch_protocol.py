@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import closing
 from itertools import product
 from typing import Any
 
@@ -86,6 +87,29 @@ async def test_a_watcher_that_stalls_past_a_compaction_is_cancelled(
     notice = await world.stream.notice()
     assert (notice.canceled, notice.compact_revision) == (True, written[3])
     assert (world.revisions(), world.hub.count) == (written[:1], 0)
+
+
+async def test_watchers_continue_through_a_snapshot(world: World) -> None:
+    """The node misses some entries, and gets them in a snapshot. One watcher starts after it."""
+
+    def snapshot() -> list[bytes]:
+        with closing(replica.begin_snapshot()) as source:
+            return list(iter(source.next_chunk, None))
+
+    replica, first = world.node.server.state_machine, await world.kv.put("k", "")
+    before = snapshot()
+    missed = [await world.kv.put("k", "") for _ in range(3)]
+    after = snapshot()
+    replica.restore(before)
+    for start in (0, missed[1], missed[2] + 2):
+        created = await world.stream.create(key=b"k", start_revision=start)
+        assert created.header.revision == first
+    replica.restore(after)
+    await world.stream.sync()
+    later = [await world.kv.put("k", "") for _ in range(2)]
+    await world.stream.sync()
+    expected = [missed + later, missed[1:] + later, later[1:]]
+    assert [world.revisions(watch_id) for watch_id in range(3)] == expected
 
 
 async def test_a_progress_notice_divides_the_events_at_its_revision(world: World) -> None:
