@@ -256,6 +256,13 @@ class Guard:
         is_denied = refused is not None and refused.reason in _BY_THE_RULES
         if not is_denied and not access.is_audited(command):
             return
+        self._append(access, command, refused)
+
+    def record_managing(self, command: Command) -> None:
+        """See `Rules.record_managing`."""
+        self._append(self._access[type(command)], command, None)
+
+    def _append(self, access: Access, command: Command, refused: Rejected | None) -> None:
         ctx = self._ctx
         note = AuditNote(
             text_of_principal(self._principal),

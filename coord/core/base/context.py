@@ -44,6 +44,11 @@ class Rules(Protocol):
         """Return what a principal may do, or None if it is unknown or revoked."""
         ...
 
+    def record_managing(self, command: Any) -> None:
+        """Audit an accepted command that needed the right to manage only because of what it
+        found."""
+        ...
+
 
 class Context:
     """The context of one state. A handler receives it together with the tables of its own domain.

@@ -48,7 +48,8 @@ new level. The level never goes down.
               leases on keys;
               the state holds references in place of large values;
               the byte limit of a journal counts references, and another limit its plain size;
-              shared locks, semaphores, elections, groups, barriers and fenced transactions
+              shared locks, semaphores, elections, groups, barriers and fenced transactions;
+              the release of another user's lock is audited
 
 Code for a rule that came with level N asks `state.level >= N`. The rule of the lower levels stays
 in the domain's `legacy` module, because old logs are replayed with it.

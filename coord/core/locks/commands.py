@@ -391,7 +391,12 @@ def _release(ctx: Context, tables: LockTables, command: ReleaseLock) -> Rejected
     refused = check_held(ctx, tables, name, command.fencing_token)
     if refused:
         return refused
-    release(ctx, tables, held(tables, name, command.fencing_token))
+    lock = held(tables, name, command.fencing_token)
+    if ctx.rules is not None and ctx.level >= 8:
+        session = tables.sessions.sessions[lock.session_id]
+        if not session.belongs_to(ctx.caller):
+            ctx.rules.record_managing(command)
+    release(ctx, tables, lock)
     return Done(ctx.revision)
 
 
