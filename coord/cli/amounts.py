@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Final
@@ -21,6 +22,7 @@ _UNITS_MS: Final = {
     **dict.fromkeys(("d", "day"), 86_400_000),
 }
 _UNITS_BYTES: Final = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4}
+_UNIX_MS_DIGITS: Final = 13
 _PERIOD: Final = re.compile(rf"(\d{{0,12}})\s*({'|'.join(_UNITS_MS)})")
 _RATE: Final = re.compile(r"(\d{1,12})\s*/\s*(.+)")
 
@@ -76,6 +78,17 @@ def unix_ms(text: str, what: str) -> int:
             USAGE,
         )
     return int(moment.timestamp() * 1_000)
+
+
+def bound_ms(text: str | None, flag: str) -> int:
+    """Return the Unix time of a filter's bound, given as a date or an age. Only None gives 0."""
+    if text is None:
+        return 0
+    if text.isdecimal() and len(text) != _UNIX_MS_DIGITS:  # it would match everything or nothing
+        raise CommandError(f"{flag} {text} needs a unit, such as {text}min or {text}d", USAGE)
+    if "-" in text or text.isdecimal():
+        return max(1, unix_ms(text, flag))
+    return max(1, time.time_ns() // 1_000_000 - period_ms(text, flag))
 
 
 def amounts(arguments: Iterable[str], what: str) -> dict[str, int]:

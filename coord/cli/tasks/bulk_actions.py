@@ -6,14 +6,13 @@ import asyncio
 import signal
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterable
 from dataclasses import asdict
 from typing import Annotated, Any, Final, TypeVar
 
 import typer
 
-from coord.cli.amounts import AMOUNT, period_ms, unix_ms
+from coord.cli.amounts import AMOUNT, bound_ms
 from coord.cli.exits import USAGE, CommandError, explain
 from coord.cli.output import note, pairs
 from coord.cli.remote import Remote, group, remote
@@ -112,8 +111,8 @@ def _add_task_command(action: BulkAction) -> None:
             type=_given(kind, "--type"),
             labels=pairs(label or (), "--label"),
             error=_given(error, "--error"),
-            since_unix_ms=_time(since, "--since"),
-            until_unix_ms=_time(until, "--until"),
+            since_unix_ms=bound_ms(since, "--since"),
+            until_unix_ms=bound_ms(until, "--until"),
         )
         await _execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
 
@@ -142,8 +141,8 @@ def _add_workflow_command(action: BulkAction) -> None:
             states=_states(state or (), WorkflowState),
             attributes=search_argument(conditions or (), "--where"),
             error=_given(error, "--error"),
-            since_unix_ms=_time(since, "--since"),
-            until_unix_ms=_time(until, "--until"),
+            since_unix_ms=bound_ms(since, "--since"),
+            until_unix_ms=bound_ms(until, "--until"),
         )
         await _execute(cli, action, where, revision or 0, reason, dry_run=dry_run, yes=yes)
 
@@ -174,17 +173,6 @@ def _states(names: Iterable[str], kind: type[_State]) -> list[_State]:
         if name not in known:
             raise CommandError(f"--state must be one of {', '.join(known)}, not {name!r}", USAGE)
     return [known[name] for name in names]
-
-
-def _time(text: str | None, flag: str) -> int:
-    """Return a time that is given as a date or an age. It is never 0, which means no bound."""
-    if text is None:
-        return 0
-    if text.isdecimal():  # as Unix time, a forgotten unit would match everything or nothing
-        raise CommandError(f"{flag} {text} needs a unit, such as {text}min or {text}d", USAGE)
-    if "-" in text:
-        return max(1, unix_ms(text, flag))
-    return max(1, time.time_ns() // 1_000_000 - period_ms(text, flag))
 
 
 async def _execute(

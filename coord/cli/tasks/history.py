@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import re
-import time
 from dataclasses import asdict
 from enum import StrEnum
 from typing import Annotated, Any
 
 import typer
 
-from coord.cli.amounts import AMOUNT, period_ms, period_text, size_bytes, unix_ms
+from coord.cli.amounts import AMOUNT, bound_ms, period_ms, period_text, size_bytes
 from coord.cli.exits import USAGE, CommandError
 from coord.cli.output import byte_count, note, pairs
 from coord.cli.remote import Remote, group, remote
@@ -106,7 +104,7 @@ async def list_runs(
         if name not in _STATES:
             raise CommandError(f"--state must be one of {', '.join(_STATES)}, not {name!r}", USAGE)
     allowed, labels = staleness(stale, max_stale_ms), pairs(label or (), "--label")
-    since_ms, until_ms = _moment_ms(since, "--since"), _moment_ms(until, "--until")
+    since_ms, until_ms = bound_ms(since or None, "--since"), bound_ms(until or None, "--until")
     async with cli.client() as client:
         page = await client.history.list(
             kind=kind or "",
@@ -237,13 +235,6 @@ async def _switch(cli: Remote, queue: str | None, *, enabled: bool) -> None:
         else:
             await client.history.set_queue(queue, enabled=enabled)
         _show(cli, await client.history.status())
-
-
-def _moment_ms(text: str, what: str) -> int:
-    """Return the Unix time for an age or a time, or 0 for no text."""
-    if re.fullmatch(r"\d+\s*[a-zA-Z]+", text):
-        return max(1, time.time_ns() // 1_000_000 - period_ms(text, what))
-    return min(max(1, unix_ms(text, what)), AMOUNT) if text else 0
 
 
 def _show(cli: Remote, found: HistoryStatus, **more: Any) -> None:

@@ -31,6 +31,8 @@ async def test_the_guide() -> None:
         found = json.loads(await shell.run("coord task get $task --history -o json"))
         assert (found["input"], len(found["attempts"]), len(found["steps"])) == ('"printer"', 2, 1)
         listed = json.loads(await shell.run("coord history list --state completed -o json"))
+        with pytest.raises(CommandError, match="needs a unit"):
+            await shell.run("coord history list --since 30")
         assert [run["id"] for run in listed["runs"]] == [found["id"]]
 
         assert "10 GiB on each node" in await shell.run(PAGE.block("coord history set"))
