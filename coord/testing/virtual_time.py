@@ -9,6 +9,7 @@ finishes or has run for too long.
 from __future__ import annotations
 
 import asyncio
+import heapq
 import itertools
 import math
 from collections.abc import Callable, Iterator
@@ -21,6 +22,7 @@ from coord import clock
 # whether an answer will come on those.
 _THREAD_PATIENCE_S: Final = 1.0
 _SOCKET_PATIENCE_S: Final = 0.02
+_TIMER_NUMBERS: Final = itertools.count(1)
 _SURE_CONTACT_MS: Final = 8 * 3_600_000
 _OWN_SOCKETS: Final = 1  # with which threads wake the event loop
 # The event loop adds it to the time when it looks for timers that are due, and so it must be large
@@ -35,6 +37,17 @@ _RUNNERS: Final = ("agentnode", "anyio", "asyncio", "coord", "pytest_asyncio")
 
 class StuckTestError(Exception):
     """The test is waiting for something that will never happen."""
+
+
+class _Timer(asyncio.TimerHandle):
+    """Of timers for the same moment, the one that was set first runs first, as on a real clock."""
+
+    __slots__ = ("number",)
+    number: int
+    _scheduled: bool
+
+    def __lt__(self, other: asyncio.TimerHandle) -> bool:
+        return (self.when(), self.number) < (other.when(), getattr(other, "number", 0))
 
 
 class VirtualTime:
@@ -72,8 +85,8 @@ class VirtualTime:
         loop, real_time, real_executor = self._loop, self._loop.time, self._loop.run_in_executor
         kept = clock.now_s, clock.sure_contact_ms
         clock.now_s, clock.sure_contact_ms = self.time_s, _SURE_CONTACT_MS
-        self._drop_cancelled_timers()
         self._move_timers(self._now_s - real_time())
+        real_call_at, loop.call_at = loop.call_at, self._call_at
         loop.time, self._selector.select = self.time_s, self._select
         loop.run_in_executor = self._watched(real_executor)
         resolution_s, loop._clock_resolution = loop._clock_resolution, _RESOLUTION_S
@@ -82,15 +95,19 @@ class VirtualTime:
         finally:
             clock.now_s, clock.sure_contact_ms = kept
             self._move_timers(real_time() - self._now_s)
-            loop.time, self._selector.select = real_time, self._poll
+            loop.time, self._selector.select, loop.call_at = real_time, self._poll, real_call_at
             loop.run_in_executor, loop._clock_resolution = real_executor, resolution_s
 
-    def _drop_cancelled_timers(self) -> None:
-        """Remove what earlier code left in the heap of timers. It would change the order of timers
-        that are due at the same time."""
-        timers = self._loop._scheduled
-        timers[:] = sorted(one for one in timers if not one.cancelled())
-        self._loop._timer_cancelled_count = 0
+    def _call_at(
+        self, when: float, callback: Callable[..., object], *args: Any, context: Any = None
+    ) -> asyncio.TimerHandle:
+        """Replace `loop.call_at`, whose timers for the same moment run in no particular order."""
+        self._loop._check_closed()
+        timer = _Timer(when, callback, args, self._loop, context)
+        timer.number = next(_TIMER_NUMBERS)
+        timer._scheduled = True
+        heapq.heappush(self._loop._scheduled, timer)
+        return timer
 
     def _move_timers(self, seconds: float) -> None:
         """Keep all timers as far away as they are, although the clock is another one."""
