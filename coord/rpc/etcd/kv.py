@@ -19,6 +19,7 @@ from coord.codec.replies import PART_KEYS
 from coord.codec.row import Kind
 from coord.codec.validate import validate_range, validate_request_id
 from coord.core.base.access import Span, Thing
+from coord.core.base.bounds import MAX_TOKEN
 from coord.core.base.levels import HIGHEST_LEVEL
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import RequestId
@@ -160,4 +161,6 @@ def identity_in(call: Call) -> RequestId | None:
     refused = validate_request_id(request_id)
     if refused is not None:
         raise etcd_refusal(refused)
+    if numbers[2] > MAX_TOKEN:  # unchecked without a sequence, and too large for a log entry
+        raise errors.invalid(f"metadata {_ACKED_KEY} must be at most {MAX_TOKEN}", _ACKED_KEY)
     return request_id
