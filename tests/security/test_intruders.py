@@ -153,6 +153,7 @@ async def breaches(node: Secured, known: Known, eve: Person, cases_of: Any) -> l
     steps = (1 - known.token, 1_000)  # tokens that no lease of the task can have had
     wrong = [one for step in steps for one in cases_of(known.with_tokens_off_by(step))]
     before, tokens = rows(node, session), {known.token, known.flow_token, known.lock_token}
+    tokens |= {known.post_token} - {0}
     for method, fields in right + [one for one in wrong if one not in right]:
         own = 0 if "header" in fields else session
         reason, text = await attempt(eve, method, own, **fields)

@@ -17,7 +17,7 @@ from coord.cli import main as cli_main
 from coord.cli import remote
 from coord.client.cluster_types import MemberStatus, NodeDigest
 from coord.client.task_spec import TaskSpec
-from coord.client.transport.errors import UnavailableError
+from coord.client.transport.errors import NotFoundError, UnavailableError
 from coord.client.types import Task, TaskState
 
 ENVIRONMENT = ("COORD_ENDPOINTS", "NO_COLOR", "FORCE_COLOR", "COLUMNS")
@@ -45,6 +45,7 @@ class FakeClient:
         # Asked when there is no leader, to say how many members answer.
         self.replies: dict[str, Any] = {
             "cluster.status": UnavailableError("no node", "UNREACHABLE"),
+            "history.get": NotFoundError("no such run", "RUN_NOT_FOUND"),
             "workers.list": [],  # no worker has declared an offer
         }
         self.calls: list[tuple[str, tuple[Any, ...], dict[str, Any]]] = []

@@ -79,6 +79,8 @@ class Known:
     api_token: str
     digest: str
     term: int
+    post_token: int = 0  # of the election "post"
+    campaign: Fields | None = None  # the leader key of etcd's election "key"
 
     def with_tokens_off_by(self, step: int) -> Known:
         return replace(
@@ -86,6 +88,7 @@ class Known:
             token=self.token + step,
             flow_token=self.flow_token + step,
             lock_token=self.lock_token + step,
+            post_token=self.post_token + step,
         )
 
 
@@ -139,6 +142,12 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         if lease:
             await ask(admin, "Lease/LeaseGrant", ID=lease, TTL=3_600)
         await ask(admin, "KV/Put", key=b"key", value=SECRET, lease=lease)
+        post_token, campaign = 0, None
+        if lease:
+            post = await ask(admin, "Locks/Join", session, name="post", kind="election", permits=1)
+            post_token = post.fencing_token
+            won = await ask(admin, "v3electionpb.Election/Campaign", name=b"key", lease=lease)
+            campaign = {"name": b"key", "key": won.leader.key, "rev": won.leader.rev, "lease": 7}
         await node.put_role("spare")
         await node.put_user("ann")
         _, api_token = await admin.create_token(user="ann")
@@ -146,7 +155,10 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
             await ask(admin, "Scheduling/SetWorker", session, slots=9, types=["t"], version="1")
         term = node.node.server.leadership.term
         tokens = (held["fencing_token"], dead["task_id"], *flow.values(), lock.fencing_token)
-        yield node, Known(session, held["task_id"], *tokens, api_token, digest, term)
+        yield (
+            node,
+            Known(session, held["task_id"], *tokens, api_token, digest, term, post_token, campaign),
+        )
 
 
 def holder_cases(k: Known) -> list[tuple[str, Fields]]:
@@ -166,7 +178,7 @@ def holder_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Tasks/Fail", {"items": [held]}),
         ("Tasks/Release", {"items": [held]}),
         ("Locks/Release", {"name": "lock", "fencing_token": k.lock_token}),
-        ("Locks/SetValue", {"name": "lock", "fencing_token": k.lock_token}),
+        ("Locks/SetValue", {"name": "post", "fencing_token": k.post_token}),
         (
             "Locks/AwaitLoss",
             {"session_id": k.session, "grants": [{"name": "lock", "fencing_token": k.lock_token}]},
@@ -222,7 +234,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Locks/Acquire", {"name": "lock"}),
         ("Locks/Get", {"name": "lock"}),
         ("Locks/List", {}),
-        ("Locks/Join", {"name": "lock", "permits": 1}),
+        ("Locks/Join", {"name": "lock", "permits": 1, "holder": "second"}),
         ("Locks/Leave", {"name": "lock", "release": True}),
         ("Locks/Observe", {"name": "lock"}),
         ("Locks/Explain", {"name": "lock"}),
@@ -349,7 +361,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("v3lockpb.Lock/Lock", {"name": b"key", "lease": 7}),
         ("v3lockpb.Lock/Unlock", {"key": b"key"}),
         ("v3electionpb.Election/Campaign", {"name": b"key"}),
-        ("v3electionpb.Election/Proclaim", {"leader": {"key": b"key"}}),
-        ("v3electionpb.Election/Resign", {"leader": {"key": b"key"}}),
+        ("v3electionpb.Election/Proclaim", {"leader": k.campaign}),
+        ("v3electionpb.Election/Resign", {"leader": k.campaign}),
         ("v3electionpb.Election/Leader", {"name": b"key"}),
     ]

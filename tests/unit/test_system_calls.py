@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from coord.cli.keys import guard, lock
+from coord.cli.keys import grants, guard
 from coord.cli.output import Format, Output
 from coord.localcluster import processes
 from coord.node.connections import allow_many_files
@@ -120,7 +120,7 @@ async def test_a_lock_is_held_without_signal_handlers(monkeypatch: pytest.Monkey
     monkeypatch.setattr(type(loop), "add_signal_handler", unsupported)
     lost = asyncio.Event()
     lost.set()
-    assert await lock.hold(SimpleNamespace(out=Output(Format.JSON)), "a", 1, lost) == 0
+    assert await grants.hold(SimpleNamespace(out=Output(Format.JSON)), {"a": 1}, lost) == 0
 
 
 @pytest.mark.parametrize(("pending", "waits"), [(1, False), (2, True)])

@@ -218,7 +218,7 @@ class Kv:
         timeout_ms: int | None = None,
     ) -> Watch:
         """Watch one key, the range from `key` up to but excluding `range_end`, or with `prefix` all
-        keys that start with `key`.
+        keys that start with `key`. See `Watch`.
 
         The events start at `revision`, or by default when the watch is established. `prev_kv` adds
         the previous entries, `only` selects one type of event, and `progress` adds a notice about

@@ -17,7 +17,8 @@ async def test_a_command_is_served_by_its_row_unless_a_service_has_the_method() 
     services = [make(backend) for make in SERVICES]
     (locks,) = [one for one in services if isinstance(one, LockService)]
     methods = method_table(backend, services)
-    assert methods["/coord.v1.Locks/Acquire"].handler == locks.acquire
+    acquire = methods["/coord.v1.Locks/Acquire"].handler
+    assert (acquire.func, acquire.args) == (locks.acquire, (LockKind.ACQUIRE_LOCK,))
     release, call = methods["/coord.v1.Locks/Release"], Mock()
     assert (release.writes, release.needs, release.public) == (True, None, False)
     release.handler(call)
@@ -27,6 +28,8 @@ async def test_a_command_is_served_by_its_row_unless_a_service_has_the_method() 
 async def test_a_method_that_nothing_serves_is_reported() -> None:
     backend = Mock()
     services = [make(backend) for make in SERVICES if make is not LockService]
-    unserved = r"nothing serves /coord\.v1\.Locks/Get, /coord\.v1\.Locks/List:"
+    unserved = "nothing serves " + ", ".join(
+        f"/coord.v1.Locks/{name}" for name in ("AwaitLoss", "Explain", "Get", "List", "Observe:")
+    )
     with pytest.raises(UnservedMethodError, match=unserved):
         method_table(backend, services)
