@@ -964,9 +964,9 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
     (
         K.SUBMIT_TASKS,
         task_pb2.SubmitRequest(
-            header=HEADER, tasks=[task_pb2.TaskSpec(queue="r")], traces=[_TRACE]
+            header=HEADER, tasks=[task_pb2.TaskSpec(queue="t")], traces=[_TRACE]
         ),
-        SubmitTasks([TaskSpec("r", b"")], traces=(_TRACE_VALUE,)),
+        SubmitTasks([TaskSpec("t", b"")], traces=(_TRACE_VALUE,)),
     ),
     (
         K.START_WORKFLOW,

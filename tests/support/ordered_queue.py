@@ -35,12 +35,14 @@ NEVER = 1 << 60
 class OrderedQueue:
     """`careful`: check the whole state after each entry, which takes long if it is large."""
 
-    def __init__(self, limits: Limits = LIMITS, *, careful: bool = True) -> None:
+    def __init__(
+        self, limits: Limits = LIMITS, *, careful: bool = True, level: int = HIGHEST_LEVEL
+    ) -> None:
         self.limits = limits
         self.careful = careful
         self.machine = Machine(limits=limits)
         self.now_ms = 1_000
-        self.do(RaiseLevel(HIGHEST_LEVEL))
+        self.do(RaiseLevel(level))
 
     @property
     def state(self) -> Any:

@@ -211,5 +211,4 @@ def test_labels_of_a_submit_are_bounded_together(driver: Driver) -> None:
     assert isinstance(driver.do(submit(LIMITS.max_batch_labels)), Submitted)
     refused = driver.do(submit(LIMITS.max_batch_labels + 1))
     assert refused.reason is Reason.TOO_LARGE
-    driver.state.ctx.level = 0
-    assert isinstance(driver.do(submit(LIMITS.max_batch_labels + 1)), Submitted)
+    assert isinstance(Driver(level=0).do(submit(LIMITS.max_batch_labels + 1)), Submitted)

@@ -150,8 +150,7 @@ def test_hints_out_of_bounds_are_refused(field: str) -> None:
 
 
 def test_below_level_3_there_is_no_order() -> None:
-    q = OrderedQueue()
-    q.state.ctx.level = 2
+    q = OrderedQueue(level=2)
     q.set(order=DEADLINE, ageing_ms=3, speeds=(2,), fairness_charge=2)
     (task_id,) = q.submit(deadline_ms=1, weight=2, size=3)
     assert q.queue.plain

@@ -22,6 +22,7 @@ from coord.core.base.values import Ref
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
+from coord.core.journal.forking import ForkTask
 from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvPut, KvPutReply
 from coord.core.locks.commands import AcquireLock, JoinLock
@@ -39,6 +40,7 @@ from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.spec import TaskSpec
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.fork import ForkWorkflow
+from coord.core.workflows.operations.start import StartWorkflow
 from tests.support.codec_samples import all_samples, bytes_of
 
 # Fields that may be left out, and something of their type.
@@ -67,6 +69,7 @@ GIVEN: dict[str, Any] = {
     "parent": Parent("t1", 2),
     "version": AppVersion("2"),
     "input": b"",
+    "payload": b"",
     "commit": Commit((("a", 1),)),
 }
 # Fields that may be empty, and something that can be in them.
@@ -78,6 +81,9 @@ MAY_CHANGE = {
     (JoinLock, "wait_ms"),
     (TaskSpec, "payload_form"),
     (ForkWorkflow, "values"),
+    # A repetition may come from another span.
+    (SubmitTasks, "traces"),
+    *((command, "trace") for command in (ForkTask, ForkWorkflow, StartWorkflow)),
 }
 
 
