@@ -21,7 +21,7 @@ from coord.pb import backup_pb2 as pb
 ReadValues = Callable[[Sequence[bytes]], Awaitable[Sequence[bytes]]]
 """Returns the stored forms of these keys, or raises. An empty one marks a missing value."""
 
-_ROWS_PER_CHUNK: Final = 256  # a few milliseconds of work
+_ROWS_PER_CHUNK: Final = 128  # a few milliseconds of work
 _VALUES_PER_PART: Final = 256
 _VALUE_BYTES_PER_PART: Final = 512 * 1024
 
