@@ -7,22 +7,20 @@ use at most a tenth of the loop's time."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
-from itertools import islice
 from time import perf_counter
 from typing import Final
 
-from prometheus_client import Metric, ProcessCollector, generate_latest
+from prometheus_client import ProcessCollector
 from prometheus_client.samples import Sample
 
 from coord.metrics.cluster import CLUSTER
-from coord.metrics.families import Family, Node
+from coord.metrics.families import Node
 from coord.metrics.groups import Column, GroupReader, Naming
 from coord.metrics.named import GROUPS
 from coord.metrics.node import NODE
 from coord.metrics.pacing import Pacer
 from coord.metrics.requests import REQUESTS
+from coord.metrics.text import Renderer, text_of
 from coord.replication.port import ReplicaStatus, Role
 
 UNNAMED: Final = Column(
@@ -36,17 +34,6 @@ UNNAMED_AGE: Final = Column(
 _LAG_INTERVAL_S: Final = 0.25
 _REST_PER_WORK: Final = 9
 _MAX_REST_S: Final = 2.0
-_SAMPLES_AT_ONCE: Final = 50
-
-
-@dataclass(frozen=True, slots=True)
-class _Collected:
-    """A collector, in the terms of prometheus_client, whose metrics are already known."""
-
-    metrics: Iterable[Metric]
-
-    def collect(self) -> Iterable[Metric]:
-        return self.metrics
 
 
 class Exporter:
@@ -55,6 +42,7 @@ class Exporter:
     def __init__(self, node: Node, naming: Naming) -> None:
         self._node = node
         self._readers = [GroupReader(group, naming) for group in GROUPS]
+        self._renderer = Renderer()
         self._process = ProcessCollector(registry=None)
         self._wanted = asyncio.Event()
         self._next: asyncio.Future[bytes | Exception] = asyncio.get_running_loop().create_future()
@@ -101,16 +89,17 @@ class Exporter:
 
     async def _collect(self, pacer: Pacer) -> bytes:
         node = self._node
+        self._renderer.begin_scrape()
         node.status = node.backend.replicator.status()
         is_leader = node.status.role is Role.LEADER
         parts: list[bytes] = []
         for family in (*NODE, *REQUESTS, *(CLUSTER if is_leader else ())):
-            parts += await _render(family, family.samples(node), pacer)
+            parts += await self._renderer.render(family, family.samples(node), pacer)
         if is_leader:
             parts += await self._collect_groups(pacer)
         # This lists the open files, of which a node may have tens of thousands.
         process = asyncio.get_running_loop().run_in_executor(None, self._process.collect)
-        parts.append(generate_latest(_Collected(await pacer.wait_for(process))))
+        parts.append(text_of(await pacer.wait_for(process)))
         return b"".join(parts)
 
     async def _collect_groups(self, pacer: Pacer) -> list[bytes]:
@@ -122,22 +111,9 @@ class Exporter:
             for column in reader.group.columns:
                 cells = slice(start, start := start + column.width)
                 samples = (one for at, row in labelled for one in column.samples(at, row[cells]))
-                parts += await _render(column, samples, pacer)
+                parts += await self._renderer.render(column, samples, pacer)
             if (age_s := reader.unnamed_age_s) is not None:
                 counts.append(Sample(UNNAMED.name, {"kind": label}, reader.unnamed))
                 ages.append(Sample(UNNAMED_AGE.name, {"kind": label}, age_s))
-        parts += await _render(UNNAMED, iter(counts), pacer)
-        return parts + await _render(UNNAMED_AGE, iter(ages), pacer)
-
-
-async def _render(family: Family | Column, samples: Iterator[Sample], pacer: Pacer) -> list[bytes]:
-    """Return the text of one metric in parts, or nothing if it has no samples."""
-    name = family.name.removesuffix("_total") if family.kind == "counter" else family.name
-    metric = Metric(name, family.help, family.kind)
-    parts: list[bytes] = []
-    while some := list(islice(samples, _SAMPLES_AT_ONCE)):
-        metric.samples = some
-        text = generate_latest(_Collected([metric]))
-        parts.append(text.split(b"\n", 2)[2] if parts else text)  # HELP and TYPE appear once
-        await pacer.pause()
-    return parts
+        parts += await self._renderer.render(UNNAMED, iter(counts), pacer)
+        return parts + await self._renderer.render(UNNAMED_AGE, iter(ages), pacer)
