@@ -5,7 +5,7 @@ the time of a scrape. Series rarely change, so their text is kept from one scrap
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 from typing import Final
@@ -19,6 +19,7 @@ from coord.metrics.groups import Column
 from coord.metrics.pacing import Pacer
 
 _SAMPLES_AT_ONCE: Final = 50
+_number_text: Final[Callable[[float], str]] = floatToGoString
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,4 +70,4 @@ class Renderer:
             series = [line.rpartition(" ")[0] for line in lines]
         self._series.update(zip(keys, series, strict=True))
         pairs = zip(series, samples, strict=True)
-        return "".join([f"{text} {floatToGoString(one.value)}\n" for text, one in pairs]).encode()
+        return "".join([f"{text} {_number_text(one.value)}\n" for text, one in pairs]).encode()
