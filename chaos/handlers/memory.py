@@ -17,9 +17,10 @@ from coord.client import ClaimedTask, CoordError
 
 LEASE_MS = 40
 JOURNAL_LEASE_MS = 200
-# Steps and effects are counted apart, so that agents certainly die with either.
-DIES_AFTER_STEPS = 37
-DIES_AFTER_EFFECTS = 13
+# Steps and effects are counted apart, so that agents certainly die with either. Each agent counts
+# for itself, and gets only about five tasks in a short run.
+DIES_AFTER_STEPS = 11
+DIES_AFTER_EFFECTS = 7
 
 
 class AgentDiedError(Exception):
