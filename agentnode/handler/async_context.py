@@ -1,0 +1,190 @@
+"""The context of an async handler, which awaits the calls that need the cluster."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterable,
+    Mapping,
+    Sequence,
+)
+from contextlib import asynccontextmanager
+from functools import cached_property
+from typing import Any, ParamSpec, TypeVar, Unpack, overload
+
+from agentnode.base import limits as limit_use
+from agentnode.base.durations import Duration
+from agentnode.handler import child_handles
+from agentnode.handler.base_context import BaseContext
+from agentnode.handler.child_handles import Callee, ChildHandle
+from agentnode.handler.shared_client import SharedClient
+from agentnode.replay import signals as waiting
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import effect_of, step_of
+from agentnode.replay.coroutines import DurableCall, returns_coroutine
+from agentnode.replay.events import Event, SleepOptions, WaitOptions
+from coord.client import Client
+from coord.client.shielding import shielded
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+class AsyncTaskContext(BaseContext):
+    """The context of an async handler. When its attempt is cancelled, the handler is cancelled like
+    any asyncio task."""
+
+    @cached_property
+    def client(self) -> Client:
+        """The worker's client. Its calls are not recorded, so outside a step they run again when
+        the handler restarts."""
+        return SharedClient(self._services.client())
+
+    async def flush(self) -> None:
+        """Wait until the checkpoints and progress reported so far are durable.
+
+        Raises TaskCancelledError if the attempt was cancelled.
+        """
+        await self._confirm()
+
+    async def credential(self, roles: Iterable[str] = ()) -> str:
+        """Create a token that is valid only while this attempt holds the task. See
+        `TaskContext.credential`."""
+        self.check_cancelled()
+        return await self._credential(roles)
+
+    # These are plain functions that return coroutines, so that they see where they are called.
+
+    @overload
+    def step(
+        self,
+        function: Callable[..., Awaitable[_T]],
+        *args: Any,
+        key: str | None = None,
+        **kwargs: Any,
+    ) -> Coroutine[Any, Any, _T]: ...
+    @overload
+    def step(
+        self, function: Callable[..., _T], *args: Any, key: str | None = None, **kwargs: Any
+    ) -> Coroutine[Any, Any, _T]: ...
+    @returns_coroutine
+    def step(
+        self, function: Callable[..., Any], *args: Any, key: str | None = None, **kwargs: Any
+    ) -> Coroutine[Any, Any, Any]:
+        """Run a function as a durable step, whose recorded outcome is returned when the handler
+        restarts. Accepts a coroutine function, or a plain function that does not block. Concurrent
+        steps finish in the same order on every replay. See `TaskContext.step`."""
+        return self._step(self._run.origin(), function, args, kwargs, key)
+
+    @overload
+    def once(
+        self, name: str, act: Callable[[], Awaitable[_T]], *, repeatable: bool = False
+    ) -> Coroutine[Any, Any, _T]: ...
+    @overload
+    def once(
+        self,
+        act: Callable[..., Awaitable[_T]],
+        /,
+        *args: Any,
+        key: str,
+        repeatable: bool = False,
+        **kwargs: Any,
+    ) -> Coroutine[Any, Any, _T]: ...
+    @returns_coroutine  # type: ignore[misc]  # as in `TaskContext.once`
+    def once(
+        self,
+        act: Any = None,
+        /,
+        *args: Any,
+        key: str | None = None,
+        repeatable: bool = False,
+        **kwargs: Any,
+    ) -> Coroutine[Any, Any, Any]:
+        """Run a coroutine function as a side effect, at most once across all attempts of this task.
+        See `TaskContext.once`."""
+        return self._once(self._run.origin(), act, args, kwargs, key, repeatable)
+
+    @overload
+    def wait(
+        self, signal: str, *, returns: type[_T], **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, _T]: ...
+    @overload
+    def wait(self, signal: str, **options: Unpack[WaitOptions]) -> Coroutine[Any, Any, Any]: ...
+    @returns_coroutine
+    def wait(
+        self, signal: str, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, Any]:
+        """Wait for a signal and return its value. If the task suspends, the handler is cancelled,
+        and it restarts when the wait ends. See `TaskContext.wait`."""
+        return waiting.next_value(self._run, self._run.origin(), signal, returns, options)
+
+    @returns_coroutine
+    def wait_any(
+        self, *signals: str, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, Event]:
+        """Wait for the first of several signals, and return its (name, value). See
+        `TaskContext.wait`."""
+        return waiting.next_event(self._run, self._run.origin(), signals, returns, options)
+
+    @returns_coroutine
+    def sleep(
+        self, duration_ms: Duration, **options: Unpack[SleepOptions]
+    ) -> Coroutine[Any, Any, None]:
+        """Sleep durably, suspending the task as `wait` does. For delays of a few seconds or less,
+        `asyncio.sleep` is cheaper. See `TaskContext.sleep`."""
+        return waiting.sleep(self._run, self._run.origin(), {**options, "timeout_ms": duration_ms})
+
+    @returns_coroutine
+    def call(
+        self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> Coroutine[Any, Any, _T]:
+        """Run a child task or workflow and return its result. Cancelling the call, for example when
+        it loses a race, also cancels the child. See `TaskContext.call`."""
+        kind = child_handles.kind_of(function, args, kwargs)
+        return child_handles.call(self._run, self._run.origin(), kind)
+
+    @returns_coroutine
+    def start(
+        self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> Coroutine[Any, Any, ChildHandle[_T]]:
+        """Start a child like `call`, but return its handle without waiting for the result."""
+        kind = child_handles.kind_of(function, args, kwargs)
+        return child_handles.start(self._run, self._run.origin(), kind)
+
+    @asynccontextmanager
+    async def limit(self, name: str, cost: int = 1) -> AsyncIterator[None]:
+        """Hold a named limit for the duration of an `async with` block. See `TaskContext.limit`."""
+        self.check_cancelled()
+        use = limit_use.Use(self._services.limits, self._held, name, cost)
+        try:
+            await use.take()
+            with use.block():
+                yield
+        finally:
+            await shielded(use.give_back())
+
+    async def _step(
+        self,
+        origin: Origin,
+        function: Callable[..., Any],
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        key: str | None,
+    ) -> Any:
+        call = step_of(function, args, kwargs, key, origin.inside)
+        return await DurableCall(self._run, call, origin).step()
+
+    async def _once(
+        self,
+        origin: Origin,
+        act: Any,
+        args: Sequence[Any],
+        kwargs: Mapping[str, Any],
+        key: str | None,
+        repeatable: bool,
+    ) -> Any:
+        call = effect_of(act, args, kwargs, key)
+        return await DurableCall(self._run, call, origin).once(repeatable)

@@ -1,0 +1,221 @@
+"""What the contexts of synchronous and async handlers share: attributes, and calls that never
+wait."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import (
+    Callable,
+    Iterable,
+    Mapping,
+)
+from contextlib import suppress
+from functools import cached_property
+from typing import Any
+
+import structlog
+
+from agentnode.base import limits as limit_use
+from agentnode.base.held import HeldTask
+from agentnode.base.ports import Gang, Handover
+from agentnode.base.prerequisites import Prerequisites
+from agentnode.base.services import ContextServices, confirm
+from agentnode.base.spending import knows_its_step
+from agentnode.errors import TaskCancelledError
+from agentnode.handler.charging import warn_uncounted
+from agentnode.handler.children import Children
+from agentnode.replay.run import Run
+from agentnode.replay.scope import current_step
+from coord import clock
+from coord.client import Fence
+from coord.pb.workflow_pb2 import Commit
+
+MAX_CHECKPOINT_BYTES = 1_048_576
+
+
+class BaseContext:
+    """The context of one attempt of a task. Its attributes can be read from any thread."""
+
+    def __init__(self, held: HeldTask, services: ContextServices, run: Run | None = None) -> None:
+        claim = held.claim
+        self._held = held
+        self._services = services
+        self._process = os.getpid()
+        self._run = run or Run(held, services)
+        knows_its_step.set(True)
+        self._children = Children(claim.workflow)
+        self.task_id: str = claim.task_id
+        # The workflow that this task is a node of; None outside workflows.
+        self.workflow_id: str | None = held.workflow_id
+        self.queue: str = claim.queue
+        self.type: str = claim.type
+        self.priority: int = claim.priority
+        self.labels: Mapping[str, str] = dict(claim.labels)
+        # 1 for the first attempt.
+        self.attempt: int = claim.attempt
+        self.max_attempts: int = claim.max_attempts
+        # Its place among the tasks that have begun together with it, if it was submitted so.
+        self.gang: Gang | None = claim.gang
+        # Pass it to outside systems that can refuse an older holder: it only ever grows.
+        self.fencing_token: int = claim.fencing_token
+        # Who had the task before, why that ended, and what it left; None in the first attempt.
+        self.handover: Handover | None = claim.handover
+
+    @cached_property
+    def logger(self) -> Any:
+        """A structlog logger bound to the task, its workflow and the attempt."""
+        return structlog.get_logger("agentnode.task").bind(**self._held.log_fields)
+
+    @property
+    def fence(self) -> Fence:
+        """Pass this as `fence=` to a key-value write, which then fails with StaleFencingTokenError
+        once this attempt has lost its task."""
+        return Fence.task(self.task_id, self.fencing_token)
+
+    @property
+    def checkpoint(self) -> bytes:
+        """The checkpoint from the last attempt that saved one, or b"" if there is none."""
+        return self._held.claim.checkpoint
+
+    def checkpoint_json(self, default: Any = None) -> Any:
+        """Return the checkpoint decoded from JSON, or `default` if there is none."""
+        return json.loads(self.checkpoint) if self.checkpoint else default
+
+    def save_checkpoint(self, value: Any) -> None:
+        """Save a checkpoint for the next attempt. Bytes are stored unchanged, and other values as
+        JSON.
+
+        The call returns immediately. The latest checkpoint is sent with the next heartbeat, within
+        about a second, and always before the task is failed or released. Call `flush` to wait until
+        it is durable.
+
+        Raises ValueError for NaN, infinity or a value larger than 1 MiB, and TypeError for a value
+        that is not JSON-serializable.
+        """
+        if isinstance(value, bytes):
+            data = memoryview(value).tobytes()
+        else:
+            data = json.dumps(value, allow_nan=False).encode()
+        if len(data) > MAX_CHECKPOINT_BYTES:
+            raise ValueError(
+                f"a checkpoint can have at most {MAX_CHECKPOINT_BYTES} bytes, not {len(data)}"
+            )
+        self._held.report(checkpoint=data)
+        self._tell()
+
+    def report_progress(self, fraction: float) -> None:
+        """Report the handler's progress, from 0.0 to 1.0. Each report also resets the progress
+        timeout."""
+        if not 0 <= fraction <= 1:
+            raise ValueError(f"progress must be between 0 and 1, not {fraction}")
+        self._held.report(progress=round(fraction * 1000))
+        self._tell()
+
+    def emit(self, chunk: Any) -> None:
+        """Stream a chunk of output to the task's readers. Text and bytes are sent unchanged, and
+        other values as JSON.
+
+        The call returns immediately. Output is not durable; only the task's result is.
+
+        Raises ValueError for NaN, infinity or a chunk larger than 64 KiB, TypeError for a chunk
+        that is not JSON-serializable, and TaskCancelledError if the attempt was cancelled.
+        """
+        self._check_process()
+        self.check_cancelled()
+        self._services.output.emit(self._held.claim, chunk)
+
+    def spawn(self, function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        """Add a task or workflow to this task's workflow, and return its node for other nodes to
+        use: `found = ctx.spawn(search, "raft")`.
+
+        The new node starts after this task commits its result, and this task's downstream nodes
+        wait for everything that it adds. A plain function is called immediately and can add several
+        nodes, like an `@agent.workflow()` function.
+        """
+        self.check_cancelled()
+        return self._children.spawn(function, args, kwargs)
+
+    def committed(self, result: object) -> tuple[object, Commit | None]:
+        """Split a handler's result into its value and the data for other tasks in the workflow."""
+        return self._children.committed(result)
+
+    @property
+    def prerequisites(self) -> Prerequisites:
+        """What must be registered with the cluster before it accepts the handler's additions."""
+        return self._children.prerequisites
+
+    def charge(self, limit: str, amount: int) -> None:
+        """Charge `amount` to the budget of a limit. The call returns immediately, and the charge
+        counts regardless of how the task ends.
+
+        A charge inside a step counts each time the step runs. A charge outside steps counts once
+        per attempt, even if the handler restarts. Charges replace the cost declared at submission
+        or by an enclosing `limit` block. If no such budget applies, the worker logs a warning.
+        """
+        if isinstance(amount, bool) or not isinstance(amount, int):
+            raise TypeError(f"amount must be an integer, not {type(amount).__name__}")
+        if amount < 0:
+            raise ValueError(f"amount must be 0 or more, not {amount}")
+        self._check_process()
+        in_step = current_step() is not None or (self._run.has_calls and not knows_its_step.get())
+        if not self._held.spending.add(limit, amount, in_step=in_step):
+            warn_uncounted(self._held, str(limit))
+            return
+        limit_use.note_charge(self._held, limit)
+        with suppress(TaskCancelledError):
+            self._tell()
+
+    @property
+    def draining(self) -> bool:
+        """True once the worker has been asked to shut down. A long-running handler can then save a
+        checkpoint and stop."""
+        return self._services.draining()
+
+    @property
+    def cancelling(self) -> bool:
+        """True once this task's workflow is stopping. A result returned within `grace_left_ms` is
+        still accepted; after that, the handler is cancelled. A long-running handler should check
+        this, and return a partial result or raise TaskCancelledError."""
+        return self._held.ends_at is not None
+
+    @property
+    def grace_left_ms(self) -> int | None:
+        """The time left in the grace period while `cancelling` is true, and None otherwise."""
+        ends_at = self._held.ends_at
+        return None if ends_at is None else max(0, round((ends_at - clock.now_s()) * 1000))
+
+    @property
+    def is_cancelled(self) -> bool:
+        """True once this attempt is cancelled, after which nothing that it does is committed.
+
+        The property also checks the clock, so it is accurate even right after the process was
+        suspended.
+        """
+        return self._held.is_cancelled
+
+    def check_cancelled(self) -> None:
+        """Raise TaskCancelledError if this attempt was cancelled."""
+        self._held.check_cancelled()
+
+    def _check_process(self) -> None:
+        if os.getpid() != self._process:
+            raise RuntimeError(
+                "a task's context can only be used in its handler's process, not in a forked one"
+            )
+
+    def _tell(self) -> None:
+        self._check_process()
+        try:
+            self._services.loop.call_soon_threadsafe(self._services.leases.reported, self._held)
+        except RuntimeError:
+            # The worker is gone and its event loop is closed. Only a thread that was left over gets
+            # here.
+            raise TaskCancelledError("the worker has stopped") from None
+
+    async def _credential(self, roles: Iterable[str]) -> str:
+        wanted = [roles] if isinstance(roles, str) else list(roles)
+        return (await self._services.auth.create_task_token(self._held.claim, roles=wanted)).text
+
+    async def _confirm(self) -> None:
+        await confirm(self._held, self._services)

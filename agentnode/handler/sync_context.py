@@ -1,0 +1,216 @@
+"""The context of a synchronous handler. Its calls block its thread, never the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+from collections.abc import (
+    Callable,
+    Coroutine,
+    Iterable,
+    Iterator,
+    Sequence,
+)
+from contextlib import contextmanager
+from functools import cached_property
+from typing import Any, ParamSpec, TypeVar, Unpack, overload
+
+from agentnode.base import limits as limit_use
+from agentnode.base.durations import Duration
+from agentnode.errors import TaskCancelledError
+from agentnode.handler import child_handles
+from agentnode.handler.base_context import BaseContext
+from agentnode.handler.child_handles import BlockingChildHandle, Callee
+from agentnode.handler.shared_client import SharedBlockingClient
+from agentnode.replay import signals as waiting
+from agentnode.replay.calls import effect_of, step_of
+from agentnode.replay.events import Event, SleepOptions, WaitOptions
+from agentnode.replay.threads import BlockingCall
+from coord.client.sync import Client as BlockingClient
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+
+
+class TaskContext(BaseContext):
+    """The context of a synchronous handler, which runs in a thread. Use it from that thread or from
+    threads that it starts."""
+
+    @cached_property
+    def client(self) -> BlockingClient:
+        """The worker's blocking client. Its calls are not recorded, so outside a step they run
+        again when the handler restarts."""
+        services = self._services
+        return SharedBlockingClient(services.client(), services.loop, services.loop_thread)
+
+    @property
+    def cancelled(self) -> Any:
+        """A `threading.Event` that is set when the attempt is cancelled. Use its `wait` method as
+        an interruptible sleep."""
+        return self._held.cancelled
+
+    def flush(self) -> None:
+        """Block until the checkpoints and progress reported so far are durable.
+
+        Raises TaskCancelledError if the attempt was cancelled.
+        """
+        self._on_loop(self._confirm())
+
+    def credential(self, roles: Iterable[str] = ()) -> str:
+        """Create a token that is valid only while this attempt holds the task. Pass it to a
+        subprocess as `COORD_TOKEN`, or to `Client(token=...)`.
+
+        The token acts as the worker's user, and `roles` restricts it further. In an unsecured
+        cluster it is an empty string, which clients treat as no token.
+        """
+        self.check_cancelled()
+        return self._on_loop(self._credential(roles))
+
+    def step(
+        self, function: Callable[..., _T], *args: Any, key: str | None = None, **kwargs: Any
+    ) -> _T:
+        """Run `function(*args, **kwargs)` as a durable step, and record its outcome in the task's
+        journal. When the handler restarts on any worker, the step returns the recorded outcome
+        instead of running again.
+
+        The outcome is stored as bytes or JSON, and decoded to the function's return annotation. An
+        exception that the handler catches is replayed too.
+
+        A step is identified by the function's name, its arguments and its occurrence number. Pass
+        `key` if the arguments are not plain data, or to share one outcome among repeated calls.
+
+        Raises StepRunningError if another thread is running the same step, and ReplayError if the
+        handler diverges from its recorded history.
+        """
+        self._check_process()
+        origin = self._run.origin()
+        call = step_of(function, args, kwargs, key, origin.inside)
+        value: _T = BlockingCall(self._run, call, origin, self._on_loop).step()
+        return value
+
+    @overload
+    def once(self, name: str, act: Callable[[], _T], *, repeatable: bool = False) -> _T: ...
+    @overload
+    def once(
+        self,
+        act: Callable[..., _T],
+        /,
+        *args: Any,
+        key: str,
+        repeatable: bool = False,
+        **kwargs: Any,
+    ) -> _T: ...
+    def once(  # type: ignore[misc]  # `name` and `act` may arrive in `kwargs`
+        self,
+        act: Any = None,
+        /,
+        *args: Any,
+        key: str | None = None,
+        repeatable: bool = False,
+        **kwargs: Any,
+    ) -> Any:
+        """Run a side effect at most once across all attempts of this task, and return its outcome:
+        `ctx.once(refund, order, key=order.id)`. `key` distinguishes the task's side effects. The
+        form `ctx.once(key, act)` calls a function without arguments.
+
+        The outcome is recorded like a step's, and later calls return it without running the
+        function. If an earlier attempt began the effect but never finished it, the call raises
+        UnfinishedSideEffectError, or runs it again if `repeatable` is true.
+
+        If the function raises, the effect is left unfinished. Raise SideEffectNotDoneError to
+        record that it did not happen and can be retried.
+        """
+        self._check_process()
+        call = effect_of(act, args, kwargs, key)
+        return BlockingCall(self._run, call, self._run.origin(), self._on_loop).once(repeatable)
+
+    @overload
+    def wait(self, signal: str, *, returns: type[_T], **options: Unpack[WaitOptions]) -> _T: ...
+    @overload
+    def wait(self, signal: str, **options: Unpack[WaitOptions]) -> Any: ...
+    def wait(self, signal: str, *, returns: Any = Any, **options: Unpack[WaitOptions]) -> Any:
+        """Wait for a signal and return its value. Send signals with `client.tasks.signal` or `coord
+        task signal`.
+
+        A signal that has already arrived is returned immediately. Otherwise the task suspends as
+        soon as no step is running, and frees its worker. When the signal arrives, the handler
+        restarts from the beginning on any worker, and this call returns. Code outside steps
+        therefore runs again.
+
+        `returns` is the type to decode the value to, such as bytes, a dataclass or a pydantic
+        model; the default is plain JSON data. A wait is identified by its signal names and
+        occurrence number, or by `key`. With `keep_concurrency`, the task keeps its concurrency key
+        while it is suspended.
+
+        Raises WaitTimeoutError after `timeout_ms`, where 0 only polls for a signal. Raises
+        RuntimeError if called inside a step or side effect.
+        """
+        return self.wait_any(signal, returns=returns, **options).value
+
+    def wait_any(self, *signals: str, returns: Any = Any, **options: Unpack[WaitOptions]) -> Event:
+        """Wait for the first of several signals, and return its (name, value). See `wait`."""
+        return self._wait(signals, returns, options)
+
+    def sleep(self, duration_ms: Duration, **options: Unpack[SleepOptions]) -> None:
+        """Sleep durably, suspending the task as `wait` does. The first call fixes the deadline, so
+        a restart does not extend it. A duration of zero or less returns immediately. For delays of
+        a few seconds or less, `time.sleep` is cheaper."""
+        all_options: WaitOptions = {**options, "timeout_ms": duration_ms}
+        self._on_loop(waiting.sleep(self._run, self._run.origin(), all_options))
+
+    def _wait(self, signals: Sequence[str], returns: Any, options: WaitOptions) -> Event:
+        origin = self._run.origin()
+        return self._on_loop(waiting.next_event(self._run, origin, signals, returns, options))
+
+    def call(self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        """Run a child task or workflow and return its result: `ctx.call(pay, order)`.
+
+        The child is created once, even if the handler restarts. This task suspends while it waits,
+        as in `wait`, and cancelling it cancels the child. Raises TaskFailedError or
+        WorkflowFailedError if the child finishes without a result.
+        """
+        return self.start(function, *args, **kwargs).result()
+
+    def start(
+        self, function: Callee[_P, _T], /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> BlockingChildHandle[_T]:
+        """Start a child like `call`, but return its handle without waiting for the result."""
+        self._check_process()
+        kind = child_handles.kind_of(function, args, kwargs)
+        return child_handles.start_blocking(self._run, kind, self._on_loop)
+
+    @contextmanager
+    def limit(self, name: str, cost: int = 1) -> Iterator[None]:
+        """Hold `cost` units of a named limit for the duration of a block, waiting until they are
+        available: `with ctx.limit("model-api"): ...`. A `charge` inside the block replaces the
+        cost.
+
+        A ServiceFault raised out of the block counts toward the limit's circuit breaker. A limit
+        that the task was submitted with is already held, and is not acquired again. Raises
+        TaskCancelledError if the attempt is cancelled while waiting.
+        """
+        self.check_cancelled()
+        use = limit_use.Use(self._services.limits, self._held, name, cost)
+        try:
+            self._on_loop(use.take())
+            with use.block():
+                yield
+        finally:
+            self._on_loop(use.give_back())
+
+    def _on_loop(self, work: Coroutine[Any, Any, _T]) -> _T:
+        """Run `work` on the worker's event loop and wait for it here."""
+        try:
+            self._check_process()
+        except RuntimeError:
+            work.close()
+            raise
+        try:
+            future = asyncio.run_coroutine_threadsafe(work, self._services.loop)
+        except RuntimeError:
+            work.close()
+            raise TaskCancelledError("the worker has stopped") from None
+        try:
+            return future.result()
+        except concurrent.futures.CancelledError:
+            raise TaskCancelledError("the worker has stopped") from None
