@@ -19,7 +19,9 @@ from typing import Any, Final, TypeVar
 
 from coord.values.errors import StoreReplacedError
 from coord.values.port import checksum, count_within, verified
+from coord.wal.datadir import LOCK_NAME
 from coord.wal.errors import (
+    DataDirectoryLostError,
     DiskFullError,
     StorageError,
     StorageUnusableError,
@@ -75,6 +77,8 @@ class SqliteStore:
     def __init__(self, directory: str, *, read_only: bool = False) -> None:
         self._directory = Path(directory).absolute()
         self._path = self._directory / FILE_NAME
+        self._lock_path = self._directory.parent / LOCK_NAME
+        self._lock = _stat(self._lock_path)
         self._read_only = read_only
         self._db: sqlite3.Connection | None = None
         self._opened: os.stat_result | None = None
@@ -197,6 +201,7 @@ class SqliteStore:
                 self._db = None
 
     def _create(self) -> sqlite3.Connection:
+        self._check_data_directory()
         fs = OsFileSystem()
         make_directory(fs, str(self._directory))
         self._path.touch(0o600)
@@ -261,19 +266,25 @@ class SqliteStore:
 
     def _check_in_place(self) -> None:
         """Raise StoreReplacedError if the file was deleted, replaced or cut short."""
-        try:
-            found = self._path.stat()
-        except FileNotFoundError:
-            found = None
-        except OSError as error:
-            raise unreadable(str(self._path), error) from error
+        found = _stat(self._path)
         same = found and self._opened and os.path.samestat(found, self._opened)
         if not (found and same and found.st_size >= self.size_bytes):
             self._set_aside()
             raise StoreReplacedError(f"{self._path} was deleted, replaced or truncated")
 
+    def _check_data_directory(self) -> None:
+        """Raise DataDirectoryLostError if the data directory is no longer the one that was locked.
+        A new store in an emptied directory would keep the node from starting there."""
+        if self._lock is None:
+            return
+        found = _stat(self._lock_path)
+        if not (found and os.path.samestat(found, self._lock)):
+            data_directory = str(self._directory.parent)
+            raise DataDirectoryLostError(data_directory, "it was removed, moved or replaced")
+
     def _set_aside(self) -> None:
         """Keep the database for reading only. Its connection also outlives a deletion."""
+        self._check_data_directory()
         if self._db is not None:
             self._old.insert(0, self._db)
         self._db, self.size_bytes, self.reusable_bytes = None, 0, 0
@@ -297,6 +308,15 @@ class SqliteStore:
         for path in self._set_aside_files():
             with suppress(OSError):
                 path.unlink()
+
+
+def _stat(path: Path) -> os.stat_result | None:
+    try:
+        return path.stat()
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise unreadable(str(path), error) from error
 
 
 def _connect(path: Path, mode: str) -> sqlite3.Connection:

@@ -36,6 +36,7 @@ from coord.wal.io import (
 )
 
 FORMAT_VERSION = 1
+LOCK_NAME = "LOCK"
 COPIED_NAME = "copied"
 RESTORING_NAME = "RESTORING"
 RECOVERING_NAME = "RECOVERING"
@@ -82,7 +83,7 @@ class DataDirectory:
         path = path.rstrip("/") or "/"
         try:
             fs.mkdir(path)
-            lock = fs.lock(f"{path}/LOCK")
+            lock = fs.lock(f"{path}/{LOCK_NAME}")
         except BlockingIOError as error:
             raise DataDirectoryError(
                 f"data directory {path} is in use by another running node; stop that node, or give "
@@ -108,7 +109,7 @@ class DataDirectory:
         StorageDamagedError, StorageUnusableError."""
         path = path.rstrip("/") or "/"
         try:
-            lock = fs.lock(f"{path}/LOCK")
+            lock = fs.lock(f"{path}/{LOCK_NAME}")
         except BlockingIOError as error:
             raise DataDirectoryError(
                 f"data directory {path} is in use by a running node; stop that node first"

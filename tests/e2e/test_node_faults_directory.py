@@ -51,7 +51,9 @@ async def test_a_leader_whose_directory_is_removed_stops_and_another_takes_over(
 ) -> None:
     await write_some(cluster, "before")
     victim, _ = await asyncio.to_thread(leader_and_followers, cluster)
-    shutil.rmtree(cluster.data_directory(victim))
+    directory = cluster.data_directory(victim)
+    # Renamed first: `rmtree` fails if the running node adds a file midway.
+    shutil.rmtree(directory.rename(directory.with_name("removed")))
     line = await asyncio.to_thread(
         wait_for_log, cluster.log_path(victim), "node.fatal", "DataDirectoryLostError"
     )

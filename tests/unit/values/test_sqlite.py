@@ -10,7 +10,7 @@ import pytest
 
 from coord.values.errors import StoreReplacedError
 from coord.values.sqlite import FILE_NAME, SqliteStore
-from coord.wal import DiskFullError
+from coord.wal import DataDirectory, DataDirectoryLostError, DiskFullError
 from tests.support.value_machine import key_of, value_of
 
 VALUES = {key_of(value): value for value in (value_of(n, 50 + 37 * n) for n in range(300))}
@@ -115,6 +115,30 @@ def test_a_store_that_is_deleted_in_use_stays_readable(directory: Path, store: S
     assert store.read([b"new", KEYS[3]]) == [b"n", VALUES[KEYS[3]]]
     store.maintain(0, complete=True)
     assert store.read([b"new", KEYS[3]]) == [b"n", None]
+
+
+@pytest.mark.parametrize("written", [False, True], ids=["empty store", "store in use"])
+@pytest.mark.parametrize("loss", ["removed", "emptied", "replaced"])
+def test_a_store_writes_nothing_into_a_lost_data_directory(
+    tmp_path: Path, loss: str, written: bool
+) -> None:
+    data = tmp_path / "data"
+    with (
+        closing(DataDirectory.open(str(data), "c", "n1")) as locked,
+        closing(SqliteStore(locked.value_directory)) as store,
+    ):
+        if written:
+            store.write(VALUES)
+        data.rename(tmp_path / "moved")
+        if loss == "emptied":
+            data.mkdir()
+        elif loss == "replaced":
+            shutil.copytree(tmp_path / "moved", data)
+        before = sorted(tmp_path.rglob("*"))
+        for _ in range(2):
+            with pytest.raises(DataDirectoryLostError, match="removed, moved or replaced"):
+                store.write({b"new": b"n"})
+        assert sorted(tmp_path.rglob("*")) == before
 
 
 @pytest.mark.parametrize(
