@@ -141,6 +141,15 @@ class LoadsAside(Protocol):
 
 
 @runtime_checkable
+class ReportsWork(Protocol):
+    """A state machine in which a small entry can cause much work."""
+
+    def was_heavy(self) -> bool:
+        """Return whether the event loop should get a turn after the last applied entry."""
+        ...
+
+
+@runtime_checkable
 class KeepsValues(Protocol):
     """A state machine whose state refers to `values` by key. Replication stores them, fetches them
     and collects the garbage. `on_key` is called for each reference in a snapshot."""

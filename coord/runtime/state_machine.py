@@ -27,6 +27,7 @@ from coord.runtime.gc import building
 from coord.values.front import Values
 
 _FIRST_SCHEME: Final = "coord-0.1.0"
+_HEAVY_EXPIRIES: Final = 200  # a few ms of work
 
 AppliedCallback = Callable[[Iterable[Event]], None]
 
@@ -58,8 +59,8 @@ class StateDigest:
 
 
 class ReplicatedStateMachine:
-    """An implementation of `coord.replication.port.StateMachine`, `LoadsAside` and `KeepsValues`
-    on top of a `Machine`.
+    """An implementation of `coord.replication.port.StateMachine`, `LoadsAside`, `KeepsValues` and
+    `ReportsWork` on top of a `Machine`.
 
     Only tests pass their own `domains` and `decode_command`."""
 
@@ -119,6 +120,11 @@ class ReplicatedStateMachine:
         for callback in self._on_applied:
             callback(applied.events)
         return applied
+
+    def was_heavy(self) -> bool:
+        """See `ReportsWork.was_heavy`. An empty entry can expire hundreds of leases."""
+        ctx = self.machine.state.ctx
+        return ctx.limits.max_expiries_per_batch - ctx.expiries_left >= _HEAVY_EXPIRIES
 
     def begin_snapshot(self, on_key: OnKey | None = None) -> SnapshotSource:
         """See `StateMachine.begin_snapshot`."""

@@ -124,6 +124,10 @@ class EnginePort(Protocol):
         """Return whether the next committed entry can be applied now."""
         ...
 
+    def was_heavy(self) -> bool:
+        """Return whether the last applied entry was enough work for a slice."""
+        ...
+
     def may_send_to(self, peer_id: str) -> bool:
         """Return whether more entries to this peer may be in flight."""
         ...
@@ -545,11 +549,16 @@ class HardenedEngine(SyncObj):  # type: ignore[misc]
             durable = min(self.commit_index, self._log.synced_index)
             self.commit_index = max(self._commit_floor, durable)
         self._commit_floor = commit_index = self.commit_index
-        self.commit_index = self._end_of_slice(commit_index)
+        end = self._end_of_slice(commit_index)
         try:
-            return bool(super()._SyncObj__applyLogEntries())
+            for index in range(self.applied_index + 1, end + 1):
+                self.commit_index = index
+                super()._SyncObj__applyLogEntries()
+                if index < end and self._port.was_heavy():
+                    break
         finally:
             self.commit_index = commit_index
+        return False  # with `appendEntriesUseBatch`, applying never calls for a send
 
     def _end_of_slice(self, commit_index: int) -> int:
         """Return where the present slice ends: after at least one entry, and a few ms of work."""

@@ -7,7 +7,7 @@ from typing import Any
 
 from coord.replication.engine.log import EngineLog
 from coord.replication.errors import ApplyFailedError, FatalReplicaError
-from coord.replication.port import StateMachine
+from coord.replication.port import ReportsWork, StateMachine
 from coord.replication.raft.following import Following
 from coord.replication.raft.membership.reconfiguration import Reconfiguration
 from coord.replication.raft.progress import LeaderAccount
@@ -34,6 +34,7 @@ class EngineOwner:
         self.now = ports.now
         self._ports = ports
         self._machine = machine
+        self.was_heavy = machine.was_heavy if isinstance(machine, ReportsWork) else lambda: False
 
     def serve(
         self,

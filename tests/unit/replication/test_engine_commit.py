@@ -53,6 +53,9 @@ class Owner:
     def may_apply(self) -> bool:
         return True
 
+    def was_heavy(self) -> bool:
+        return bool(self.applied) and self.applied[-1][2] == b"heavy"
+
     def may_send_to(self, peer_id: str) -> bool:
         return self.room
 
@@ -163,6 +166,19 @@ def test_a_failing_apply_is_neither_skipped_nor_repeated_silently() -> None:
         engine.tick()
     assert engine.applied_index == bad - 1
     assert [data for _, _, data in owner.applied] == [b"good"]
+
+
+def test_a_heavy_entry_ends_the_slice() -> None:
+    engine, log, owner = lead()
+    for data in (b"light", b"heavy", b"heavy", b"light", b"light"):
+        engine.propose(data)
+    log.mark_synced(log.write_sequence)
+    engine.tick()
+    applied = [len(owner.applied)]
+    while engine.applied_index < engine.commit_index:
+        engine.apply_committed()
+        applied.append(len(owner.applied))
+    assert applied == [2, 3, 5]
 
 
 def test_a_later_term_ends_leadership() -> None:

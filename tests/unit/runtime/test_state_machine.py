@@ -11,9 +11,12 @@ from coord.codec.errors import CodecError, UnknownCommandError
 from coord.codec.kinds import CommandKind
 from coord.core.base.names import in_default
 from coord.core.base.request import Event, EventKind
+from coord.core.batch import Batch, Request
+from coord.core.kv.lease_commands import GrantLease
 from coord.pb import task_pb2
 from coord.runtime.cluster_clock import ClusterClock
 from coord.runtime.state_machine import ReplicatedStateMachine
+from tests.support.core_machine import new_machine
 
 
 def entry(now_ms: int, *queues: str) -> bytes:
@@ -53,6 +56,18 @@ def test_an_entry_moves_state_time_and_waiters() -> None:
         (EventKind.TASK_READY, in_default("b")),
     ]
     assert clock.now_ms() == 700
+
+
+def test_only_entries_that_expire_many_leases_are_heavy() -> None:
+    replica = ReplicatedStateMachine(ClusterClock())
+    replica.machine = new_machine()
+    replica.machine.apply(Batch(0, 0, [Request(GrantLease(ttl_s=5)) for _ in range(1_010)]))
+    heavy = []
+    for index, now_ms in enumerate([1_000, 6_000, 6_020, 6_040], 1):
+        replica.apply(index, 1, entry(now_ms))
+        heavy.append(replica.was_heavy())
+    assert heavy == [False, True, True, False]
+    assert len(replica.state.kv.leases) == 0
 
 
 def test_a_snapshot_is_the_state_as_it_was_and_restores_it() -> None:
