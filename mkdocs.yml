@@ -102,6 +102,7 @@ nav:
           - reference/exec-protocol.md
           - reference/scheduling.md
           - reference/keys.md
+          - reference/topics.md
           - reference/versions.md
       - Workflow definitions:
           - reference/workflow-functions.md
@@ -143,6 +144,7 @@ nav:
       - internals/blobs.md
       - internals/restore.md
       - internals/streams.md
+      - internals/topics.md
       - internals/watches.md
       - internals/authentication.md
       - internals/simulator.md

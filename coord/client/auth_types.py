@@ -17,6 +17,7 @@ THINGS: Final = (
     "worker",
     "session",
     "workflow",
+    "topic",
     "cluster",
     "security",
     "backup",

@@ -31,6 +31,7 @@ from coord.client.session import SessionKeeper, SessionOptions, Writer
 from coord.client.sessions import Sessions
 from coord.client.tasks.queues import Queues
 from coord.client.tasks.tasks import Tasks
+from coord.client.topics.topics import Topics
 from coord.client.transport.access import reach
 from coord.client.transport.discovery import Discovery
 from coord.client.transport.forks import check_new, forks
@@ -115,6 +116,7 @@ class Client:
         self.tasks = Tasks(self._core)
         self.queues = Queues(self._core)
         self.workflows = Workflows(self._core)
+        self.topics = Topics(self._core)
         self.bulk = Bulk(self._core)
         self.history = History(self._core)
         self.journal = Journal(self._core)
@@ -173,6 +175,7 @@ class Client:
             return  # everything belongs to the parent
         await self._core.caller.close()
         await self.tasks._close()
+        await self.topics._close()
         await self.journal._close()
         await self.locks._close()
         await self.kv._close()

@@ -14,6 +14,7 @@ from coord.codec import auth, backups, blobs, cluster, deployments, kv, locks, s
 from coord.codec.row import Kind, KindError, KindRow
 from coord.codec.tasks import bulk, history, journal, waits
 from coord.codec.tasks import commands as tasks
+from coord.codec.topics import commands as topics
 from coord.codec.workflows import commands as workflows
 from coord.core.base.digests import DERIVED_LEVEL
 from coord.core.domain import Domain
@@ -29,6 +30,7 @@ DOMAIN_ROWS: Final = (
     journal.ROWS,
     history.ROWS,
     waits.ROWS,
+    topics.ROWS,
     bulk.ROWS,
     auth.ROWS,
     workflows.ROWS,

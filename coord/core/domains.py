@@ -1,7 +1,7 @@
 """The domains of the state machine, and what their declarations say about a command or a state.
 
 Derived data is rebuilt in the order of `DOMAINS`: tasks read the settings of the cluster, and the
-sessions that hold them."""
+sessions that hold them. Blobs come after the domains that borrow their contents."""
 
 from __future__ import annotations
 
@@ -30,6 +30,7 @@ from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.commands import SESSIONS
 from coord.core.state import State
 from coord.core.tasks.domain import TASKS
+from coord.core.topics.domain import TOPICS
 from coord.core.waits.commands import WAITS
 from coord.core.workflows.domain import WORKFLOWS
 
@@ -48,6 +49,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     BULK,
     DEPLOYMENTS,
     BACKUPS,
+    TOPICS,
     BLOBS,
     FENCES,
     HISTORY,

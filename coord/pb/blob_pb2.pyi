@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class WriteBlobRequest(_message.Message):
-    __slots__ = ("header", "upload", "offset", "data", "last", "name", "queue", "definition", "task_id")
+    __slots__ = ("header", "upload", "offset", "data", "last", "name", "queue", "definition", "topic", "task_id")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     UPLOAD_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -16,6 +16,7 @@ class WriteBlobRequest(_message.Message):
     NAME_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     DEFINITION_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     upload: int
@@ -25,8 +26,9 @@ class WriteBlobRequest(_message.Message):
     name: str
     queue: str
     definition: str
+    topic: str
     task_id: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., upload: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ..., last: bool = ..., name: _Optional[str] = ..., queue: _Optional[str] = ..., definition: _Optional[str] = ..., task_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., upload: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ..., last: bool = ..., name: _Optional[str] = ..., queue: _Optional[str] = ..., definition: _Optional[str] = ..., topic: _Optional[str] = ..., task_id: _Optional[str] = ...) -> None: ...
 
 class WriteBlobResponse(_message.Message):
     __slots__ = ("header", "upload", "pointer", "written_unix_ms")
@@ -59,7 +61,7 @@ class BlobInfo(_message.Message):
     def __init__(self, name: _Optional[str] = ..., size: _Optional[int] = ..., version: _Optional[int] = ..., written_unix_ms: _Optional[int] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., role: _Optional[str] = ...) -> None: ...
 
 class ReadBlobRequest(_message.Message):
-    __slots__ = ("name", "task_id", "workflow_id", "fencing_token", "chunk", "version", "node", "position")
+    __slots__ = ("name", "task_id", "workflow_id", "fencing_token", "chunk", "version", "node", "position", "topic", "offset", "subscription")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
@@ -68,6 +70,9 @@ class ReadBlobRequest(_message.Message):
     VERSION_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     name: str
     task_id: str
     workflow_id: str
@@ -76,7 +81,10 @@ class ReadBlobRequest(_message.Message):
     version: int
     node: str
     position: int
-    def __init__(self, name: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., chunk: _Optional[int] = ..., version: _Optional[int] = ..., node: _Optional[str] = ..., position: _Optional[int] = ...) -> None: ...
+    topic: str
+    offset: int
+    subscription: str
+    def __init__(self, name: _Optional[str] = ..., task_id: _Optional[str] = ..., workflow_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., chunk: _Optional[int] = ..., version: _Optional[int] = ..., node: _Optional[str] = ..., position: _Optional[int] = ..., topic: _Optional[str] = ..., offset: _Optional[int] = ..., subscription: _Optional[str] = ...) -> None: ...
 
 class ReadBlobResponse(_message.Message):
     __slots__ = ("header", "blob", "data")

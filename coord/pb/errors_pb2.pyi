@@ -39,6 +39,11 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_BLOB_NOT_FOUND: _ClassVar[Reason]
     REASON_BLOB_CHANGED: _ClassVar[Reason]
     REASON_LARGE_VALUE: _ClassVar[Reason]
+    REASON_TOPIC_NOT_FOUND: _ClassVar[Reason]
+    REASON_SUBSCRIPTION_NOT_FOUND: _ClassVar[Reason]
+    REASON_OFFSET_OUT_OF_RANGE: _ClassVar[Reason]
+    REASON_OFFSET_MISMATCH: _ClassVar[Reason]
+    REASON_TOPIC_FULL: _ClassVar[Reason]
     REASON_LIMIT_NOT_FOUND: _ClassVar[Reason]
     REASON_INFEASIBLE: _ClassVar[Reason]
     REASON_KEY_NOT_FOUND: _ClassVar[Reason]
@@ -116,6 +121,11 @@ REASON_LOCK_NOT_HELD: Reason
 REASON_BLOB_NOT_FOUND: Reason
 REASON_BLOB_CHANGED: Reason
 REASON_LARGE_VALUE: Reason
+REASON_TOPIC_NOT_FOUND: Reason
+REASON_SUBSCRIPTION_NOT_FOUND: Reason
+REASON_OFFSET_OUT_OF_RANGE: Reason
+REASON_OFFSET_MISMATCH: Reason
+REASON_TOPIC_FULL: Reason
 REASON_LIMIT_NOT_FOUND: Reason
 REASON_INFEASIBLE: Reason
 REASON_KEY_NOT_FOUND: Reason

@@ -63,6 +63,7 @@ from coord.rpc.services.tasks.bulk import BulkService
 from coord.rpc.services.tasks.journal import JournalService
 from coord.rpc.services.tasks.output import OutputService
 from coord.rpc.services.tasks.service import TaskService
+from coord.rpc.services.topics.service import TopicService
 from coord.rpc.services.workflows.service import WorkflowService
 from coord.rpc.streams.backup import BackupStreams
 from coord.rpc.streams.callers import StreamCallers
@@ -95,6 +96,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     TaskService,
     LockService,
     JournalService,
+    TopicService,
     SchedulingService,
     WorkflowService,
     BulkService,

@@ -112,6 +112,22 @@ async def test_a_page_reads_only_about_as_much_as_it_holds() -> None:
 
 
 @on_virtual_time
+async def test_a_message_whose_value_is_lost_becomes_a_dead_letter_alone() -> None:
+    async with cold_node() as (client, disk):
+        topics = client.topics
+        await topics.subscribe("t", "s", max_deliveries=1, ack_wait_ms=1_000)
+        for number in range(3):
+            await topics.publish("t", large(number))
+        disk.missing[key_of(large(1))] = True
+        fetched = await topics.fetch("t", "s", 3)
+        assert [one.value for one in fetched] == [large(0), large(2)]
+        assert await topics.fetch("t", "s", ack=fetched, wait_ms=2_000) == []
+        assert [one.offset for one in await topics.dead_letters("t", "s", omit_values=True)] == [2]
+        with pytest.raises(ValueLostError):
+            await topics.read("t")
+
+
+@on_virtual_time
 async def test_a_task_whose_payload_is_lost_dies_and_the_others_run() -> None:
     async with cold_node() as (client, disk):
         ids = [(await client.tasks.submit("q", large(number))).task_id for number in range(3)]

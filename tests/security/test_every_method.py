@@ -25,6 +25,7 @@ ROLES: Final = ("reader", "worker", "submitter", "operator", "admin")
 HASH: Final = b"h" * 32
 TASK: Final = {"task_id": "t1", "fencing_token": 1}
 ITEMS: Final = {"items": [TASK]}
+SUBSCRIPTION: Final = {"topic": "t", "subscription": "s"}
 SPEC: Final = {"queue": "q", "type": "t"}
 DEFINITION: Final = {"name": "w", "nodes": [{"name": "n", "task": {"task": SPEC}}]}
 
@@ -99,6 +100,18 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Bulk/Find": ("reader", {"action": 1, "tasks": {}}),
     "coord.v1.Bulk/ApplyToTasks": ("operator", {"action": 1, "ids": ["t1"], "revision": 1}),
     "coord.v1.Bulk/ApplyToWorkflows": ("operator", {"action": 1, "ids": ["w"], "revision": 1}),
+    "coord.v1.Topics/Put": ("submitter", {"topic": "t"}),
+    "coord.v1.Topics/Delete": ("operator", {"topic": "t"}),
+    "coord.v1.Topics/Get": ("reader", {"topic": "t"}),
+    "coord.v1.Topics/List": ("reader", {}),
+    "coord.v1.Topics/Publish": ("submitter", {"messages": [{"topic": "t"}]}),
+    "coord.v1.Topics/Read": ("reader", {"topic": "t"}),
+    "coord.v1.Topics/Subscribe": ("worker", SUBSCRIPTION),
+    "coord.v1.Topics/Unsubscribe": ("worker", SUBSCRIPTION),
+    "coord.v1.Topics/Fetch": ("worker", {**SUBSCRIPTION, "max_messages": 1}),
+    "coord.v1.Topics/Acknowledge": ("worker", {**SUBSCRIPTION, "acks": [{"token": 1}]}),
+    "coord.v1.Topics/ListDeadLetters": ("reader", SUBSCRIPTION),
+    "coord.v1.Topics/Redrive": ("operator", SUBSCRIPTION),
     "coord.v1.Blobs/Write": ("worker", {"name": "b", "last": True}),
     "coord.v1.Blobs/Read": ("reader", {"name": "b"}),
     "coord.v1.Blobs/List": ("reader", {}),

@@ -117,6 +117,7 @@ async def outsider(node: Secured) -> Person:
     verbs = ("read", "submit", "work", "write", "manage")
     acts = [(verb, thing) for verb in verbs for thing in THINGS]
     if node.node.server.state_machine.state.level >= 8:
+        acts += [(verb, "topic") for verb in verbs]
         acts.append(("use", "limit"))
     await node.put_role("mine", *[(*act, b"mine", b"minf") for act in acts])
     await define_mine(node)

@@ -20,6 +20,7 @@ from coord.client import (
     HeartbeatItem,
     JournalState,
     JournalWrite,
+    NewMessage,
     NotFoundError,
     OutputEnd,
     Put,
@@ -480,6 +481,65 @@ async def _(face: Face, cluster: Cluster) -> None:
         info = await face.call("backups.create", directory)
     assert info.manifest.revision >= revision
     assert (await face.call("cluster.status")).backup.last_revision == info.manifest.revision
+
+
+# ---- topics
+
+
+@sample("topics.create")
+@sample("topics.publish")
+@sample("topics.publish_many")
+@sample("topics.get")
+@sample("topics.list")
+@sample("topics.read")
+@sample("topics.subscribe")
+@sample("topics.fetch")
+@sample("topics.ack")
+@sample("topics.nack")
+@sample("topics.extend")
+@sample("topics.reject")
+@sample("topics.release")
+@sample("topics.dead_letters")
+@sample("topics.redrive")
+@sample("topics.discard_dead_letters")
+@sample("topics.unsubscribe")
+@sample("topics.delete")
+async def _(face: Face, cluster: Cluster) -> None:
+    topic = new("topic") + "/"
+    assert await face.call("topics.create", topic, max_messages=9)
+    assert await face.call("topics.subscribe", topic, "s")
+    assert await face.call("topics.publish", topic, b"a") == (1, False)
+    await face.call("topics.publish_many", [NewMessage(topic, b"b")] * 4)
+    assert len((await face.call("topics.read", topic, 2)).messages) == 4
+    first, second, third, fourth, fifth = await face.call("topics.fetch", topic, "s", 5)
+    await face.call("topics.extend", first)
+    await face.call("topics.ack", first)
+    await face.call("topics.nack", second)
+    await face.call("topics.release", third)
+    await face.call("topics.reject", fourth)
+    await face.call("topics.reject", fifth)
+    assert len(await face.call("topics.dead_letters", topic, "s")) == 2
+    assert await face.call("topics.redrive", topic, "s", [4]) == 1
+    assert await face.call("topics.discard_dead_letters", topic, "s") == 1
+    assert (await face.call("topics.get", topic)).subscriptions[0].lag == 3
+    assert [one.name for one in await face.call("topics.list", topic)] == [topic]
+    assert await face.call("topics.unsubscribe", topic, "s")
+    assert await face.call("topics.delete", topic)
+
+
+@sample("topics.follow")
+@sample("topics.consume")
+async def _(face: Face, cluster: Cluster) -> None:
+    topic, topics = new("topic"), face.client.topics
+    await face.call("topics.subscribe", topic, "s")
+    await face.call("topics.publish", topic, b"a")
+    for endless in (topics.follow(topic), topics.consume(topic, "s")):
+        if face.blocking:
+            assert (await asyncio.to_thread(next, endless)).value == b"a"
+            await asyncio.to_thread(endless.close)
+        else:
+            assert (await anext(endless)).value == b"a"
+            await endless.aclose()
 
 
 # ---- blobs

@@ -69,6 +69,10 @@ from coord.core.tasks.commands.reports import (
 from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
 from coord.core.tasks.family import Parent
 from coord.core.tasks.spec import TaskSpec
+from coord.core.topics.commands import DeleteTopic, Publish, PutTopic
+from coord.core.topics.consuming import Acknowledge, Fetch, RedriveMessages, Subscribe, Unsubscribe
+from coord.core.topics.delivery import Ack
+from coord.core.topics.records import NewMessage
 from coord.core.waits.commands import SignalTask, WaitTask
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
@@ -88,6 +92,7 @@ from coord.pb import (
     scheduling_pb2,
     session_pb2,
     task_pb2,
+    topic_pb2,
     wait_pb2,
     workflow_pb2,
 )
@@ -200,6 +205,26 @@ _TXN_VALUE = KvTxn(
     [RANGE_VALUE, _PUT_VALUE],
     [_DELETE_VALUE, KvTxn([], [_PUT_VALUE], [])],
 )
+
+TOPIC_SETTINGS: Any = {
+    "max_age_ms": 1,
+    "max_messages": 2,
+    "max_bytes": 3,
+    "reject_when_full": True,
+    "drop_acknowledged": True,
+    "dedupe_ms": 4,
+    "expire_after_ms": 5,
+}
+SUBSCRIPTION_SETTINGS: Any = {
+    "ack_wait_ms": 100,
+    "max_deliveries": 2,
+    "backoff_ms": 3,
+    "max_backoff_ms": 4,
+    "max_pending": 5,
+    "ordered": True,
+    "dead_letter_ms": 6,
+}
+ACK = topic_pb2.Ack(offset=1, token=2, kind=topic_pb2.ACK_KIND_NACK, delay_ms=3, error="e")
 
 SAMPLES: dict[K, tuple[Message, Command]] = {
     K.OPEN_SESSION: (
@@ -449,6 +474,60 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.MOVE_RUNS: (
         deployment_pb2.MoveRunsRequest(header=HEADER, source="2", target="1", workflow_id="w"),
         MoveRuns("2", "1", "w"),
+    ),
+    K.PUT_TOPIC: (
+        topic_pb2.PutTopicRequest(header=HEADER, topic="t", settings=TOPIC_SETTINGS),
+        PutTopic("t", TOPIC_SETTINGS),
+    ),
+    K.DELETE_TOPIC: (topic_pb2.DeleteTopicRequest(header=HEADER, topic="t"), DeleteTopic("t")),
+    K.PUBLISH: (
+        topic_pb2.PublishRequest(
+            header=HEADER,
+            messages=[
+                topic_pb2.NewMessage(
+                    topic="t",
+                    value=b"v",
+                    key="k",
+                    message_id="m",
+                    headers={"a": "b"},
+                    expected_offset=3,
+                    must_exist=True,
+                )
+            ],
+        ),
+        Publish([NewMessage("t", b"v", "k", "m", {"a": "b"}, 3, True)]),
+    ),
+    K.SUBSCRIBE: (
+        topic_pb2.SubscribeRequest(
+            header=HEADER, topic="t", subscription="s", settings=SUBSCRIPTION_SETTINGS, offset=7
+        ),
+        Subscribe("t", "s", SUBSCRIPTION_SETTINGS, 7),
+    ),
+    K.UNSUBSCRIBE: (
+        topic_pb2.UnsubscribeRequest(header=HEADER, topic="t", subscription="s"),
+        Unsubscribe("t", "s"),
+    ),
+    K.FETCH_MESSAGES: (
+        topic_pb2.FetchRequest(
+            header=HEADER,
+            topic="t",
+            subscription="s",
+            max_messages=4,
+            wait_ms=5,
+            acks=[ACK],
+            accept_pointers=True,
+        ),
+        Fetch("t", "s", 4, [Ack(1, 2, 1, 3, "e")], 5),
+    ),
+    K.ACKNOWLEDGE: (
+        topic_pb2.AcknowledgeRequest(header=HEADER, topic="t", subscription="s", acks=[ACK]),
+        Acknowledge("t", "s", [Ack(1, 2, 1, 3, "e")]),
+    ),
+    K.REDRIVE_MESSAGES: (
+        topic_pb2.RedriveMessagesRequest(
+            header=HEADER, topic="t", subscription="s", offsets=[3], discard=True
+        ),
+        RedriveMessages("t", "s", (3,), discard=True),
     ),
     K.WRITE_BLOB: (
         blob_pb2.WriteBlobRequest(
@@ -901,8 +980,20 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
             blob_pb2.WriteBlobRequest(header=HEADER, last=True, **{target: "x"}),
             WriteBlob(0, 0, b"", True, **{target: "x"}),
         )
-        for target in ("queue", "definition", "task_id")
+        for target in ("queue", "definition", "topic", "task_id")
     ],
+    (
+        K.REDRIVE_MESSAGES,
+        topic_pb2.RedriveMessagesRequest(
+            header=HEADER, topic="t", subscription="s", after_offset=3
+        ),
+        RedriveMessages("t", "s", after_offset=3),
+    ),
+    (
+        K.SUBSCRIBE,
+        topic_pb2.SubscribeRequest(header=HEADER, topic="t", subscription="s", from_end=True),
+        Subscribe("t", "s", from_end=True),
+    ),
     (
         K.DELETE_BLOB,
         blob_pb2.DeleteBlobRequest(header=HEADER, name="n", workflow_id="w"),

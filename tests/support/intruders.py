@@ -92,6 +92,9 @@ class Known:
         )
 
 
+_SUBSCRIPTION = {"topic": "news", "subscription": "s"}
+
+
 def _task(queue: str) -> Fields:
     return {"task": {"queue": queue}}
 
@@ -122,6 +125,8 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         await ask(admin, "Tasks/Submit", tasks=[{"queue": "q", "payload": SECRET}] * 3)
         if node.node.server.state_machine.state.level >= 8:
             await ask(admin, "Blobs/Write", name="key", data=SECRET, last=True)
+            await ask(admin, "Topics/Subscribe", topic="news", subscription="s")
+            await ask(admin, "Topics/Publish", messages=[{"topic": "news", "value": SECRET}])
         held, dead = await claim("q"), await claim("q")
         await ask(admin, "Tasks/Fail", items=[{**dead, "error": SECRET.decode()}])
         begun = {**held, "key": "pay", "state": EntryState.BEGUN}
@@ -257,6 +262,22 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Scheduling/DrainWorker", {"session_id": k.session, "draining": True}),
         ("Scheduling/ListWorkers", {}),
         ("Scheduling/ExplainWorker", {"session_id": k.session}),
+        ("Topics/Put", {"topic": "other"}),
+        ("Topics/Put", {"topic": "news", "settings": {"max_messages": 1}}),
+        ("Topics/Delete", {"topic": "news"}),
+        ("Topics/Get", {"topic": "news"}),
+        ("Topics/List", {}),
+        ("Topics/Publish", {"messages": [{"topic": "mine"}, {"topic": "news"}]}),
+        ("Topics/Read", {"topic": "news"}),
+        ("Topics/Subscribe", {"topic": "news", "subscription": "mine"}),
+        ("Topics/Unsubscribe", _SUBSCRIPTION),
+        ("Topics/Fetch", {**_SUBSCRIPTION, "max_messages": 1}),
+        ("Topics/Acknowledge", {**_SUBSCRIPTION, "acks": [{"offset": 1, "token": 1}]}),
+        ("Topics/ListDeadLetters", _SUBSCRIPTION),
+        ("Topics/Redrive", _SUBSCRIPTION),
+        ("Blobs/Write", {"topic": "news", "last": True}),
+        ("Blobs/Read", {"name": "x", "topic": "news", "offset": 1}),
+        ("Blobs/Read", {"name": "x", **_SUBSCRIPTION, "offset": 1, "fencing_token": 1}),
         ("Blobs/Write", {"name": "key", "last": True}),
         ("Blobs/Write", {"queue": "q", "last": True}),
         ("Blobs/Write", {"definition": "pay", "last": True}),

@@ -134,16 +134,18 @@ class Blobs:
         queue: str = "",
         definition: str = "",
         task_id: str = "",
+        topic: str = "",
         timeout_ms: int | None = None,
     ) -> bytes:
         """Upload a value of up to 64 MiB, and return a short pointer to pass in its place. The SDK
         does this for you. A value of up to 1 MiB is returned unchanged.
 
         Name its purpose: the payload of a task in `queue`, the input of a workflow with the name
-        `definition`, or the result of the claimed task `task_id`. The pointer is valid for one such
-        call by the same user within 10 minutes. Readers receive the value, not the pointer.
+        `definition`, the result of the claimed task `task_id`, or a message in `topic`. The pointer
+        is valid for one such call by the same user within 10 minutes. Readers receive the value,
+        not the pointer.
         """
-        target = {"queue": queue, "definition": definition, "task_id": task_id}
+        target = {"queue": queue, "definition": definition, "task_id": task_id, "topic": topic}
         return await upload_value(self._core, data, timeout_ms, **target)
 
     async def discard_value(self, pointer: bytes, *, timeout_ms: int | None = None) -> bool:

@@ -48,6 +48,9 @@ class Owner(NamedTuple):
     fencing_token: int = 0
     node: str = ""  # with `position`: the result that has the pointer
     position: int = 0
+    topic: str = ""  # with `offset`: the message that has the pointer
+    offset: int = 0
+    subscription: str = ""
 
 
 class Uploaded(NamedTuple):

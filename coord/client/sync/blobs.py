@@ -115,17 +115,24 @@ class Blobs:
         queue: str = "",
         definition: str = "",
         task_id: str = "",
+        topic: str = "",
         timeout_ms: int | None = None,
     ) -> bytes:
         """Upload a value of up to 64 MiB, and return a short pointer to pass in its place. The SDK
         does this for you. A value of up to 1 MiB is returned unchanged.
 
         Name its purpose: the payload of a task in `queue`, the input of a workflow with the name
-        `definition`, or the result of the claimed task `task_id`. The pointer is valid for one such
-        call by the same user within 10 minutes. Readers receive the value, not the pointer."""
+        `definition`, the result of the claimed task `task_id`, or a message in `topic`. The pointer
+        is valid for one such call by the same user within 10 minutes. Readers receive the value,
+        not the pointer."""
         return self._loop.run(
             self._inner.upload_value(
-                data, queue=queue, definition=definition, task_id=task_id, timeout_ms=timeout_ms
+                data,
+                queue=queue,
+                definition=definition,
+                task_id=task_id,
+                topic=topic,
+                timeout_ms=timeout_ms,
             )
         )
 

@@ -31,6 +31,7 @@ from coord.client.sync.queues import Queues
 from coord.client.sync.semaphores import Semaphores
 from coord.client.sync.sessions import Sessions
 from coord.client.sync.tasks import Tasks
+from coord.client.sync.topics import Topics
 from coord.client.sync.workers import Workers
 from coord.client.sync.workflows import Workflows
 from coord.security.credentials import Given
@@ -108,6 +109,7 @@ class Client(BlockingClient):
         self.tasks = Tasks(self._loop, self._inner.tasks)
         self.queues = Queues(self._loop, self._inner.queues)
         self.workflows = Workflows(self._loop, self._inner.workflows)
+        self.topics = Topics(self._loop, self._inner.topics)
         self.bulk = Bulk(self._loop, self._inner.bulk)
         self.history = History(self._loop, self._inner.history)
         self.journal = Journal(self._loop, self._inner.journal)

@@ -60,12 +60,15 @@ class _Rider(Generic[Item, Result]):
 
 class Batcher(Generic[Item, Result]):
     """The batches of the calls of one kind. `send` makes one call, and returns one result for each
-    item."""
+    item. `of_one` are further refusals that can be about a single item."""
 
     def __init__(
-        self, send: Callable[[Sequence[Item], Deadline], Awaitable[Sequence[Result]]]
+        self,
+        send: Callable[[Sequence[Item], Deadline], Awaitable[Sequence[Result]]],
+        of_one: tuple[type[CoordError], ...] = (),
     ) -> None:
         self._send = send
+        self._of_one = (*_MAY_BE_OF_ONE, *of_one)
         self._queue: deque[_Rider[Item, Result]] = deque()
         self._queued_bytes = 0
         self._sent: list[_Rider[Item, Result]] = []
@@ -186,7 +189,7 @@ class Batcher(Generic[Item, Result]):
         deadline = latest([rider.deadline for rider in riders])
         try:
             results = await self._send([i for r in riders for i in r.items], deadline)
-        except _MAY_BE_OF_ONE as error:
+        except self._of_one as error:
             if len(riders) == 1 or error.retryable:
                 _fail_all(riders, error)
                 return

@@ -103,6 +103,15 @@ class RevisionError(DefiniteError):
     """The revision has been compacted or is in the future."""
 
 
+class OffsetError(DefiniteError):
+    """Retention has removed the offset, or it is beyond the end of the topic."""
+
+    @property
+    def first_offset(self) -> int:
+        """The lowest offset from which the topic can be read."""
+        return _integer(self.metadata, "first_offset")
+
+
 class SessionExpiredError(DefiniteError):
     """The session has ended. Its locks were released and its tasks requeued."""
 
@@ -199,6 +208,7 @@ _PROPERTIES: Final[Any] = errors_pb2.properties
 _KINDS: dict[int, type[CoordError]] = {
     errors_pb2.REASON_SESSION_NOT_FOUND: SessionExpiredError,
     errors_pb2.REASON_STALE_FENCING_TOKEN: StaleFencingTokenError,
+    errors_pb2.REASON_OFFSET_OUT_OF_RANGE: OffsetError,
     errors_pb2.REASON_BUSY: BusyError,
     errors_pb2.REASON_NO_LEADER: NoLeaderError,
     errors_pb2.REASON_NOT_LEADER: NoLeaderError,

@@ -48,8 +48,13 @@ BUILT_IN: Final[Mapping[str, tuple[Rule, ...]]] = {
     "worker": (
         *_READ,
         *_all((Verb.WORK, Thing.QUEUE), (Verb.WRITE, Thing.KEY), (Verb.WRITE, Thing.LOCK)),
+        *_all((Verb.SUBMIT, Thing.TOPIC), (Verb.WORK, Thing.TOPIC)),
     ),
-    "submitter": (*_READ, *_all((Verb.SUBMIT, Thing.QUEUE), (Verb.SUBMIT, Thing.WORKFLOW))),
+    "submitter": (
+        *_READ,
+        *_all((Verb.SUBMIT, Thing.QUEUE), (Verb.SUBMIT, Thing.WORKFLOW)),
+        *_all((Verb.SUBMIT, Thing.TOPIC)),
+    ),
     "operator": _all(*[(verb, thing) for verb in FIRST_VERBS for thing in _OPEN_THINGS]) + _USE,
     ADMIN: _all(*[(verb, thing) for verb in FIRST_VERBS for thing in Thing]) + _USE,
 }

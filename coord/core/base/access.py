@@ -14,8 +14,8 @@ class Verb(StrEnum):
     """What is done. `submit` on a workflow includes `start`; no other verb includes another."""
 
     READ = "read"
-    SUBMIT = "submit"  # tasks and their signals
-    WORK = "work"  # claim tasks, and do all that the holder of a lease does
+    SUBMIT = "submit"  # tasks and their signals; messages
+    WORK = "work"  # claim tasks, and do all that the holder of a lease does; consume messages
     WRITE = "write"  # keys, locks
     MANAGE = "manage"  # settings, and what belongs to others
     START = "start"  # start and signal workflows, without storing definitions
@@ -43,6 +43,7 @@ class Thing(StrEnum):
     LIMIT = "limit"
     WORKER = "worker"
     WORKFLOW = "workflow"  # by the names of their definitions; from level 6 on
+    TOPIC = "topic"  # with its subscriptions; from level 8 on
     SESSION = "session"
     CLUSTER = "cluster"
     SECURITY = "security"  # users, roles, tokens, members, the audit log

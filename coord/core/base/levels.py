@@ -46,6 +46,7 @@ new level. The level never goes down.
               the right to take backups, and the record of the last backup and of the schedule;
               restored clusters, and their hold;
               leases on keys;
+              topics and subscriptions, and rules that name them;
               the state holds references in place of large values;
               the byte limit of a journal counts references, and another limit its plain size;
               shared locks, semaphores, elections, groups, barriers and fenced transactions;

@@ -88,6 +88,13 @@ class Limits:
     max_decisions: int = 100  # quorum of an approval
     upload_ttl_ms: int = 600_000  # after the latest chunk of a blob (level 8)
     max_history_erasures: int = 100_000  # that are kept for nodes that catch up (level 8)
+    # ---- topics (level 8)
+    max_topics: int = 1_000_000
+    max_subscriptions: int = 1_000_000
+    max_subscriptions_per_topic: int = 100
+    max_pending_messages: int = 10_000  # the highest `max_pending` of a subscription
+    max_nack_error_bytes: int = 1_024
+    # ---- sessions, locks, keys and totals
     max_sessions: int = 100_000
     max_replies_per_session: int = 4_096
     max_reply_bytes_per_session: int = 33_554_432

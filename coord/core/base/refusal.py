@@ -29,6 +29,11 @@ class Reason(StrEnum):
     IDEMPOTENCY_CONFLICT = "IDEMPOTENCY_CONFLICT"  # the key belongs to a task with other content
     BLOB_NOT_FOUND = "BLOB_NOT_FOUND"  # or an upload
     BLOB_CHANGED = "BLOB_CHANGED"  # while it was being read
+    TOPIC_NOT_FOUND = "TOPIC_NOT_FOUND"
+    SUBSCRIPTION_NOT_FOUND = "SUBSCRIPTION_NOT_FOUND"
+    OFFSET_OUT_OF_RANGE = "OFFSET_OUT_OF_RANGE"  # metadata: first_offset, last_offset
+    OFFSET_MISMATCH = "OFFSET_MISMATCH"  # metadata: expected, last_offset
+    TOPIC_FULL = "TOPIC_FULL"
     LOCK_NOT_FOUND = "LOCK_NOT_FOUND"
     LIMIT_NOT_FOUND = "LIMIT_NOT_FOUND"  # a named limit
     VERSION_NOT_FOUND = "VERSION_NOT_FOUND"  # of an application

@@ -50,6 +50,7 @@ class WriteBlob:
     queue: str = ""
     definition: str = ""
     task_id: str = ""
+    topic: str = ""
 
 
 class BlobWritten(NamedTuple):
@@ -65,11 +66,12 @@ def _validate_write(command: WriteBlob, level: int) -> Rejected | None:
         ("name", command.name),
         ("queue", command.queue),
         ("definition", command.definition),
+        ("topic", command.topic),
         ("task_id", command.task_id),
     )
     given = [target for target in targets if target[1]]
     if len(given) != 1:
-        return invalid("name", "set exactly one of name, queue, definition and task_id")
+        return invalid("name", "set exactly one of name, queue, definition, topic and task_id")
     size = command.offset + size_of(command.data)
     limit = MAX_BLOB_BYTES if command.name else MAX_VALUE_BYTES
     if size > limit:
@@ -162,6 +164,11 @@ def _definition(state: State, namespace: str, command: WriteBlob) -> Iterable[Sp
     return (only(command.definition),) if command.definition else ()
 
 
+def owning_topic(state: State, namespace: str, request: Any) -> Iterable[Span]:
+    """Return the topic that a request names, if any."""
+    return (only(request.topic),) if request.topic else ()
+
+
 def owning_queue(state: State, namespace: str, request: Any) -> Iterable[Span]:
     """Return the queue of the task that a request names, if any."""
     return (span_of_task(state, namespace, request.task_id),) if request.task_id else ()
@@ -180,7 +187,7 @@ def owning_key(state: State, namespace: str, request: Any) -> Iterable[Span]:
 
 
 def _write_subject(command: WriteBlob) -> str:
-    return command.name or command.queue or command.definition or command.task_id
+    return command.name or command.queue or command.definition or command.topic or command.task_id
 
 
 WRITE: Final = CommandSpec(
@@ -192,6 +199,7 @@ WRITE: Final = CommandSpec(
             Need(Verb.WRITE, Thing.KEY, _key_written),
             Need(Verb.SUBMIT, Thing.QUEUE, _queue),
             Need(Verb.START, Thing.WORKFLOW, _definition),
+            Need(Verb.SUBMIT, Thing.TOPIC, owning_topic),
             Need(Verb.WORK, Thing.QUEUE, owning_queue),
         ),
         _write_subject,

@@ -118,6 +118,7 @@ def _check_contents(store: BlobStore) -> None:
     invariant(store.size == total, "size of the chunks", (store.size, total))
     invariant(sum(store.bytes_in.values()) == total, "chunks by namespace", store.bytes_in)
     blobs = Counter([one.content for one in (*store.named.values(), *store.owned.values())])
+    blobs.update(store.borrowed)
     for serial in blobs:
         invariant(serial == DELETED or serial in store.contents, "a blob has a content", serial)
     unused = []

@@ -55,6 +55,7 @@ class BlobStore:
     """All blobs and uploads."""
 
     __slots__ = (
+        "borrowed",
         "bytes_in",
         "chunks",
         "contents",
@@ -80,6 +81,7 @@ class BlobStore:
         self.size = 0  # of the chunks and their rows
         self.bytes_in: dict[str, int] = {}  # the same, by namespace
         self.owners: dict[int, int] = {}  # the number of blobs of each task or workflow with any
+        self.borrowed: dict[int, int] = {}  # the rows of other domains that refer to each content
         # Complete uploads, by namespace, user and name in their pointer.
         self.uploaded: dict[tuple[str, str, str], set[int]] = {}
         self.left_owners: SortedKeys[int] = SortedKeys()  # purged, and still with blobs
@@ -121,6 +123,13 @@ class BlobStore:
             content.blobs += change
             if not content.blobs and not content.expires_at_ms:
                 self.unused.add(blob.content)
+
+    def borrow(self, content: int, change: int) -> None:
+        """Record that a row of another domain began (1) or ceased (-1) to refer to a content."""
+        self.count(Blob(content, 0), change)
+        self.borrowed[content] = self.borrowed.get(content, 0) + change
+        if not self.borrowed[content]:
+            del self.borrowed[content]
 
     def put_owned(self, key: OwnedKey, blob: Blob) -> None:
         """Give a task or workflow a blob, in place of one with the same name."""

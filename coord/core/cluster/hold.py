@@ -3,6 +3,7 @@
 restore_step       the next `RestoreStep`; missing once the restore is complete
 restored_revision  the revision of the state that was restored last
 restored_wall_ms   the Unix time of that state's last change
+first_revision     the revision to which the latest restore raised the state
 on_hold            1 until an operator resumes the cluster
 held_ms            the total time that the cluster has spent on hold
 
@@ -26,6 +27,7 @@ RESTORED: Final = "restored"
 _STEP: Final = "restore_step"
 _REVISION: Final = "restored_revision"
 _WALL_MS: Final = "restored_wall_ms"
+_FIRST_REVISION: Final = "first_revision"
 _ON_HOLD: Final = "on_hold"
 _HELD_MS: Final = "held_ms"
 
@@ -77,6 +79,16 @@ def set_restore_step(ctx: Context, settings: Table[str, int], step: RestoreStep 
 def restored_from(settings: Table[str, int]) -> tuple[int, int]:
     """Return the revision and the Unix time of the restored state, or zeros."""
     return settings.get(_REVISION) or 0, settings.get(_WALL_MS) or 0
+
+
+def note_first_revision(ctx: Context, settings: Table[str, int]) -> None:
+    """Record the revision that a restore has just raised."""
+    put_setting(settings, _FIRST_REVISION, ctx.revision)
+
+
+def revision_after_restore(settings: Table[str, int]) -> int:
+    """Return a revision that is above all of the lost cluster's, or 0 without a restore."""
+    return settings.get(_FIRST_REVISION) or 0
 
 
 def store_held_time(ctx: Context, settings: Table[str, int]) -> None:

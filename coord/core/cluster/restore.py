@@ -16,6 +16,7 @@ from coord.core.base.access import INTERNAL
 from coord.core.cluster.commands import RaiseLevel, raise_level
 from coord.core.cluster.hold import (
     RestoreStep,
+    note_first_revision,
     restore_step,
     restored_from,
     set_restore_step,
@@ -67,6 +68,7 @@ def _raise_revision(state: State) -> None:
     revision, state_wall_ms = restored_from(state.settings)
     raise_level(ctx, state.settings, RaiseLevel(RESTORE_LEVEL))
     ctx.revision = first_revision(ctx.revision, state_wall_ms, ctx.wall_ms)
+    note_first_revision(ctx, state.settings)
     # A read at a revision of the lost history must fail rather than return older values.
     state.kv.history.compact(ctx.revision)
     forget_backups(state.parts["backups"])

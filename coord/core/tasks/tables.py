@@ -63,6 +63,7 @@ class TaskTables:
         "left_journals",
         "left_journals_size",
         "namespace_quotas",
+        "other_bytes",
         "queues",
         "recorder",
         "redrives",
@@ -116,6 +117,7 @@ class TaskTables:
         # ---- derived
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace
         self.elsewhere = NamespaceUse()  # of all of them together
+        self.other_bytes: dict[str, int] = {}  # that other domains hold in each namespace
         self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.accounting
         # Revision after which completed tasks are kept compactly, once it is known and asked for.
         self.compact_after: int | None = None

@@ -21,6 +21,7 @@ from coord.pointers import CHUNK_BYTES
 from coord.rpc.call import RETRY_AFTER_MS, Call, Method, read_method
 from coord.rpc.paging import MAX_PAGE_BYTES
 from coord.rpc.services.context import Backend, accepted, checked
+from coord.rpc.services.topics.large_values import message_blob, topic_read, topic_worked_on
 from coord.runtime import errors
 
 _PATH: Final = "/coord.v1.Blobs/"
@@ -38,6 +39,10 @@ _UNPACED_BYTES: Final = 16_384
 
 def _of(kind: Any, spans: Spans) -> Spans:
     return lambda state, namespace, call: spans(state, namespace, call.parse(kind))
+
+
+def _key_read(state: State, namespace: str, request: pb.ReadBlobRequest) -> Iterable[Span]:
+    return () if request.topic else owning_key(state, namespace, request)
 
 
 def _queue_read(state: State, namespace: str, request: pb.ReadBlobRequest) -> Iterable[Span]:
@@ -61,7 +66,9 @@ def _lists_owned(request: pb.ListBlobsRequest) -> bool:
 
 
 _READS: Final[Needs] = (
-    Need(Verb.READ, Thing.KEY, _of(pb.ReadBlobRequest, owning_key)),
+    Need(Verb.READ, Thing.KEY, _of(pb.ReadBlobRequest, _key_read)),
+    Need(Verb.READ, Thing.TOPIC, topic_read),
+    Need(Verb.WORK, Thing.TOPIC, topic_worked_on),
     Need(Verb.READ, Thing.QUEUE, _of(pb.ReadBlobRequest, _queue_read)),
     Need(Verb.WORK, Thing.QUEUE, _of(pb.ReadBlobRequest, _queue_worked_on)),
     Need(Verb.READ, Thing.WORKFLOW, _of(pb.ReadBlobRequest, owning_workflow)),
@@ -131,7 +138,10 @@ class BlobService:
             held = queries.Held(request.node, request.position)
             lease = (request.task_id, request.fencing_token)
             checked(check_held(state, *lease, call.namespace, backend.rules.caller(call)))
-        info = checked(queries.find_blob(state, call.namespace, *address, held))
+        if request.topic:
+            info = checked(message_blob(state, call.namespace, request))
+        else:
+            info = checked(queries.find_blob(state, call.namespace, *address, held))
         if request.version and request.version != info.version:
             checked(blob_changed(request.name))
         chunk = queries.chunk_of(state, info.version, request.chunk)

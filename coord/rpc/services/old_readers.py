@@ -14,7 +14,7 @@ from coord.rpc.call import Call, Method
 from coord.runtime import errors
 
 _COMPOSING: Final = "/coord.v1.Workflows/"  # the methods whose values can have pointers within them
-_POINTER_FIELDS: Final = frozenset({"payload", "result", "outcome"})
+_POINTER_FIELDS: Final = frozenset({"payload", "result", "outcome", "value"})
 
 
 def guarded(method: Method) -> Method:

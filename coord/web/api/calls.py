@@ -115,6 +115,8 @@ def _fill_defaults(message: Any) -> None:
         message.max_tasks = message.max_tasks or 1
         message.lease_ttl_ms = message.lease_ttl_ms or DEFAULT_TTL_MS
         message.journal_format = message.journal_format or JOURNAL_FORMAT
+    elif message.DESCRIPTOR.name == "FetchRequest":
+        message.max_messages = message.max_messages or 1
     elif message.DESCRIPTOR.name == "SignalRequest":
         message.signal_id = message.signal_id or os.urandom(16).hex()
 

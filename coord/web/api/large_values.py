@@ -11,7 +11,7 @@ from coord.client import Client, TaskHandle
 from coord.client.blobs.large_values import resolved
 from coord.client.blobs.transfer import Owner
 from coord.client.transport.errors import CoordError, DefiniteError, FailedPreconditionError
-from coord.pb import journal_pb2, task_pb2, workflow_pb2
+from coord.pb import journal_pb2, task_pb2, topic_pb2, workflow_pb2
 from coord.pointers import MARK, MAX_INLINE_BYTES, MAX_VALUE_BYTES, Pointer, is_pointer, pieces
 from coord.web.context import Web
 from coord.web.errors import busy
@@ -46,6 +46,8 @@ def _uploads(request: Any) -> Iterator[tuple[Any, str, dict[str, Any]]]:
         yield from ((one, "result", {"task_id": one.task_id}) for one in request.items)
     elif isinstance(request, journal_pb2.WriteJournalRequest):
         yield from ((one, "outcome", {"task_id": one.task_id}) for one in request.items)
+    elif isinstance(request, topic_pb2.PublishRequest):
+        yield from ((one, "value", {"topic": one.topic}) for one in request.messages)
     elif isinstance(request, workflow_pb2.StartWorkflowRequest):
         yield request, "input", {"definition": request.definition}
 
@@ -73,6 +75,14 @@ class Downloads:
                 await self._tasks([response.task])
             case task_pb2.WaitTasksResponse() | task_pb2.ListTasksResponse():
                 await self._tasks(response.tasks)
+            case topic_pb2.ReadTopicResponse():
+                await self._messages(response.messages, Owner(topic=request.topic))
+            case topic_pb2.FetchResponse():
+                messages = [one.message for one in response.deliveries]
+                await self._messages(messages, _subscription(request, response.token))
+            case topic_pb2.ListDeadLettersResponse():
+                messages = [one.message for one in response.dead_letters]
+                await self._messages(messages, _subscription(request, 0))
             case workflow_pb2.GetWorkflowResponse():
                 owner = Owner(workflow_id=response.workflow.id)
                 await self._fill(response.workflow, "input", owner)
@@ -89,6 +99,11 @@ class Downloads:
             for holder, name in ((task.spec, "payload"), (task, "result")):
                 if is_pointer(getattr(holder, name)):
                     await self._fill(holder, name, Owner(task.task_id))
+
+    async def _messages(self, messages: Iterable[topic_pb2.TopicMessage], owner: Owner) -> None:
+        for one in messages:
+            if is_pointer(one.value):
+                await self._fill(one, "value", owner._replace(offset=one.offset))
 
     async def _results(self, request: Any, results: Iterable[workflow_pb2.NodeResult]) -> None:
         owner = Owner(workflow_id=request.id)
@@ -166,6 +181,10 @@ class Downloads:
                 "the values in the response add up to more than 64 MiB; request fewer items",
                 "LARGE_VALUE",
             )
+
+
+def _subscription(request: Any, token: int) -> Owner:
+    return Owner(fencing_token=token, topic=request.topic, subscription=request.subscription)
 
 
 def _size_behind(data: bytes) -> int:

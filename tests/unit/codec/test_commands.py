@@ -41,6 +41,7 @@ WITHOUT_HEADER = {
 NOT_IN_COMMANDS = {
     (CommandKind.CLAIM_TASKS, "wait_ms"),
     (CommandKind.CLAIM_TASKS, "journal_format"),
+    (CommandKind.FETCH_MESSAGES, "accept_pointers"),
     (CommandKind.TAKE_LIMIT, "wait_ms"),
     (CommandKind.KV_COMPACT, "physical"),
 }
@@ -144,6 +145,14 @@ def test_numbers_are_for_ever() -> None:
         "MOVE_RUNS": 176,
         "BULK_TASKS": 280,
         "BULK_WORKFLOWS": 281,
+        "PUT_TOPIC": 360,
+        "DELETE_TOPIC": 361,
+        "PUBLISH": 362,
+        "SUBSCRIBE": 363,
+        "UNSUBSCRIBE": 364,
+        "FETCH_MESSAGES": 365,
+        "ACKNOWLEDGE": 366,
+        "REDRIVE_MESSAGES": 367,
         "WRITE_BLOB": 235,
         "DELETE_BLOB": 236,
         "REDRIVE_WORKFLOW": 170,

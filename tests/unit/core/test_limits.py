@@ -44,9 +44,10 @@ from tests.support.core_machine import new_machine
 from tests.support.identity_limits import IDENTITY_STATES
 from tests.support.sized_requests import CLAIM, LOCK, REFUSALS, SMALL, SPEC, Ask, txn
 from tests.support.sized_requests import REQUESTS as OTHER_REQUESTS
+from tests.support.topic_limits import TOPIC_REQUESTS, TOPIC_STATES
 from tests.support.workflow_limits import WORKFLOW_REQUESTS, WORKFLOW_STATES
 
-REQUESTS = {**OTHER_REQUESTS, **WORKFLOW_REQUESTS}
+REQUESTS = {**OTHER_REQUESTS, **TOPIC_REQUESTS, **WORKFLOW_REQUESTS}
 
 
 @pytest.mark.parametrize(
@@ -469,6 +470,7 @@ def smallest_quota() -> None:
 
 STATES: dict[str, Callable[[], None]] = {
     **IDENTITY_STATES,
+    **TOPIC_STATES,
     **WORKFLOW_STATES,
     "max_range_keys": keys_of_one_read,
     "max_answer_bytes": bytes_of_one_answer,

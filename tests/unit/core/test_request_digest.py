@@ -38,6 +38,7 @@ from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.legacy import spec_digest
 from coord.core.tasks.spec import TaskSpec
+from coord.core.topics.consuming import Fetch
 from coord.core.workflows.operations.definitions import PutDefinition
 from coord.core.workflows.operations.fork import ForkWorkflow
 from coord.core.workflows.operations.start import StartWorkflow
@@ -78,6 +79,7 @@ digest_of = REGISTRY.digest_of
 # A client that has been upgraded may repeat a submit with the form of its payload.
 MAY_CHANGE = {
     (AcquireLock, "wait_ms"),
+    (Fetch, "wait_ms"),
     (JoinLock, "wait_ms"),
     (TaskSpec, "payload_form"),
     (ForkWorkflow, "values"),

@@ -36,6 +36,9 @@ APART = [Member("n1", "", "10.0.0.1:1"), Member("n2", "", "10.0.0.2:1")]
 TOGETHER = [Member(f"n{number}", "", f"127.0.0.1:{number}") for number in (1, 2, 3)]
 GROWTH = {
     CommandKind.SUBMIT_TASKS,
+    CommandKind.PUT_TOPIC,
+    CommandKind.PUBLISH,
+    CommandKind.SUBSCRIBE,
     CommandKind.WRITE_BLOB,
     CommandKind.KV_PUT,
     CommandKind.KV_TXN,

@@ -297,8 +297,9 @@ class Taken(NamedTuple):
 
 
 def taken_by(tables: TaskTables, namespace: str) -> Taken:
-    """Return the usage of a namespace: its tasks and its blobs."""
+    """Return the usage of a namespace: its tasks, its blobs, and what other domains hold."""
     tasks, size = taken_by_tasks(tables, namespace)
+    size += tables.other_bytes.get(namespace, 0)
     return Taken(tasks, size + tables.blobs.bytes_in.get(namespace, 0))
 
 

@@ -1,0 +1,1 @@
+"""Topics: requests to commands, and records to messages."""

@@ -1,0 +1,284 @@
+"""The records of topics and subscriptions, and their rows."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum
+from sys import intern
+from typing import Final, NamedTuple
+
+from coord.core.base.names import Name
+from coord.core.base.request import Labels, labels_in_row
+from coord.core.base.sizes import labels_size
+from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.table import GivenRow, Row
+from coord.core.base.values import Value, size_of
+from coord.pointers import parse
+
+TOPICS_LEVEL: Final = 8
+
+TOPIC_TIMER: Final = 360  # ident: name of the topic
+PENDING_TIMER: Final = 361  # ident: key of the pending message
+MESSAGE_ID_TIMER: Final = 362  # ident: key of the message ID
+
+# The memory of each row, with its indexes and timers.
+TOPIC_BYTES: Final = 600
+SUBSCRIPTION_BYTES: Final = 400
+PENDING_BYTES: Final = 450
+MESSAGE_ID_BYTES: Final = 600
+_MESSAGE_BYTES: Final = 350
+
+_DAY_MS: Final = 86_400_000
+
+# The states of a pending message. The numbers are stored.
+READY: Final = 1
+IN_FLIGHT: Final = 2  # until the ack wait ends
+DELAYED: Final = 3  # until the backoff ends
+BLOCKED: Final = 4  # by another message with its key
+DEAD: Final = 5
+
+
+class TopicEvent(Enum):
+    """The events of topics."""
+
+    CHANGED = 1  # subject: name of a topic that got messages or was deleted
+    READY = 2  # subject: decimal ID of a subscription that can deliver again or was deleted
+
+
+class TopicSettings(NamedTuple):
+    """See coord.v1.TopicSettings."""
+
+    max_age_ms: int = 7 * _DAY_MS
+    max_messages: int = 0
+    max_bytes: int = 0
+    reject_when_full: bool = False
+    drop_acknowledged: bool = False
+    dedupe_ms: int = 600_000
+    expire_after_ms: int = 0
+
+
+class SubscriptionSettings(NamedTuple):
+    """See coord.v1.SubscriptionSettings."""
+
+    ack_wait_ms: int = 30_000
+    max_deliveries: int = 5
+    backoff_ms: int = 1_000
+    max_backoff_ms: int = 60_000
+    max_pending: int = 1_000
+    ordered: bool = False
+    dead_letter_ms: int = 14 * _DAY_MS
+
+
+DEFAULT_TOPIC: Final = TopicSettings()
+DEFAULT_SUBSCRIPTION: Final = SubscriptionSettings()
+
+
+@dataclass(slots=True)
+class NewMessage:
+    """A message in a command: see coord.v1.NewMessage."""
+
+    topic: str
+    value: Value
+    key: str = ""
+    message_id: str = ""
+    headers: dict[str, str] = field(default_factory=dict)
+    expected_offset: int | None = None
+    must_exist: bool = False
+
+
+class Message(NamedTuple):
+    """A stored message. `at_ms` is cluster time. If `value` is a pointer, `content` is the serial
+    of its bytes in the blob store, and otherwise 0."""
+
+    value: Value
+    key: str
+    message_id: str
+    headers: Labels
+    at_ms: int
+    wall_ms: int
+    content: int
+
+
+class KnownId(NamedTuple):
+    """A message ID within its deduplication window. `digest` covers the key and the value."""
+
+    namespace: str
+    offset: int
+    digest: int
+    expires_at_ms: int
+
+
+class Topic:
+    """A topic. Every message after `trimmed`, up to `last_offset`, is retained. `active_ms` is the
+    time of its latest message or change of settings, and `due_ms` that of its timer, or 0."""
+
+    __slots__ = (
+        "active_ms",
+        "count",
+        "created_wall_ms",
+        "due_ms",
+        "first_offset",
+        "id",
+        "last_offset",
+        "name",
+        "settings",
+        "size",
+        "subscriptions",
+        "trimmed",
+    )
+
+    def __init__(self, name: Name, serial: int, settings: TopicSettings, wall_ms: int) -> None:
+        self.name: Name = (intern(name[0]), name[1])
+        self.id = serial
+        self.settings = settings
+        self.created_wall_ms = wall_ms
+        self.last_offset = 0
+        self.trimmed = 0
+        self.active_ms = 0
+        self.due_ms = 0
+        # ---- derived
+        self.first_offset = 0  # 0 without messages
+        self.count = 0
+        self.size = 0  # of the values
+        self.subscriptions: tuple[Subscription, ...] = ()  # by name
+
+
+class Progress:
+    """The indexes of a subscription's pending messages. An idle subscription has none."""
+
+    __slots__ = ("blocked", "dead", "in_flight", "live", "ready")
+
+    def __init__(self) -> None:
+        self.live: SortedKeys[int] = SortedKeys()  # all but the dead letters
+        self.ready: SortedKeys[int] = SortedKeys()
+        self.dead: SortedKeys[int] = SortedKeys()
+        self.in_flight = 0
+        # Each key that a message occupies, with the sorted offsets that wait for it.
+        self.blocked: dict[str, list[int]] = {}
+
+
+class Subscription:
+    """A subscription. Each message up to `cursor` is either finished or has a `Pending` row."""
+
+    __slots__ = (
+        "acknowledged",
+        "cursor",
+        "id",
+        "missed",
+        "name",
+        "progress",
+        "redelivered",
+        "settings",
+        "topic",
+    )
+
+    def __init__(self, name: str, serial: int, settings: SubscriptionSettings, cursor: int) -> None:
+        self.name = intern(name)
+        self.id = serial
+        self.settings = settings
+        self.cursor = cursor
+        self.acknowledged = 0
+        self.redelivered = 0
+        self.missed = 0
+        # ---- derived
+        self.topic: Topic = _NO_TOPIC
+        self.progress: Progress | None = None
+
+
+_NO_TOPIC: Final = Topic(("", ""), 0, DEFAULT_TOPIC, 0)
+
+
+@dataclass(slots=True)
+class Pending:
+    """A message that a subscription has started and not finished, or a dead letter.
+
+    `key` is empty unless the subscription is ordered. `token` is that of the latest delivery, until
+    its consumer gives the message up. A dead letter gets its own `copy` of the message, so that
+    retention cannot remove it, and keeps that when it is redriven."""
+
+    state: int
+    key: str = ""
+    attempts: int = 0
+    token: int = 0
+    due_ms: int = 0
+    error: str = ""
+    copy: Message | None = None
+    subscription: Subscription | None = None  # derived
+
+
+def value_size(message: Message) -> int:
+    """Return the size of a message's value, also if that is behind a pointer."""
+    value = message.value
+    return parse(value).size if message.content and isinstance(value, bytes) else size_of(value)
+
+
+def message_size(message: Message) -> int:
+    """Return the bytes that a message takes, without those in the blob store."""
+    size = _MESSAGE_BYTES + size_of(message.value) + len(message.key) + len(message.message_id)
+    return size + labels_size(message.headers) if message.headers else size
+
+
+def new_message_size(message: NewMessage) -> int:
+    """Return the `message_size` that a new message will have."""
+    headers = tuple(message.headers.items())
+    return message_size(Message(message.value, message.key, message.message_id, headers, 0, 0, 0))
+
+
+def topic_row(name: Name, one: Topic) -> Row:
+    times = (one.created_wall_ms, one.active_ms, one.due_ms)
+    return (*name, one.id, one.last_offset, one.trimmed, *times, *one.settings)
+
+
+def topic_in(row: GivenRow) -> tuple[Name, Topic]:
+    topic = Topic((row[0], row[1]), row[2], TopicSettings(*row[8:]), row[5])
+    topic.last_offset, topic.trimmed = row[3], row[4]
+    topic.active_ms, topic.due_ms = row[6], row[7]
+    return topic.name, topic
+
+
+def subscription_row(key: tuple[int, str], one: Subscription) -> Row:
+    return (*key, one.id, one.cursor, one.acknowledged, one.redelivered, one.missed, *one.settings)
+
+
+def subscription_in(row: GivenRow) -> tuple[tuple[int, str], Subscription]:
+    one = Subscription(row[1], row[2], SubscriptionSettings(*row[7:]), row[3])
+    one.acknowledged, one.redelivered, one.missed = row[4], row[5], row[6]
+    return (row[0], one.name), one
+
+
+def message_row(key: tuple[int, int], message: Message) -> Row:
+    return (*key, *message)
+
+
+def message_in(row: GivenRow) -> tuple[tuple[int, int], Message]:
+    return (row[0], row[1]), _message_of(row[2:])
+
+
+def _message_of(row: GivenRow) -> Message:
+    return Message(row[0], row[1], row[2], labels_in_row(row[3]), row[4], row[5], row[6])
+
+
+def pending_row(key: tuple[int, int], one: Pending) -> Row:
+    row = (*key, one.state, one.key, one.attempts, one.token, one.due_ms, one.error)
+    return row if one.copy is None else (*row, *one.copy)
+
+
+def pending_in(row: GivenRow) -> tuple[tuple[int, int], Pending]:
+    copy = _message_of(row[8:]) if row[8:] else None
+    return (row[0], row[1]), Pending(row[2], row[3], row[4], row[5], row[6], row[7], copy)
+
+
+def known_id_row(key: tuple[int, str], known: KnownId) -> Row:
+    return (*key, *known)
+
+
+def known_id_in(row: GivenRow) -> tuple[tuple[int, str], KnownId]:
+    return (row[0], row[1]), KnownId(intern(row[2]), row[3], row[4], row[5])
+
+
+def deleted_row(serial: int, namespace: str) -> Row:
+    return (serial, namespace)
+
+
+def deleted_in(row: GivenRow) -> tuple[int, str]:
+    return row[0], row[1]

@@ -1,0 +1,1 @@
+"""coord.v1.Topics."""
