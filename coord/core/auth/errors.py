@@ -89,6 +89,7 @@ _OBJECTS: Final = {
     "queue": "this queue",
     "key": "these keys",
     "lock": "this lock",
+    "topic": "this topic",
     "limit": "this limit",
     "worker": "this worker",
     "session": "this session",
@@ -97,7 +98,7 @@ _OBJECTS: Final = {
     "security": "users, roles and tokens",
     "backup": "backups",
 }
-_IN_NAMESPACES: Final = frozenset({"queue", "lock", "limit", "worker", "session"})
+_IN_NAMESPACES: Final = frozenset({"queue", "topic", "lock", "limit", "worker", "session"})
 _PREPOSITIONS: Final = {"submit": "submit to", "work": "work on"}
 
 
