@@ -24,6 +24,7 @@ from agentnode.errors import (
 )
 from agentnode.handler.child_handles import BlockingChildHandle, ChildHandle
 from agentnode.handler.context import AsyncTaskContext, TaskContext
+from agentnode.handler.current import current_context
 from agentnode.handler.registry import Registry
 from agentnode.handler.results import Item, Result, Results
 from agentnode.replay.events import Event
@@ -88,6 +89,7 @@ __all__ = [
     "WorkflowHandle",
     "approve",
     "as_completed",
+    "current_context",
     "days",
     "delay",
     "each",

@@ -30,6 +30,7 @@ from agentnode.base.outcome import (
 )
 from agentnode.errors import PayloadMismatchError
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
+from agentnode.handler.current import set_current_context
 from agentnode.handler.parenthood import as_parent
 from agentnode.handler.registry import Handler, Registry
 from agentnode.handler.results import Result
@@ -123,6 +124,7 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
         context = AsyncTaskContext(held, services, run)
         given = await _input(handler, held, services)
         await run.load()
+        set_current_context(context)
         with as_parent(held, services):
             work = handler.call(given, context)
             run.watch(work, own_task.cancel)
@@ -165,6 +167,7 @@ async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServ
         try:
             run.watch_thread()
             context = TaskContext(held, services, run)
+            set_current_context(context)
             with as_parent(held, services):
                 return _done(handler, context, handler.call(given, context))
         except BaseException as error:

@@ -26,7 +26,7 @@ DISTRIBUTIONS = {
     "re2": "google-re2",
     "ruamel": "ruamel.yaml",
 }
-# Optional distributions, and the only modules that may import them.
+# Optional distributions, and the only modules or packages that may import them.
 OPTIONAL = {
     "boto3": {"coord.backup.s3"},
     "botocore": {"coord.backup.s3"},
@@ -43,6 +43,10 @@ def distribution_of(name: str) -> str:
     return DISTRIBUTIONS.get(top, top.replace("_", "-"))
 
 
+def may_import(module: str, distribution: str) -> bool:
+    return any(f"{module}.".startswith(f"{one}.") for one in OPTIONAL.get(distribution, ()))
+
+
 def floor_of(name: str) -> Version:
     (floor,) = (one.version for one in DECLARED[name].specifier if one.operator in {">=", "=="})
     return Version(floor)
@@ -55,7 +59,7 @@ def test_the_dependencies_are_what_is_imported() -> None:
         for path in modules_in(*SHIPPED)
         for name in imports(path)
         if name.split(".")[0] not in {*sys.stdlib_module_names, *SHIPPED}
-        and module_name(path) not in OPTIONAL.get(distribution_of(name), ())
+        and not may_import(module_name(path), distribution_of(name))
     }
     assert imported == set(DECLARED)
 

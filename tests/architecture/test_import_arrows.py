@@ -141,6 +141,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
         "coord.web",
     ),
+    "coord.integrations": ("agentnode", "coord.client", "coord.clock"),
     "coord.demo": ("agentnode", "coord.client", "coord.localcluster"),
     "coord.cli": (
         "coord.backup",
@@ -150,6 +151,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "chaos",
         "coord.client",
         "coord.demo",
+        "coord.integrations",
         "coord.localcluster",
         "coord.node.config",
         "coord.node.dev",
@@ -219,7 +221,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.node.grpc_io",
         "coord.workflow",
     ),
-    "bench.apps": ("agentnode", "coord.client"),
+    "bench.apps": ("agentnode", "coord.client", "coord.integrations"),
     # ... and what is measured in the node's process, or of its parts.
     "bench.bounds": ("coord.core", "coord.codec"),
     "bench.profiling.task_stages": ("coord.client", "coord.core", "coord.codec"),

@@ -1,0 +1,23 @@
+"""The context of the handler that the calling code belongs to."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+
+from agentnode.handler.context import AsyncTaskContext, TaskContext
+
+_current: ContextVar[AsyncTaskContext | TaskContext | None] = ContextVar("context", default=None)
+
+
+def current_context() -> AsyncTaskContext | TaskContext | None:
+    """Return the context of the handler that a worker is running here, or None outside a handler.
+
+    Asyncio tasks and `asyncio.to_thread` inherit it, and keep it after the attempt has ended, so
+    that `ctx.fence` rejects their late writes. Other threads need `contextvars.copy_context`.
+    """
+    return _current.get()
+
+
+def set_current_context(context: AsyncTaskContext | TaskContext) -> None:
+    """Call this in the asyncio task or the thread of the handler."""
+    _current.set(context)

@@ -1,0 +1,49 @@
+"""The error for a framework that is missing or unsupported."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from importlib import metadata
+
+
+class FrameworkError(ImportError):
+    """An adapter's framework is not installed, or its version is not supported."""
+
+
+@contextmanager
+def requires(extra: str, lowest: Mapping[str, str]) -> Iterator[None]:
+    """Guard the imports of an adapter. `lowest` maps each distribution that the extra installs to
+    its lowest supported version. An ImportError in the block means that the framework has changed,
+    or that one of its own dependencies is missing."""
+    install = f"pip install --upgrade 'coord-store[{extra}]'"
+    installed = []
+    for name, floor in lowest.items():
+        try:
+            version = metadata.version(name)
+        except metadata.PackageNotFoundError:
+            raise FrameworkError(
+                f"the {extra} adapter needs {name}, which is not installed: {install}"
+            ) from None
+        if _release(version) < _release(floor):
+            raise FrameworkError(
+                f"the {extra} adapter needs {name} {floor} or newer, but {version} is installed:"
+                f" {install}"
+            )
+        installed.append(f"{name} {version}")
+    try:
+        yield
+    except FrameworkError:
+        raise
+    except ImportError as error:
+        raise FrameworkError(
+            f"the {extra} adapter does not work with {', '.join(installed)} ({error}): {install}"
+        ) from error
+
+
+def _release(version: str) -> tuple[int, ...]:
+    """Return the leading numbers of a version, padded so that 1.2 equals 1.2.0."""
+    found = re.match(r"\d+(\.\d+)*", version)
+    numbers = [int(part) for part in found[0].split(".")] if found else []
+    return (*numbers, *[0] * (4 - len(numbers)))
