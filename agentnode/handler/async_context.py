@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import (
     AsyncIterator,
     Awaitable,
@@ -42,6 +43,11 @@ class AsyncTaskContext(BaseContext):
         """The worker's client. Its calls are not recorded, so outside a step they run again when
         the handler restarts."""
         return SharedClient(self._services.client())
+
+    @property
+    def loop(self) -> asyncio.AbstractEventLoop:
+        """The handler's event loop, for `asyncio.run_coroutine_threadsafe` in its threads."""
+        return self._services.loop
 
     async def flush(self) -> None:
         """Wait until the checkpoints and progress reported so far are durable.

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from types import TracebackType
-from typing import Self
+from typing import Self, TypeVar
 
 from coord.client import client as _async
 from coord.client.sync.loop import BlockingLoop
 from coord.client.transport.stand_in import stand_in
 
 __all__ = ["BlockingClient"]
+
+_T = TypeVar("_T")
 
 
 class BlockingClient:
@@ -31,6 +33,16 @@ class BlockingClient:
         workers. Later calls open a new session. Returns a function that unregisters the callback.
         The callback runs on the client's background thread and must not block."""
         return self._inner.on_session_lost(callback)
+
+    def call_async(self, work: Callable[[_async.Client], Awaitable[_T]]) -> _T:
+        """Run `await work(async_client)` on this client's event loop, and return its result. This
+        lets blocking code use functions that are written for the async client. `work` must not
+        block, or close the client."""
+
+        async def call() -> _T:
+            return await work(self._inner)
+
+        return self._loop.run(call())
 
     def close(self) -> None:
         """End the session and close all connections. Calls in flight fail immediately with
