@@ -15,6 +15,7 @@ from chaos.checkers.queue import check_queue
 from chaos.checkers.register import linearizable_as
 from chaos.checkers.result import Checker
 from chaos.checkers.sets import check_sets
+from chaos.checkers.topics import check_topics
 from chaos.checkers.watches import check_key_leases, check_watches
 from chaos.checkers.workflows import check_workflows
 
@@ -29,6 +30,7 @@ CHECKERS: dict[str, Checker] = {
     "lease": check_leases,
     "watch": check_watches,
     "key-lease": check_key_leases,
+    "topic": check_topics,
     "queue": check_queue,
     "limits": check_limits,
     "agents": check_agents,

@@ -112,6 +112,15 @@ def run(
     secure: Annotated[
         bool, typer.Option("--secure", help="Enable TLS, authentication and access control.")
     ] = False,
+    faults: Annotated[
+        int | None,
+        whole(
+            "--faults",
+            low=1,
+            help="End the load after this many faults, if that is before --duration.",
+            show_default=False,
+        ),
+    ] = None,
     check_seconds: Annotated[
         float,
         decimal(
@@ -143,6 +152,7 @@ def run(
             every_s=interval or 0.0,
             min_available=min_available,
             secure=secure,
+            max_faults=faults or 0,
         )
     except ScheduleError as error:
         fail(str(error))
@@ -209,6 +219,8 @@ def replay_line(options: RunOptions) -> str:
         words += ["--quiet", "{:g}:{:g}".format(*options.quiet_s)]
     if options.every_s:
         words += ["--interval", f"{options.every_s:g}"]
+    if options.max_faults:
+        words += ["--faults", str(options.max_faults)]
     if options.min_available:
         words += ["--min-available", f"{options.min_available:g}"]
     if options.secure:

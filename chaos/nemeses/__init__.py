@@ -10,6 +10,7 @@ from chaos.nemeses.leadership import Transfer
 from chaos.nemeses.members import Members
 from chaos.nemeses.network import Bandwidth, Delay, Loss, Partition, Resets
 from chaos.nemeses.processes import (
+    Failover,
     Kill,
     KillAll,
     LongPause,
@@ -27,6 +28,7 @@ NEMESES: dict[str, type[Nemesis]] = {
     for nemesis in (
         Kill,
         KillAll,
+        Failover,
         LostMinority,
         Restart,
         RollingRestart,

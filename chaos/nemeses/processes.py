@@ -8,6 +8,8 @@ from typing import ClassVar
 from chaos.nemeses.base import TARGETS, Nemesis, names
 
 ROLLING_PAUSE_S = 0.5
+RECOVERY_S = 15.0
+LOOK_S = 0.05
 
 
 class Kill(Nemesis):
@@ -34,6 +36,30 @@ class KillAll(Kill):
     variants: ClassVar[tuple[str, ...]] = ("all",)
     often: ClassVar[tuple[str, ...]] = ()
     hold_s: ClassVar[tuple[float, float]] = (0.1, 1.5)
+
+
+class Failover(Kill):
+    """Wait until all nodes are up and one leads, kill that one, and start it again right away.
+    Every fault then hits a leader, however quickly they follow each other."""
+
+    name: ClassVar[str] = "failover"
+    variants: ClassVar[tuple[str, ...]] = ("leader",)
+    often: ClassVar[tuple[str, ...]] = ()
+    hold_s: ClassVar[tuple[float, float]] = (0.0, 0.1)
+
+    async def begin(self) -> str:
+        loop, cluster = asyncio.get_running_loop(), self.cluster
+        deadline = loop.time() + RECOVERY_S
+        while loop.time() < deadline:
+            roles = await cluster.roles()
+            leaders = [(term, node) for node, (role, term) in roles.items() if role == "leader"]
+            if leaders and len(roles) == len(cluster.running()):
+                term, leader = max(leaders)
+                self.victims = [leader]
+                await cluster.kill(leader)
+                return f"SIGKILL to {leader}, the leader of term {term}"
+            await asyncio.sleep(LOOK_S)
+        return f"{await super().begin()}, before the cluster had recovered"
 
 
 class LostMinority(Kill):

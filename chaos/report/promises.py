@@ -18,6 +18,7 @@ WORKLOADS: Final = {
     "leases": "Nobody gets a lock before the lease of its holder is over.",
     "watches": "Every watcher receives each change once and in order.",
     "key-leases": "A key lasts as long as its lease, and is deleted afterwards.",
+    "topics": "No message is lost, stored twice, reordered, or delivered once acknowledged.",
     "tasks": "No acknowledged task is lost, and none is committed twice or under an old token.",
     "limits": "No more tasks run at once than limits, keys and workers allow; all is given back.",
     "agents": "The same with real agent processes, which are killed and stopped as well.",

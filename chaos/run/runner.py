@@ -12,7 +12,7 @@ import tempfile
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TextIO
+from typing import Any, TextIO
 
 from chaos.about import about_now
 from chaos.histories.history import HistoryEvent
@@ -38,7 +38,7 @@ class RunOptions:
 
     `quiet_s` is the minimum and maximum time between faults, unless `every_s` sets the seconds from
     the beginning of one fault to that of the next. `min_available` is the share of windows in which
-    writes must succeed.
+    writes must succeed. With `max_faults`, the load ends early after that many faults.
     """
 
     nodes: int
@@ -55,6 +55,7 @@ class RunOptions:
     every_s: float = 0.0
     min_available: float = 0.0
     secure: bool = False
+    max_faults: int = 0
 
 
 @dataclass(slots=True)
@@ -159,17 +160,18 @@ class Run:
         options = self.options
         planned = plan(
             options.specs, options.duration_s, options.seed, options.quiet_s, options.every_s
-        )
+        )[: options.max_faults or None]
         self.phase = "load and faults" if planned else "load"
         begun = around.recorder.now_ns()
         self.load_ns = (begun, begun)
         clients = asyncio.ensure_future(self._clients(around))
         faults = asyncio.ensure_future(driver.run(planned))
         interrupted = asyncio.ensure_future(self.interrupted.wait())
+        ends: set[asyncio.Future[Any]] = {clients, interrupted}
+        if planned and len(planned) == options.max_faults:
+            ends.add(faults)
         try:
-            await asyncio.wait(
-                {clients, interrupted}, timeout=options.duration_s, return_when="FIRST_COMPLETED"
-            )
+            await asyncio.wait(ends, timeout=options.duration_s, return_when="FIRST_COMPLETED")
             self.phase = "ending the load"
             faults.cancel()
             await asyncio.wait({faults})

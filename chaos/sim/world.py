@@ -29,6 +29,7 @@ from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.grants import GrantsClient
 from chaos.sim.workloads.rules import Warden
+from chaos.sim.workloads.topics import TopicsClient, check_topic
 from chaos.sim.workloads.watches import KeyClients
 from coord.core.batch import Applied
 from coord.replication.errors import RemovedFromClusterError
@@ -39,6 +40,7 @@ PROGRESS_S = 4.0  # the time after the healing within which a write must be ackn
 REST_S = 1.5  # the time before the end of the run in which clients begin nothing new
 LOSS = 0.004  # share of the requests and replies that are lost between clients and nodes
 REFUSAL = (StorageDamagedError,)
+_CLIENTS: dict[str, type[SimClient]] = {"grants": GrantsClient, "topics": TopicsClient}
 
 
 @dataclass(slots=True)
@@ -94,7 +96,7 @@ class World:
             twice=plan.twice,
             use_list=plan.engine == HARDENED,
         )
-        client = GrantsClient if plan.profile == "grants" and plan.level >= 8 else SimClient
+        client = _CLIENTS.get(plan.profile, SimClient) if plan.level >= 8 else SimClient
         self.clients = [
             client(number, plan, self.clock, self, self.promises) for number in range(plan.clients)
         ]
@@ -209,6 +211,8 @@ class World:
         self.promises.check_state(self.invariants.machine.state)
         self.bounds.check_state(self.invariants.machine.state)
         self.promises.check_history()
+        if any(isinstance(client, TopicsClient) for client in self.clients):
+            check_topic(self.promises.events, self.invariants.machine.state)
         if self.keys is not None:
             self.keys.check(leaders[0])
 

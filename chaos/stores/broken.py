@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-from chaos.stores import shares
+from chaos.stores import shares, topics
 from chaos.stores.flows import StoredFlow
 from chaos.stores.memory import MemoryStore, Place, StoredSession, StoredTask
 from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, total
@@ -334,6 +334,8 @@ BROKEN: Mapping[str, tuple[Callable[[], MemoryStore], tuple[str, ...]]] = {
     "repeats events": (RepeatsEvents, ("watches",)),
     "forgets renewals": (ForgetsRenewals, ("key-leases",)),
     "keeps leased keys": (KeepsLeasedKeys, ("key-leases",)),
+    "stores messages twice": (lambda: MemoryStore(topic=topics.ForgetsIds()), ("topics",)),
+    "forgets acknowledgements": (lambda: MemoryStore(topic=topics.ForgetsAcks()), ("topics",)),
     "locks without fencing": (LocksWithoutFencing, ("locks",)),
     "one permit too many": (
         lambda: MemoryStore(shares=shares.OnePermitTooMany()),

@@ -20,6 +20,7 @@ from chaos.stores.flows import MemoryWorkflows, StoredFlow
 from chaos.stores.keys import MemoryLeases, MemoryWatch
 from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, ThingSizes, total
 from chaos.stores.shares import MemoryShares, Shares
+from chaos.stores.topics import MemoryTopics, StoredTopic
 from coord.client import (
     ClaimedTask,
     Compare,
@@ -96,6 +97,7 @@ class MemoryStore:
     leased: dict[int, bytes] = field(default_factory=dict)  # the key of each lease
     locks: dict[str, Lock] = field(default_factory=dict)
     shares: Shares = field(default_factory=Shares)
+    topic: StoredTopic = field(default_factory=StoredTopic)
     tasks: dict[str, StoredTask] = field(default_factory=dict)
     sessions: dict[int, StoredSession] = field(default_factory=dict)
     steps: dict[Place, str] = field(default_factory=dict)  # outcomes
@@ -512,6 +514,7 @@ class MemoryClient:
         self.semaphores = self.elections = MemoryShares(
             store.shares, session.session_id, store.is_over, store.new_token
         )
+        self.topics = MemoryTopics(store.topic)
         self.tasks = MemoryTasks(store, session.session_id)
         self.limits = MemoryLimits(store)
         self.workers = MemoryWorkers(store, session.session_id)

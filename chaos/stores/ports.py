@@ -10,6 +10,7 @@ from typing import Protocol, Self
 
 from coord.client import (
     ClaimedTask,
+    Delivery,
     Fence,
     HeartbeatItem,
     ItemResult,
@@ -18,13 +19,16 @@ from coord.client import (
     LimitInfo,
     LockGrant,
     LockHolder,
+    MessagePage,
     NodeState,
+    Published,
     StartedWorkflow,
     StoredDefinition,
     SubmittedTask,
     Task,
     TaskHandle,
     TaskState,
+    TopicInfo,
     TxnResult,
     WatchEvent,
     WorkerInfo,
@@ -87,6 +91,38 @@ class ElectionsPort(Protocol):
     async def campaign(self, name: str, *, wait_ms: int | None = None) -> LockGrant | None: ...
 
     async def leader(self, name: str) -> LockHolder | None: ...
+
+
+class TopicsPort(Protocol):
+    async def subscribe(
+        self,
+        topic: str,
+        subscription: str,
+        *,
+        ack_wait_ms: int,
+        max_deliveries: int,
+        backoff_ms: int,
+        max_backoff_ms: int,
+        ordered: bool,
+    ) -> bool: ...
+
+    async def publish(
+        self, topic: str, value: bytes, *, key: str, message_id: str
+    ) -> Published: ...
+
+    async def read(
+        self, topic: str, offset: int, *, limit: int = 100, wait_ms: int = 0
+    ) -> MessagePage: ...
+
+    async def fetch(
+        self, topic: str, subscription: str, max_messages: int, *, wait_ms: int
+    ) -> list[Delivery]: ...
+
+    async def ack(self, delivery: Delivery, /) -> None: ...
+
+    async def nack(self, delivery: Delivery, /) -> None: ...
+
+    async def get(self, topic: str) -> TopicInfo: ...
 
 
 class TasksPort(Protocol):
@@ -190,6 +226,9 @@ class StoreClient(Protocol):
 
     @property
     def elections(self) -> ElectionsPort: ...
+
+    @property
+    def topics(self) -> TopicsPort: ...
 
     @property
     def tasks(self) -> TasksPort: ...

@@ -14,6 +14,7 @@ from chaos.workloads.locks import LocksWorkload
 from chaos.workloads.register import CasRegisterWorkload, RegisterWorkload
 from chaos.workloads.sets import SetWorkload
 from chaos.workloads.tasks import TasksWorkload
+from chaos.workloads.topics import TopicsWorkload
 from chaos.workloads.watches import KeyLeasesWorkload, WatchesWorkload
 from chaos.workloads.workflows import WorkflowsWorkload
 
@@ -31,6 +32,7 @@ WORKLOADS: dict[str, type[Workload]] = {
         LeasesWorkload,
         WatchesWorkload,
         KeyLeasesWorkload,
+        TopicsWorkload,
         TasksWorkload,
         LimitsWorkload,
         AgentsWorkload,

@@ -77,6 +77,25 @@ async def test_a_node_that_goes_on_after_a_failed_sync_is_complained_about(tmp_p
     assert read_faults(tmp_path / "n1")[1] == MachineFaults()
 
 
+async def test_a_failover_waits_for_a_leader_and_for_all_nodes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, killed = Stubborn(tmp_path), []
+    followers = dict.fromkeys(cluster.node_ids, ("follower", 1))
+    answers = [followers, {"n1": ("leader", 1)}, followers | {"n3": ("leader", 2)}]
+
+    async def roles() -> dict[str, tuple[str, int]]:
+        return answers.pop(0)
+
+    async def kill(*node_ids: str) -> None:
+        killed.extend(node_ids)
+
+    monkeypatch.setattr(cluster, "roles", roles)
+    monkeypatch.setattr(cluster, "kill", kill)
+    assert "the leader of term 2" in await make(cluster, "failover", "leader").begin()
+    assert killed == ["n3"]
+
+
 async def test_a_paused_node_cannot_stop_itself(tmp_path: Path) -> None:
     cluster = Stubborn(tmp_path)
     nemesis = make(cluster, "disk-failing", "leader")
