@@ -60,6 +60,11 @@ class Lookup(Protocol):
         ...
 
     @property
+    def namespace(self) -> str:
+        """The namespace of the request."""
+        ...
+
+    @property
     def read(self) -> Read:
         """The function that returns the plain bytes of a value."""
         ...

@@ -68,7 +68,7 @@ class Batcher(Generic[Item, Result]):
         of_one: tuple[type[CoordError], ...] = (),
     ) -> None:
         self._send = send
-        self._of_one = (*_MAY_BE_OF_ONE, *of_one)
+        self._of_one: tuple[type[CoordError], ...] = (*_MAY_BE_OF_ONE, *of_one)
         self._queue: deque[_Rider[Item, Result]] = deque()
         self._queued_bytes = 0
         self._sent: list[_Rider[Item, Result]] = []

@@ -71,7 +71,7 @@ class Topics:
         removes messages once every subscription has finished with them. Message IDs are remembered
         for `dedupe_ms` (default: 10 minutes). With `expire_after_ms`, the topic is deleted that
         long after its latest message or `create`."""
-        settings = pb.TopicSettings(
+        settings = _given(
             max_age_ms=to_ms(max_age_ms),
             max_messages=max_messages,
             max_bytes=max_bytes,
@@ -225,7 +225,7 @@ class Topics:
         `max_deliveries` (5; 0 means no limit) it becomes a dead letter, which is kept for
         `dead_letter_ms` (14 days). At most `max_pending` (1,000) messages are started and
         unfinished. With `ordered`, messages with the same key are delivered one at a time."""
-        settings = pb.SubscriptionSettings(
+        settings = _given(
             ack_wait_ms=to_ms(ack_wait_ms),
             max_deliveries=max_deliveries,
             backoff_ms=to_ms(backoff_ms),
@@ -431,3 +431,7 @@ def _wanted(limit: int | None, found: int) -> int:
     if limit is not None and limit < 0:
         raise ValueError(f"limit must be 0 or more, not {limit}")
     return _PAGE if limit is None else min(limit - found, _PAGE)
+
+
+def _given(**settings: int | None) -> dict[str, int]:
+    return {name: value for name, value in settings.items() if value is not None}

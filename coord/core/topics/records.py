@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from enum import Enum
-from sys import intern
 from typing import Final, NamedTuple
 
 from coord.core.base.names import Name
@@ -128,7 +127,7 @@ class Topic:
     )
 
     def __init__(self, name: Name, serial: int, settings: TopicSettings, wall_ms: int) -> None:
-        self.name: Name = (intern(name[0]), name[1])
+        self.name = name
         self.id = serial
         self.settings = settings
         self.created_wall_ms = wall_ms
@@ -173,7 +172,7 @@ class Subscription:
     )
 
     def __init__(self, name: str, serial: int, settings: SubscriptionSettings, cursor: int) -> None:
-        self.name = intern(name)
+        self.name = name
         self.id = serial
         self.settings = settings
         self.cursor = cursor
@@ -273,7 +272,7 @@ def known_id_row(key: tuple[int, str], known: KnownId) -> Row:
 
 
 def known_id_in(row: GivenRow) -> tuple[tuple[int, str], KnownId]:
-    return (row[0], row[1]), KnownId(intern(row[2]), row[3], row[4], row[5])
+    return (row[0], row[1]), KnownId(row[2], row[3], row[4], row[5])
 
 
 def deleted_row(serial: int, namespace: str) -> Row:

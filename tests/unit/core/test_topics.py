@@ -153,10 +153,10 @@ def test_an_idle_mailbox_takes_at_most_1_kb_and_no_timer() -> None:
     tracemalloc.start()
     try:
         for number in range(count):
-            name = f"mailbox/conversation-{number}"
-            put = PutTopic(name, {"drop_acknowledged": True})
-            *_, got = do(machine, put, Subscribe(name, "s"), messages(1, name), Fetch(name, "s"))
-            do(machine, Acknowledge(name, "s", [Ack(1, got.token)]))
+            name, own = f"mailbox/conversation-{number}", b"mailbox".decode()
+            put, subscribe = PutTopic(name, {"drop_acknowledged": True}), Subscribe(name, own)
+            *_, got = do(machine, put, subscribe, messages(1, name), Fetch(name, own))
+            do(machine, Acknowledge(name, own, [Ack(1, got.token)]))
         used, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
