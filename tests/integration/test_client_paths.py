@@ -80,6 +80,7 @@ async def prepare(cluster: Cluster) -> Cluster:
     async with face_of(cluster.leader, blocking=False) as face:
         task_id = (await face.call("tasks.submit", "stale", b"x")).task_id
         await face.call("kv.put", "stale", "v")
+        await face.call("topics.create", "stale")
         await face.call("limits.set", "stale", slots=1, by="user")
         stale = workflow_client_samples.definition("stale")
         await face.call("workflows.start", stale, workflow_id="stale")

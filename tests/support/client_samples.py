@@ -827,6 +827,8 @@ READS: dict[str, tuple[Any, ...]] = {
     "limits.keys": ("stale",),
     "limits.get_key": ("stale", "ada"),
     "workers.list": (),
+    "topics.get": ("stale",),
+    "topics.list": (),
     "deployments.list": (),
     "history.list": (),
     "history.status": (),
