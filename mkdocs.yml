@@ -40,6 +40,7 @@ nav:
           - guides/waits.md
           - guides/children.md
           - guides/streaming.md
+          - guides/caching.md
           - guides/web-app.md
           - guides/testing.md
           - guides/deploying.md

@@ -116,14 +116,18 @@ class BaseContext:
         """Stream a chunk of output to the task's readers. Text and bytes are sent unchanged, and
         other values as JSON.
 
-        The call returns immediately. Output is not durable; only the task's result is.
+        The call returns immediately. Output is durable only if the task is declared with
+        `durable_output=True`; then PermanentError is raised once it would exceed 8 MiB.
 
         Raises ValueError for NaN, infinity or a chunk larger than 64 KiB, TypeError for a chunk
         that is not JSON-serializable, and TaskCancelledError if the attempt was cancelled.
         """
         self._check_process()
         self.check_cancelled()
-        self._services.output.emit(self._held.claim, chunk)
+        if self._run.output is None:
+            self._services.output.emit(self._held.claim, chunk)
+        else:
+            self._run.output.emit(chunk)
 
     def spawn(self, function: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
         """Add a task or workflow to this task's workflow, and return its node for other nodes to

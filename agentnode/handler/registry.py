@@ -55,6 +55,7 @@ class Handler:
     queue: str = ""  # the queue for its tasks, if it declares one
     process: bool = False  # it runs in a separate process
     aliases: tuple[str, ...] = ()  # additional task types that it handles
+    durable_output: bool = False
 
     @property
     def parameters(self) -> int:
@@ -155,13 +156,14 @@ class Registry:
         timeout_ms: Duration = 0,
         permanent: tuple[type[BaseException], ...] = (),
         aliases: Iterable[str] = (),
+        durable_output: bool = False,
     ) -> Callable[[_F], _F]:
         """Return a decorator that registers a handler under `name`, by default the function's name.
 
         A plain function runs in its own thread, and a coroutine function on the event loop.
         `timeout_ms` limits each attempt (0 means no limit). Exceptions of the `permanent` types
         make the task dead immediately; all others are retried. `aliases` lists additional task
-        types to handle.
+        types to handle. With `durable_output`, what the handler emits survives failovers and waits.
 
         Raises ValueError for a duplicate name, and TypeError if the function cannot be a handler.
         """
@@ -180,6 +182,7 @@ class Registry:
                     timeout_ms=timeout_ms,
                     permanent=permanent,
                     aliases=other_names,
+                    durable_output=durable_output,
                 )
             )
             return function

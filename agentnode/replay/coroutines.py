@@ -134,6 +134,7 @@ class DurableCall:
 
     async def _replay(self, recorded: Recorded, read: Callable[[JournalEntry], Any]) -> Any:
         run, slot = self._run, self._slot
+        run.replay_output(slot)
         if slot.failure is not None:
             await self._await_turn(recorded.position)
             raise run.replayed_failure(self._call, slot)
@@ -245,6 +246,7 @@ class DurableCall:
 
     async def _ended_earlier(self, outcome: bytes) -> Any:
         """Return an outcome that the history did not have, and give it a position."""
+        self._run.replay_output(self._slot)
         self._outcome = outcome
 
         def placed(written: Written) -> None:
@@ -345,6 +347,7 @@ class DurableCall:
         self._resolve()
         slot = self._slot
         if slot.cancelled and slot.failure is not None:
+            run.replay_output(slot)
             self._turn = Turn()
             run.order.add(self._turn, slot.failure.position)
             await self._hold(self._turn)

@@ -60,6 +60,10 @@ class Journal:
         self.length_read = self._position = self.inherited
         self.writes = 0  # how many were asked for
 
+    def write_through(self, api: JournalApi) -> None:
+        """Use a wrapper of the journal's API from now on."""
+        self._api = api
+
     async def load(self) -> list[JournalEntry]:
         """Return the entries that earlier holders have left."""
         left = self._held.claim.handover

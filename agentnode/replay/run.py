@@ -41,6 +41,7 @@ from agentnode.replay.history import History, drop_entry, failure_id
 from agentnode.replay.journal import Journal, Written
 from agentnode.replay.matching import Matcher, Request
 from agentnode.replay.order import Order
+from agentnode.replay.output import DurableOutput, is_output
 from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.waits import Waits, grace_for
@@ -67,6 +68,7 @@ class Run:
         self.services = services
         self.history = History()
         self.journal = Journal(held, services.journal)
+        self.output: DurableOutput | None = None
         self._describer = Describer()
         self.branches = Branches(self._describer)
         self.order = Order(self.branches)
@@ -102,9 +104,16 @@ class Run:
 
     # ---- beginning and end
 
-    async def load(self) -> None:
+    async def load(self, *, durable_output: bool = False) -> None:
         """Read the journal. This comes before the handler, whose timeouts it might exceed."""
-        self.history.load(await self.journal.load())
+        entries = await self.journal.load()
+        segments = list(filter(is_output, entries))
+        if durable_output or segments:  # output that has begun as durable stays so
+            self.output = DurableOutput(self.held, self.services, self._is_sequential)
+            self.journal.write_through(self.output)
+            await self.output.load(segments)
+            entries = [entry for entry in entries if not is_output(entry)]
+        self.history.load(entries)
         newest = next(reversed(self.history.failures.values()), None)
         if newest is None or newest.failure is None:
             return
@@ -113,6 +122,9 @@ class Run:
         is_over = json.loads(entry.outcome)["attempt"] != self._attempt
         if is_over and position > self.history.last_failed_attempt:
             self.learn(await self.journal.write(self.dropping([], attempt_failed=True)))
+
+    def _is_sequential(self) -> bool:
+        return not self.branches.has_threads if self.in_threads else self.branches.alone
 
     def watch(self, work: Any, unwind: Callable[[], object] = lambda: None) -> None:
         """Order the calls of the current task, which awaits `work`, and of those that it starts.
@@ -150,7 +162,11 @@ class Run:
                 return outcome if isinstance(outcome, Done) else Suspended(self._suspended_for)
             if (broken := self._broken or self._lost_type()) is not None:
                 give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
-                return from_exception(broken, ())
+                outcome = from_exception(broken, ())
+            if self.output is not None:
+                outcome = await self.output.finish(outcome)
+            if broken is not None:
+                return outcome
             reason = self.held.cancel_reason
             self.held.has_failed = has_failed = isinstance(outcome, Failed) and reason is None
             is_retried = has_failed or reason is CancelReason.TIMEOUT or outcome is CLUSTER_FULL
@@ -158,6 +174,8 @@ class Run:
                 await self._drop_failures()
             return outcome
         finally:
+            if self.output is not None:
+                self.output.close()
             self.branches.close()
             self._raised.clear()
             self._escaped = None
@@ -269,6 +287,11 @@ class Run:
                 **self.held.log_fields,
             )
 
+    def replay_output(self, slot: Slot) -> None:
+        """Restore the durable output of a call that does not run again."""
+        if self.output is not None:
+            self.output.replay(slot)
+
     def observe(self, call: Call, origin: Origin, outcome: bytes | BaseException) -> None:
         """Report what the handler gets from a call to whoever checks the replay."""
         if self.services.observe is None or origin.scope is not None:
@@ -347,6 +370,10 @@ class Run:
 
     async def drained(self) -> None:
         await self.order.drained()
+
+    async def flush_output(self) -> None:
+        if self.output is not None:
+            await self.output.store()
 
     def grace_left_s(self, pending: int) -> float | None:
         if self._open > pending:

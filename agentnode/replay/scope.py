@@ -12,25 +12,37 @@ from agentnode.replay.calls import Call
 from agentnode.replay.slots import Slot
 
 
+class _Output(Protocol):
+    def enter(self, scope: Scope) -> None: ...
+
+    def leave(self, scope: Scope) -> None: ...
+
+
 class _Run(Protocol):
     held: HeldTask
+
+    @property
+    def output(self) -> _Output | None: ...
 
 
 class Scope:
     """A step or effect whose function is running, as a context manager. Tasks that the function
     starts inherit it. `owner` tells the runs apart when one handler calls another directly."""
 
-    __slots__ = ("_span", "_token", "call", "owner", "running", "slot")
+    __slots__ = ("_span", "_token", "call", "outer", "owner", "running", "slot")
 
     def __init__(self, owner: _Run, call: Call, slot: Slot) -> None:
         self.owner = owner
         self.call = call
         self.slot = slot
+        self.outer = _current.get()
         self.running = False
 
     def __enter__(self) -> Scope:
         self.running = True
         note_step(runs=True)
+        if self.owner.output is not None:
+            self.owner.output.enter(self)
         self._token: Token[Scope | None] = _current.set(self)
         held, call, span = self.owner.held, self.call, None
         if held.span is not None:  # a replayed call has no scope, and so no span
@@ -41,6 +53,8 @@ class Scope:
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         self.running = False
+        if self.owner.output is not None and kind is not GeneratorExit:
+            self.owner.output.leave(self)
         if self._span is not None:
             self._span.__exit__(kind, error)
         if kind is not GeneratorExit:  # an abandoned coroutine is closed in another context

@@ -61,9 +61,11 @@ class BlockingCall:
 
     def _replay(self) -> tuple[bytes, Any] | None:
         if self._slot.failure is not None and not self._slot.cancelled:
+            self._run.replay_output(self._slot)
             raise self._run.replayed_failure(self._call, self._slot)
         if (recorded := self._run.history.outcome(self._slot)) is None:
             return None
+        self._run.replay_output(self._slot)
         return recorded.entry.outcome, self._call.decode(recorded.entry.outcome)
 
     def _invoke(self) -> Any:

@@ -92,6 +92,9 @@ class Handler(Protocol):
     async def drained(self) -> None:
         """Return when it has reacted to all outcomes so far."""
 
+    async def flush_output(self) -> None:
+        """Store its durable output."""
+
     def grace_left_s(self, pending: int) -> float | None:
         """Return the time until it may be suspended, or None while other calls are running."""
 
@@ -276,6 +279,7 @@ class Waits:
         return is_suspended
 
     async def _flush(self) -> None:
+        await self._handler.flush_output()
         if self._held.has_checkpoint:
             await confirm(self._held, self._services)
 

@@ -123,7 +123,7 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     try:
         context = AsyncTaskContext(held, services, run)
         given = await _input(handler, held, services)
-        await run.load()
+        await run.load(durable_output=handler.durable_output)
         set_current_context(context)
         with as_parent(held, services):
             work = handler.call(given, context)
@@ -159,7 +159,7 @@ async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServ
     run = Run(held, services)
     try:
         given = await _input(handler, held, services)
-        await run.load()
+        await run.load(durable_output=handler.durable_output)
     except Exception as error:
         return from_exception(error, handler.permanent)
 

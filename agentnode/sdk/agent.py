@@ -75,6 +75,7 @@ class Agent:
         aliases: Iterable[str] = (),
         permanent: tuple[type[BaseException], ...] = (),
         process: bool = False,
+        durable_output: bool = False,
         **options: Unpack[FunctionOptions],
     ) -> Declaration:
         """Declare a function as a task: `@agent.task(...)`. Its first parameter may be a context.
@@ -82,7 +83,8 @@ class Agent:
         `name` is the task type, by default the function's name. `aliases` lists additional types to
         handle, such as a former name. Exceptions of the `permanent` types make the task dead
         immediately. With `process`, `agentnode run` executes the function in a separate process,
-        which suits CPU-bound work.
+        which suits CPU-bound work. With `durable_output`, what the function emits survives
+        failovers and waits.
 
         All other options apply to the tasks created by `submit` and `map`. `attempt_timeout_ms`
         also applies to tasks submitted by other means. Raises TypeError for an invalid option.
@@ -96,7 +98,7 @@ class Agent:
             )
         options.setdefault("queue", self._queue)
         return Declaration(
-            partial(self._add, name, checked_aliases(aliases), permanent, process, options)
+            partial(self._add, name, checked_aliases(aliases), permanent, process, durable_output, options)
         )
 
     def workflow(
@@ -128,6 +130,7 @@ class Agent:
         aliases: tuple[str, ...],
         permanent: tuple[type[BaseException], ...],
         process: bool,
+        durable_output: bool,
         options: FunctionOptions,
         function: Callable[..., Any],
     ) -> PlainTask[..., Any] | CoroutineTask[..., Any]:
@@ -151,6 +154,7 @@ class Agent:
             queue=found["queue"],
             process=process,
             aliases=aliases,
+            durable_output=durable_output,
         )
         self.registry.add(handler)
         kind = CoroutineTask if awaited else PlainTask

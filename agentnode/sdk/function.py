@@ -22,6 +22,7 @@ from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, sp
 from agentnode.sdk.signature import TaskSignature
 from coord.client import Client, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import groups, spec_message
+from coord.client.transport.errors import NotFoundError
 from coord.pointers import MAX_INLINE_BYTES
 from coord.workflow.expressions import Field, Item, Items, Placeholder
 
@@ -195,6 +196,22 @@ class TaskFunction(Generic[P, R]):
     def handle(self, task_id: str) -> Handle[R]:
         """Return a handle to an existing task, such as one submitted by another process."""
         return Handle(task_id, self._connections, self._signature.result_type)
+
+    async def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> bool:
+        """Remove the cached result for these arguments, and return whether there was one. Workflow
+        nodes have entries of their own, which only `clear_cache` removes."""
+        return await self._clear_cache(self.spec(*args, **kwargs).payload) > 0
+
+    async def clear_cache(self) -> int:
+        """Remove all cached results of this task function, and return their number."""
+        return await self._clear_cache(None)
+
+    async def _clear_cache(self, payload: bytes | None) -> int:
+        client, queue = await self._connections.client(), self._options["queue"]
+        try:
+            return await client.queues.clear_cache(queue, type=self.name, payload=payload)
+        except NotFoundError:  # nothing was submitted yet
+            return 0
 
     async def _submit_all(self, specs: Sequence[TaskSpec]) -> list[Handle[R]]:
         client = await self._connections.client()

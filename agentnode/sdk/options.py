@@ -24,6 +24,7 @@ from coord.workflow.expressions import Placeholder
 _NOT_HERE: Final = {
     "payload": "the payload is built from the arguments",
     "payload_form": "it is derived from the signature",
+    "durable_output": "it belongs to the handler: use @agent.task(durable_output=True)",
     "type": "a task's type is its name: use name=",
     "timeout": "use attempt_timeout_ms= or total_timeout_ms=",
     "timeout_ms": "use attempt_timeout_ms= or total_timeout_ms=",

@@ -43,6 +43,7 @@ from bench.scenarios import (
     steps,
     streams,
     tls,
+    tuning,
     workflows,
 )
 from bench.scenarios.keys import watches
@@ -59,6 +60,7 @@ KILLS = 100
 FLAT = 1.1
 SATURATED = ("saturation", "saturated for 300 s", "elections")
 FAIR = ("fairness", fairness.ROW, "off_percent")
+TUNED = (tuning.NAME, tuning.EVERYTHING, "of_errors")
 STREAMED = ("streams", streams.row(1_000), "p99_ms")
 STEPS = ("steps", steps.SIDE_BY_SIDE, "per_second")
 STEP = ("steps", steps.ALONE, "times_slower")
@@ -329,6 +331,7 @@ CLAIMS: tuple[Claim, ...] = (
     Claim(0, "Elections during a rejoin, 1,000,000 tasks", 0, "", _rejoin_elections, at_most=True),
     _value(0, "Share of a tenant, off its weight", FAIR, 2, "%"),
     _value(0, "Claim with 90 % of 10,000 keys blocked: times slower", BLOCKED, 1.5, "x"),
+    _value(0, "Service errors with cache, limit and breaker, times without", TUNED, 0.25, "x"),
     _value(0, "Output of 1,000 tasks, from emit to reader: p99", STREAMED, 100, "ms"),
     _value(0, "Steps a second of 64 tasks", STEPS, 2_000, "", at_most=False),
     _value(

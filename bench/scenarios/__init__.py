@@ -27,6 +27,7 @@ from bench.scenarios import (
     streams,
     sustained,
     tls,
+    tuning,
     waiters,
     workflows,
 )
@@ -57,6 +58,7 @@ SCENARIOS: dict[str, Scenario] = {
         bounds.SCENARIO,
         fairness.SCENARIO,
         limits.SCENARIO,
+        tuning.SCENARIO,
         placement.SCENARIO,
         streams.SCENARIO,
         *watches.SCENARIOS,

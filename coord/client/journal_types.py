@@ -12,6 +12,9 @@ from coord.client.transport.errors import CoordError
 HINT_MARK: Final = "\x1f"
 """Separates the key of an entry from the hint that a worker stores with it."""
 
+OUTPUT_KEY: Final = f"output{HINT_MARK}output;"
+"""Begins the stored keys of the entries with durable output: see `coord.v1.StoredOutput`."""
+
 JOURNAL_FORMAT: Final = 3
 """The newest journal format that this client reads: see `coord.v1.ClaimRequest`."""
 

@@ -9,7 +9,7 @@ from coord.client.types import TaskState
 
 class OutputChunk(NamedTuple):
     """A chunk emitted by the handler: text, bytes or any JSON value. `fencing_token` identifies the
-    attempt, and `number` counts that attempt's chunks from 1."""
+    attempt, and `number` counts that attempt's chunks from 1, or all chunks of durable output."""
 
     value: Any
     fencing_token: int
@@ -17,7 +17,7 @@ class OutputChunk(NamedTuple):
 
 
 class OutputReset(NamedTuple):
-    """Marks the start of a new attempt. Discard the output received so far."""
+    """Marks that a new attempt replaces the output. Discard the output received so far."""
 
     fencing_token: int
 

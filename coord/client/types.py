@@ -280,6 +280,8 @@ class Task:
     """When the task entered its state. Set only by `Tasks.get`."""
     trace_id: str = ""
     """The trace that the task or its workflow was submitted in, if any."""
+    cached_from: str = ""
+    """The task whose cached result completed this one, if any."""
 
     @property
     def finished(self) -> bool:
@@ -433,6 +435,12 @@ class QueueInfo:
     placement_seed: int = 0
     suspended: int = 0
     """The number of tasks whose handlers are waiting for a signal or timer."""
+    cached_results: int = 0
+    """The number of results in the queue's cache."""
+    cache_hits_total: int = 0
+    """The number of tasks that the cache completed."""
+    cache_misses_total: int = 0
+    """The number of tasks with `cache_ms` that a worker completed."""
 
 
 @dataclass(frozen=True, slots=True)

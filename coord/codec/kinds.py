@@ -12,7 +12,7 @@ from google.protobuf.message import Message
 
 from coord.codec import auth, backups, blobs, cluster, deployments, kv, locks, scheduling, sessions
 from coord.codec.row import Kind, KindError, KindRow
-from coord.codec.tasks import bulk, history, journal, waits
+from coord.codec.tasks import bulk, cache, history, journal, waits
 from coord.codec.tasks import commands as tasks
 from coord.codec.topics import commands as topics
 from coord.codec.workflows import commands as workflows
@@ -32,6 +32,7 @@ DOMAIN_ROWS: Final = (
     waits.ROWS,
     topics.ROWS,
     bulk.ROWS,
+    cache.ROWS,
     auth.ROWS,
     workflows.ROWS,
     deployments.ROWS,

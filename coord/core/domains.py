@@ -15,6 +15,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.batch import Command
 from coord.core.blobs.commands import BLOBS
 from coord.core.bulk.commands import BULK
+from coord.core.cache.domain import CACHE
 from coord.core.children.jobs import CHILDREN
 from coord.core.cluster.commands import CLUSTER
 from coord.core.conversion.domain import conversion_of
@@ -45,6 +46,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     KV,
     AUTH,
     WORKFLOWS,
+    CACHE,
     CHILDREN,
     BULK,
     DEPLOYMENTS,

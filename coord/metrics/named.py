@@ -76,6 +76,9 @@ def _queue_row(state: State, name: Name, now_ms: int) -> Row | None:
         queue.cancelled_total,
         queue.retried_total,
         queue.lost_leases_total,
+        queue.cached_results,
+        queue.cache_hits_total,
+        queue.cache_misses_total,
         *queue.starts.totals,
         queue.starts.waited_ms / 1000,
     )
@@ -111,6 +114,9 @@ QUEUES: Final = Group(
         Column("coord_queue_cancelled_total", "Tasks that were cancelled."),
         Column("coord_queue_retries_total", "Retries of tasks, automatic or manual."),
         Column("coord_queue_lost_leases_total", "Attempts whose worker lost its lease."),
+        Column("coord_queue_cached_results", "Results in the cache."),
+        Column("coord_queue_cache_hits_total", "Tasks that the result cache completed."),
+        Column("coord_queue_cache_misses_total", "Tasks with cache_ms that a worker completed."),
         Column(
             "coord_queue_wait_seconds",
             "Time from a task becoming ready until a worker claims it.",

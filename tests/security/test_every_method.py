@@ -57,6 +57,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
     "coord.v1.Keys/History": ("reader", {"key": b"k"}),
     "coord.v1.Tasks/PauseQueue": ("operator", {"queue": "q"}),
     "coord.v1.Tasks/SetQueue": ("operator", {"queue": "q"}),
+    "coord.v1.Tasks/ClearCache": ("submitter", {"queue": "q"}),
     "coord.v1.Tasks/DeleteQueue": ("operator", {"queue": "q"}),
     "coord.v1.Locks/Acquire": ("worker", {"name": "l"}),
     "coord.v1.Locks/Release": ("worker", {"name": "l", "fencing_token": 1}),
@@ -81,6 +82,7 @@ METHODS: Final[dict[str, tuple[str, dict[str, Any]]]] = {
         {"items": [{**TASK, "key": "k", "state": 1}]},
     ),
     "coord.v1.Journal/Fork": ("submitter", {"task_id": "t1"}),
+    "coord.v1.Output/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Journal/Read": ("reader", {"task_id": "t1"}),
     "coord.v1.Waits/Suspend": ("worker", {**TASK, "key": "k", "timeout_ms": 10}),
     "coord.v1.Waits/Signal": (

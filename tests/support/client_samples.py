@@ -342,6 +342,12 @@ async def _(face: Face, _: Cluster) -> None:
     assert not (await face.call("queues.get", queue)).paused
 
 
+@sample("queues.clear_cache")
+async def _(face: Face, _: Cluster) -> None:
+    queue, _task_id = await face.submitted()
+    assert await face.call("queues.clear_cache", queue, type="kind", payload=b"p") == 0
+
+
 @sample("queues.configure")
 @sample("queues.delete")
 async def _(face: Face, _: Cluster) -> None:

@@ -21,6 +21,7 @@ from coord.core.base.values import ZSTD, Compressed
 from coord.core.batch import Command
 from coord.core.blobs.commands import DeleteBlob, WriteBlob
 from coord.core.bulk.commands import BulkTasks, BulkWorkflows
+from coord.core.cache.domain import ClearCache
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.fences import Fence, FencedTxn
@@ -319,6 +320,10 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER, queue="q", quota_tasks=5, quota_bytes=0, policy=K_DROP
         ),
         SetQueue("q", 5, 0, 2),
+    ),
+    K.CLEAR_CACHE: (
+        task_pb2.ClearCacheRequest(header=HEADER, queue="q", type="kind", payload=b"p"),
+        ClearCache("q", "kind", b"p"),
     ),
     K.DELETE_QUEUE: (
         task_pb2.DeleteQueueRequest(header=HEADER, queue="q", force=True, limit=7),

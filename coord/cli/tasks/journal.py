@@ -103,6 +103,8 @@ def _described(entry: JournalEntry) -> tuple[tuple[str, str], str]:
     """Return kind and state, and the outcome. The SDK records failures as steps with a hint."""
     if entry.hint.startswith("drop;"):
         return ("note", "done"), ""
+    if entry.hint.startswith("output;"):
+        return ("note", "done"), f"{entry.outcome_bytes} bytes of durable output"
     if entry.hint.startswith("failed;"):
         with contextlib.suppress(ValueError, LookupError, TypeError, AttributeError):
             return (entry.hint.split(";")[2], "failed"), summary_of(json.loads(entry.outcome))

@@ -21,6 +21,7 @@ from coord.cli.tasks.queue_order import (
     order_json,
     order_settings,
 )
+from coord.cli.values import payload_argument
 from coord.client import Client, QueueInfo, RetentionPolicy
 from coord.client.transport.errors import NotFoundError
 from coord.terminal.options import whole
@@ -75,6 +76,9 @@ COUNTS = (
     "quota_tasks",
     "quota_bytes",
     "retries_per_minute",
+    "cached_results",
+    "cache_hits_total",
+    "cache_misses_total",
 )
 
 
@@ -305,6 +309,35 @@ async def resume(cli: Remote, queue: Queue) -> None:
     report(cli, queue, paused=False)
 
 
+@remote(app, "clear-cache")
+async def clear_cache(
+    cli: Remote,
+    queue: Queue,
+    task_type: Annotated[
+        str | None,
+        typer.Option("--type", metavar="TYPE", help="Only this task type.", show_default="all"),
+    ] = None,
+    payload: Annotated[
+        str | None,
+        typer.Option(
+            metavar="TEXT|@FILE|-",
+            help="Only the result for this payload; - reads standard input.",
+            show_default="all",
+        ),
+    ] = None,
+) -> None:
+    """Remove cached results, so that the next equal tasks run again."""
+    if payload is not None and task_type is None:
+        raise CommandError("--payload requires --type; use --type '' for untyped tasks", USAGE)
+    content = None if payload is None else payload_argument(payload)
+    async with cli.client() as client:
+        removed = await client.queues.clear_cache(queue, type=task_type, payload=content)
+    if cli.out.is_json:
+        cli.out.json({"queue": queue, "removed": removed})
+    else:
+        cli.out.line(f"removed {counted(removed, 'cached result')} from queue {queue}")
+
+
 async def must_exist(client: Client, queue: str, advice: str) -> None:
     """Refuse a name that is no queue, because it is usually a slip."""
     try:
@@ -371,8 +404,15 @@ def queue_facts(queue: QueueInfo) -> dict[str, object]:
         "cancelled": queue.cancelled_total,
         "lost leases": queue.lost_leases_total,
         "retried": queue.retried_total,
+        "cache": _cache_text(queue),
         **order_facts(queue),
     }
+
+
+def _cache_text(queue: QueueInfo) -> str:
+    hits, misses = queue.cache_hits_total, queue.cache_misses_total
+    results = counted(queue.cached_results, "result")
+    return f"{results}; hits: {hits}, misses: {misses}" if hits or misses else ""
 
 
 def policy_name(policy: RetentionPolicy) -> str:

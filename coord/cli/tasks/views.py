@@ -63,6 +63,8 @@ def task_json(task: Task) -> dict[str, Any]:
         "submitted_unix_ms": task.submitted_unix_ms,
         "finished_unix_ms": task.finished_unix_ms,
         **({"trace_id": task.trace_id} if task.trace_id else {}),
+        **({"cache_ms": task.spec.cache_ms} if task.spec.cache_ms else {}),
+        **({"cached_from": task.cached_from} if task.cached_from else {}),
     }
 
 
@@ -71,6 +73,12 @@ def _workflow_json(task: Task) -> dict[str, Any]:
     if not task.workflow_id:
         return {}
     return {"workflow_id": task.workflow_id, "node": task.node, **bytes_json("input", task.input)}
+
+
+def _cache_text(task: Task) -> str:
+    if task.cached_from:
+        return f"hit: the result of {task.cached_from}"
+    return f"reuses results for {duration(task.spec.cache_ms)}" if task.spec.cache_ms else ""
 
 
 def task_facts(task: Task) -> dict[str, object]:
@@ -85,6 +93,7 @@ def task_facts(task: Task) -> dict[str, object]:
         "state": state_name(task.state),
         "priority": task.priority,
         "attempt": f"{task.attempt} of {task.max_attempts}",
+        "cache": _cache_text(task),
         "lost leases": task.lost_leases or "",
         "overloads": task.overloads or "",
         "waits for": ", ".join(task.waits_for),

@@ -140,6 +140,7 @@ def task_from(info: pb.TaskInfo) -> Task:
         input=info.input,
         since_unix_ms=info.since_unix_ms,
         trace_id=info.trace_id,
+        cached_from=info.cached_from,
     )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from typing import Any, Final
 
 import grpc
@@ -16,6 +17,7 @@ import grpc.aio
 
 from coord.client.context import ClientContext
 from coord.client.output_types import OutputEvent
+from coord.client.tasks.durable_reading import DurableReading
 from coord.client.tasks.output_reader import Reader
 from coord.client.transport.channel import Connection
 from coord.client.transport.errors import (
@@ -48,10 +50,14 @@ class Following:
         """Yield the output of a task behind this position, up to its end."""
         reader = self._begin(Reader(task_id, after, timeout_ms))
         try:
-            while not reader.is_over:
+            while not (reader.is_over or reader.is_durable):
                 await reader.wait()
                 for event in reader.events():
                     yield event
+            if not reader.is_over:
+                async with aclosing(DurableReading(self._core, reader, timeout_ms).events()) as rest:
+                    async for event in rest:
+                        yield event
         finally:
             self._end(reader)
 

@@ -58,7 +58,7 @@ class Position:
         if missing:
             yield OutputGap(missing)
         self.number = piece.number
-        yield OutputChunk(_value(piece), piece.token, piece.number)
+        yield OutputChunk(value_of(piece), piece.token, piece.number)
 
     def end(self, token: int, end: pb.TaskEnd) -> Iterator[OutputEvent]:
         """Yield what it means that the task has ended in this attempt."""
@@ -70,7 +70,7 @@ class Position:
         yield OutputEnd(TaskState(end.state), end.error)
 
 
-def _value(piece: Piece) -> Any:
+def value_of(piece: Piece) -> Any:
     """Return what was emitted, or the bytes if they are not what they are said to be."""
     with contextlib.suppress(ValueError, RecursionError):
         if piece.format == pb.OUTPUT_FORMAT_TEXT:

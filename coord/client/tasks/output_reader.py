@@ -1,7 +1,7 @@
 """One reader of the output of a task: what has come for it, and what it has not read yet.
 
 A reader that is slower than the output loses the oldest chunks, and gets a gap in their place. It
-holds up nobody.
+holds up nobody. `coord.client.tasks.durable_reading` fills such gaps in durable output.
 """
 
 from __future__ import annotations
@@ -24,14 +24,16 @@ _PIECE_BYTES: Final = 200  # that a chunk takes beside its data
 
 class Reader:
     """See the module. `came` is the position up to which chunks have come. `name` is its name on
-    the stream. It may be without contact to a node for `timeout_ms`."""
+    the stream. It may be without contact to a node for `timeout_ms`. `may_have_missed`: durable
+    output may have changed without a live chunk that shows it."""
 
     def __init__(self, task_id: str, after: tuple[int, int], timeout_ms: int) -> None:
         self.name = 0
         self.task_id = task_id
         self.came = after
         self.is_over = False
-        self._position = Position(*after)
+        self.is_durable = self.may_have_missed = False
+        self.position = Position(*after)
         self._pieces: deque[Piece] = deque()
         self._size = 0
         self._end: tuple[int, pb.TaskEnd] | None = None
@@ -50,7 +52,10 @@ class Reader:
 
     def take(self, news: pb.TaskNews) -> None:
         """Take what a node says of the task."""
-        self._deadline = None
+        is_first, self._deadline = self._deadline is not None, None
+        self.is_durable = self.is_durable or news.is_durable
+        if self.is_durable and (is_first or news.is_unknown):
+            self.may_have_missed = True
         token = news.fencing_token
         for chunk in news.chunks:
             self._pieces.append(Piece(token, chunk.number, chunk.format, chunk.data))
@@ -63,7 +68,7 @@ class Reader:
             self._pop()
         if news.HasField("end"):
             self._end = (token, news.end)
-        if self._pieces or self._end:
+        if self._pieces or self._end or self.may_have_missed:
             self._news.set()
 
     def lose_contact(self, error: CoordError, *, is_final: bool) -> None:
@@ -99,13 +104,22 @@ class Reader:
 
     def events(self) -> Iterator[OutputEvent]:
         """Yield what there is to read. Raises the error that has ended the reader."""
-        while self._pieces:
-            yield from self._position.chunk(self._pop())
-        if self._end is not None:
+        while self._pieces and not self.is_durable:
+            yield from self.position.chunk(self._pop())
+        if not self.is_durable and (end := self.ending()) is not None:
             self.is_over = True
-            yield from self._position.end(*self._end)
-        elif self._error is not None:
+            yield from self.position.end(*end)
+
+    def next_piece(self) -> Piece | None:
+        """Remove and return the oldest unread chunk, if there is one."""
+        return self._pop() if self._pieces else None
+
+    def ending(self) -> tuple[int, pb.TaskEnd] | None:
+        """Return the last attempt and the end of the task, if it has come. Raises the error that
+        has ended the reader."""
+        if self._end is None and self._error is not None:
             raise self._error
+        return self._end
 
     def _pop(self) -> Piece:
         piece = self._pieces.popleft()

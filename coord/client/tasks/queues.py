@@ -21,6 +21,7 @@ from coord.client.types import (
 )
 from coord.pb import activity_pb2, common_pb2
 from coord.pb import task_pb2 as pb
+from coord.pointers import MAX_INLINE_BYTES
 
 _SERVICE = "/coord.v1.Tasks/"
 LIST_QUEUES = ClientMethod(
@@ -30,6 +31,7 @@ QUEUE_STATS = ClientMethod(_SERVICE + "QueueStats", pb.QueueStatsRequest, pb.Que
 PAUSE_QUEUE = ClientMethod(_SERVICE + "PauseQueue", pb.PauseQueueRequest, pb.PauseQueueResponse)
 SET_QUEUE = ClientMethod(_SERVICE + "SetQueue", pb.SetQueueRequest, pb.SetQueueResponse)
 DELETE_QUEUE = ClientMethod(_SERVICE + "DeleteQueue", pb.DeleteQueueRequest, pb.DeleteQueueResponse)
+CLEAR_CACHE = ClientMethod(_SERVICE + "ClearCache", pb.ClearCacheRequest, pb.ClearCacheResponse)
 ACTIVITY = ClientMethod(
     "/coord.v1.Activity/Get", activity_pb2.GetActivityRequest, activity_pb2.GetActivityResponse
 )
@@ -176,6 +178,33 @@ class Queues:
             if not reply.remaining:
                 return deleted
 
+    async def clear_cache(
+        self,
+        queue: str,
+        *,
+        type: str | None = None,  # noqa: A002 - as in TaskSpec
+        payload: bytes | None = None,
+        timeout_ms: int | None = None,
+    ) -> int:
+        """Remove cached results and return their number: all of a queue, those of one task `type`,
+        or that of one `payload` of the type. A payload above 1 MiB clears the whole type.
+        `timeout_ms` applies to each underlying request.
+
+        Raises NotFoundError if the queue does not exist.
+        """
+        if type is not None and payload is not None and len(payload) > MAX_INLINE_BYTES:
+            payload = None
+
+        def build(header: common_pb2.RequestHeader) -> pb.ClearCacheRequest:
+            return pb.ClearCacheRequest(header=header, queue=queue, type=type, payload=payload)
+
+        removed = 0
+        while True:
+            reply = await self._core.write(CLEAR_CACHE, build, timeout_ms)
+            removed += reply.removed
+            if not reply.more:
+                return removed
+
     async def _pause(self, queue: str, paused: bool, timeout_ms: int | None) -> None:
         def build(header: common_pb2.RequestHeader) -> pb.PauseQueueRequest:
             return pb.PauseQueueRequest(header=header, queue=queue, paused=paused)
@@ -218,4 +247,7 @@ def _queue(info: pb.QueueInfo) -> QueueInfo:
         placement=PlacementPolicy(info.placement or PlacementPolicy.FIRST_COME),
         placement_seed=info.placement_seed,
         suspended=info.suspended,
+        cached_results=info.cached_results,
+        cache_hits_total=info.cache_hits_total,
+        cache_misses_total=info.cache_misses_total,
     )

@@ -45,6 +45,7 @@ new level. The level never goes down.
               a quota for values on disk; the settings and erasures of the run history;
               the right to take backups, and the record of the last backup and of the schedule;
               restored clusters, and their hold;
+              the result cache;
               leases on keys;
               topics and subscriptions, and rules that name them;
               the state holds references in place of large values;

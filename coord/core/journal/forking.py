@@ -16,6 +16,7 @@ from coord.core.base.refusal import Reason, Rejected, refuse
 from coord.core.base.sentences import Case, Sentence, Values
 from coord.core.base.values import Value
 from coord.core.blobs.attaching import OUTCOME, PAYLOAD, check_upload, pass_on, take_upload
+from coord.core.cache.state import takes_turns
 from coord.core.domain import CommandSpec, always
 from coord.core.journal.queries import journal_of
 from coord.core.journal.state import ENTRY_US, Entry, EntryState, JournalTables, add_entry
@@ -140,8 +141,10 @@ def _check(tables: JournalTables, source: Task, length: int, command: ForkTask) 
 
 
 def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:
-    """Return the source's options, without its delay, its gang and the worker it was pinned to."""
+    """Return the source's options, without its delay, cache, gang and pinned worker."""
     spec, needs = spec_of(source), source.needs
+    if needs is not None and takes_turns(source):
+        needs = needs._replace(concurrency_key="", concurrency_limit=0)
     if needs is not None:
         demands = needs.demands and needs.demands._replace(
             gang=0, gang_size=0, pin=0, rejections=None
@@ -161,6 +164,7 @@ def _spec(ctx: Context, source: Task, command: ForkTask) -> TaskSpec:
         idempotency_key=command.idempotency_key,
         labels=labels,
         needs=needs if any(needs or ()) else None,
+        cache_ms=0,
         delay_ms=0,
         not_before_unix_ms=0,
         retention_ms=source.options.retention_ms,

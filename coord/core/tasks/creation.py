@@ -15,6 +15,7 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.base.refusal import Rejected
 from coord.core.base.request import labels_of
+from coord.core.cache.hits import look_up
 from coord.core.scheduling.needs import ORDERED, Needs, Strategy
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.attempts.leases import ItemOutcome, held_under
@@ -99,6 +100,8 @@ def create_task(
     if spec.idempotency_key:
         queue.known_keys.put(spec.idempotency_key, serial)
     ready_at_ms = now_ms + options.delay_ms
+    if options.cache_ms and look_up(ctx, tables, queue, task, hedged=is_hedged(tables, task)):
+        return serial
     if needs is not None and needs.concurrency_strategy:
         _enter_by_strategy(ctx, tables, queue, task, needs, ready_at_ms, replaced)
     else:

@@ -137,6 +137,10 @@ class Flows(Protocol):
         """Undo a `pin` that has returned `count`."""
         ...
 
+    def digest_of_input(self, ctx: Context, task: Task) -> bytes:
+        """Return the digest of what a new task works on; b"" if it cannot use the result cache."""
+        ...
+
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is claimed with, in addition to its own payload."""
         ...

@@ -320,7 +320,7 @@ def _check_line(state: State, queue: Queue, retention_ms: int, line: Retained) -
 
 def _check_account(state: State) -> None:
     """The account of bytes is what a recount gives."""
-    sizes = dict.fromkeys(state.queues, 0)
+    sizes = {name: queue.cached_size for name, queue in state.queues.items()}
     for task in state.tasks.values():
         size = task_size(task, compact=is_compact(state.task_tables, task))
         invariant(size == task.size, "bytes of a task", (task.serial, size, task.size))

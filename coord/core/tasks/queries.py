@@ -61,6 +61,7 @@ class TaskInfo(NamedTuple):
     waits_for: tuple[str, ...] = ()
     place: TaskPlace | None = None
     trace_id: str = ""
+    cached_from: str = ""
 
 
 class TaskPage(NamedTuple):
@@ -139,6 +140,7 @@ def task_info(state: State, task: Task, now_ms: int) -> TaskInfo:
         waits_for=task.wait.names if task.wait and task.state is TaskState.SUSPENDED else (),
         place=None if task.flow is None else state.task_tables.flows.place_of(task),
         trace_id=trace_id_of(trace_of(state.task_tables, task)),
+        cached_from=task_id_of(task.cached_from) if task.cached_from else "",
     )
 
 
@@ -353,6 +355,9 @@ class QueueInfo(NamedTuple):
     placement: int  # a PlacementPolicy
     placement_seed: int
     blocked: int | None  # None: too many kinds of tasks to count them
+    cached_results: int
+    cache_hits_total: int
+    cache_misses_total: int
 
 
 def claimable(state: State, queues: Sequence[str], namespace: str = DEFAULT_NAMESPACE) -> bool:
@@ -423,6 +428,9 @@ def queue_info(state: State, queue: Queue, now_ms: int) -> QueueInfo:
         placement=queue.placement.policy,
         placement_seed=queue.placement.seed,
         blocked=blocked_count(state, queue, now_ms),
+        cached_results=queue.cached_results,
+        cache_hits_total=queue.cache_hits_total,
+        cache_misses_total=queue.cache_misses_total,
     )
 
 

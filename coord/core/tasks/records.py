@@ -177,6 +177,8 @@ class Task:
     parked: bool = False
     spending: Spending | None = None  # from level 8 on
     trace: str = ""  # see `coord.core.base.traces`; that of a workflow is not copied here
+    cache_key: bytes = b""  # the digest of its arguments, if it uses `coord.core.cache`
+    cached_from: int = 0  # the serial of the task whose cached result completed it
     # ---- derived
     kept: bool = False  # for its parent: see `coord.core.tasks.family`
     journal_size: int = 0  # a part of `size`
@@ -199,7 +201,7 @@ _STATES: Final = {int(state): state for state in TaskState}
 def encode_task(_: int, t: Task) -> Row:
     """Encode a task. Fields that came after level 0 are in the row only where they are set."""
     row = _task_row(t)
-    if t.flow is not None or t.spending is not None or t.trace:
+    if t.flow is not None or t.spending is not None or t.trace or t.cache_key:
         needs = None if t.needs is None else encode_needs(t.needs)
         hints = None if t.hints is None else tuple(t.hints)
         last = None if t.last_attempt is None else tuple(t.last_attempt)
@@ -207,6 +209,8 @@ def encode_task(_: int, t: Task) -> Row:
         rest = (t.given_back, t.spec_digest, t.cause, needs, hints, t.overloads, last, wait)
         row = (*row, *rest, None if t.flow is None else tuple(t.flow), t.parked)
         spending = None if t.spending is None else spending_row(t.spending)
+        if t.cache_key:
+            return (*row, spending, t.trace, (t.cache_key, t.cached_from))
         if t.trace:
             return (*row, spending, t.trace)
         return row if spending is None else (*row, spending)
@@ -357,6 +361,8 @@ def _decode_later_fields(task: Task, row: GivenRow) -> None:
         task.spending = spending_in(row[34])
     if len(row) > 35:
         task.trace = row[35]
+    if len(row) > 36 and row[36] is not None:
+        task.cache_key, task.cached_from = row[36]
 
 
 @lru_cache(4_096)

@@ -13,6 +13,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.blobs.store import BlobStore
+from coord.core.cache.state import ResultCache
 from coord.core.history.state import HistoryTables
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.state import SchedulingTables
@@ -54,6 +55,7 @@ class TaskTables:
     __slots__ = (
         "_shared",
         "blobs",
+        "cache",
         "compact_after",
         "elsewhere",
         "family",
@@ -112,6 +114,7 @@ class TaskTables:
         )
         self.family = Family()  # `coord.core.children` lists its tables
         self.blobs = BlobStore()  # and `coord.core.blobs` these
+        self.cache = ResultCache()  # and `coord.core.cache` these
         self.history = HistoryTables(settings)  # and `coord.core.history` these
         self.recorder: Recorder | None = None  # set by a node, and not part of the state
         # ---- derived

@@ -152,6 +152,8 @@ def enter_finished(
     task.since_ms = ctx.now_ms
     task.finished_wall_ms = ctx.wall_ms
     _count_end(queue, task)
+    if task.cache_key:
+        tables.cache.task_ended(task)
     if tables.recorder is not None:
         tables.recorder.task_finished(task)
     if task.needs is not None and is_ordered(task) and not blocks_key(task):

@@ -33,6 +33,7 @@ from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.replies import ReplyKind
 from coord.core.base.table import Table
 from coord.core.base.values import Value
+from coord.core.cache.state import takes_turns
 from coord.core.domain import CommandSpec, Domain, always, compression_trim, under_way
 from coord.core.journal.state import (
     Entry,
@@ -180,7 +181,7 @@ def _suspend(
     ctx: Context, tables: JournalTables, task: Task, lease: Lease, command: WaitTask
 ) -> Waited:
     ends_at_ms = ctx.now_ms + command.timeout_ms if command.timeout_ms else 0
-    wait = Wait(command.key, command.names, ends_at_ms, command.keeps_key)
+    wait = Wait(command.key, command.names, ends_at_ms, command.keeps_key or takes_turns(task))
     suspend(ctx, tables.tasks, task, lease, wait)
     return Waited(0)
 

@@ -213,7 +213,7 @@ class _ReaderStream(_OutputStream):
             self._end(news.reader.name)
             failure = pb.TaskNews(id=news.reader.name, failure=failure_message(error))
             return failure.SerializeToString()
-        return encode_news(news)
+        return encode_news(news, is_durable=self._output.is_durable(news.reader.task_id))
 
     def _written(self) -> None:
         self._writing = False
@@ -266,9 +266,11 @@ class _RelayedStream(_OutputStream):
             self.handle.fail(stream_failure(error))
 
 
-def encode_news(news: News) -> bytes:
+def encode_news(news: News, *, is_durable: bool = False) -> bytes:
     """Return news as a coord.v1.TaskNews."""
     head = pb.TaskNews(id=news.reader.name, fencing_token=news.token, is_unknown=news.is_unknown)
+    if is_durable:
+        head.is_durable = True
     end = b"" if news.end is None else pb.TaskNews(end=_end(news.end)).SerializeToString()
     return b"".join([head.SerializeToString(), *news.chunks, end])
 

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple, cast
 
 from coord.core.base.request import Event, EventKind
+from coord.core.journal.output import has_durable_output
 from coord.core.state import State
 from coord.core.tasks.causes import error_text
 from coord.core.tasks.records import Task, serial_of
@@ -152,6 +153,10 @@ class TaskOutput(Part):
             most_bytes -= sum(map(len, news.chunks)) + NEWS_BYTES
         feed.with_news = dict.fromkeys(behind)
         return found
+
+    def is_durable(self, task_id: str) -> bool:
+        """Return whether a task also stores its output, which readers then fetch as needed."""
+        return has_durable_output(self._state(), serial_of(task_id))
 
     def again(self, feed: Feed) -> None:
         """Give this connection another turn if there is more for it."""

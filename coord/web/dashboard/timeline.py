@@ -96,6 +96,8 @@ def step_rows(
     began_ms = {one.fencing_token: one.started_unix_ms for one in attempts}
     rows, at_ms = [], from_ms
     for entry in entries:
+        if entry.hint.startswith("output;"):  # the page shows it as the task's output
+            continue
         note, tone = _ENTRIES.get(entry.state, ("unknown", "idle"))
         if entry.hint.startswith("failed;"):
             note, tone = "failed", "bad"

@@ -57,6 +57,7 @@ ALL: dict[str, Any] = {
     "affinity_key": "ada",
     "affinity_wait_ms": 16,
     "payload_form": 2,
+    "cache_ms": 17,
 }
 # How those options are written on the command line that are not `--name value`.
 WRITTEN = {

@@ -143,6 +143,7 @@ def test_numbers_are_for_ever() -> None:
         "ERASE_RUNS": 272,
         "SET_DEPLOYMENT": 175,
         "MOVE_RUNS": 176,
+        "CLEAR_CACHE": 415,
         "BULK_TASKS": 280,
         "BULK_WORKFLOWS": 281,
         "PUT_TOPIC": 360,

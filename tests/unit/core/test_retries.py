@@ -59,6 +59,7 @@ EVERY_SETTING = TaskSpec(
     weight=16,
     size=17,
     payload_form=2,
+    cache_ms=18,
 )
 
 

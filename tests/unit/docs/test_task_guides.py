@@ -87,8 +87,19 @@ async def test_streaming(open_page, cluster):
     page, project = await open_page("guides/streaming.md")
     guide = project.load("tasks.py")
     cluster.work(guide.agent)
-    assert (await project.run(page.block("coord task follow"))).strip() == "HELLO WORLD"
-    assert await guide.read(project.variables["task"]) == "HELLO WORLD "
+    assert (await project.run(page.block("coord task follow"))).strip() == "HELLO WORLD GOODBYE"
+    assert await guide.read(project.variables["task"]) == "HELLO WORLD GOODBYE "
+
+
+async def test_caching(open_page, cluster):
+    page, project = await open_page("guides/caching.md")
+    guide = project.load("tasks.py")
+    cluster.work(guide.agent)
+    await guide.main()
+    printed = await project.run(page.block("clear-cache default"))
+    assert "hit: the result of t" in printed
+    assert "removed 1 cached result from queue default" in printed
+    assert guide.asked == ["hello", "hi"]
 
 
 async def test_side_effects():

@@ -14,6 +14,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
 from coord.core.cluster.commands import _MAX_QUOTA
+from coord.core.cache.entries import remove_span, span_of
 from coord.core.domain import CommandSpec
 from coord.core.history.state import Erasure
 from coord.core.scheduling.admission import charge_by, set_weights
@@ -300,7 +301,8 @@ def _delete(ctx: Context, tables: TaskTables, command: DeleteQueue) -> Rejected 
     deleted = _cancel_some(ctx, tables, queue, command.limit)
     deleted += _forget_ended(ctx, tables, queue, command.limit - deleted)
     deleted += _forget_completed(ctx, tables, queue, command.limit - deleted)
-    remaining = kept_tasks(queue) + queue.stones
+    remove_span(ctx, tables, span_of(name), command.limit - deleted)
+    remaining = kept_tasks(queue) + queue.stones + queue.cached_results
     if queue.ready.tenants is not None:
         remaining += queue.ready.tenants.clear(command.limit - deleted)
     if not remaining:

@@ -23,6 +23,7 @@ from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value, size_of
 from coord.core.blobs.attaching import RESULT, check_marks, check_upload, take_upload
+from coord.core.cache.entries import keep_result
 from coord.core.domain import CommandSpec, compression_trim
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
@@ -193,6 +194,8 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     if may_point:
         owner = task.serial if task.flow is None else task.flow.workflow
         take_upload(ctx, tables.blobs, item.result, owner, RESULT)
+    if task.cache_key:
+        keep_result(ctx, tables, task, item.commit)
     lease.result, lease.charges = Result.SUCCESS, item.charges
     finish(ctx, tables, tables.queues.edit(task.queue), task, COMPLETED)
     return _done(task)

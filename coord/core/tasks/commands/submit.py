@@ -57,6 +57,7 @@ _LABEL_US: Final = 3
 _NEEDS_US: Final = 12  # for example, a concurrency key
 _AFFINITY_US: Final = 12
 _STRATEGY_US: Final = 20
+_CACHE_US: Final = 30
 _CANCEL_US: Final = 15
 _LOOKS_US: Final = 10_000  # at workers: coord.core.scheduling.feasibility
 
@@ -124,6 +125,8 @@ def _validate_gang(tasks: list[TaskSpec]) -> Rejected | None:
             if getattr(task, name) != getattr(first, name):
                 why = "a gang may differ in payload, idempotency_key and labels only"
                 return invalid(f"tasks[{position}].{name}", f"tasks[{position}].{name}: {why}")
+    if first.cache_ms:
+        return invalid("gang", "tasks of a gang start together, so they cannot have cache_ms")
     needs = first.needs
     if needs is not None and needs.affinity_key:
         return invalid("gang", "tasks of a gang begin on any workers, so they have no affinity_key")
@@ -167,7 +170,8 @@ def _submit_cost(state: State, namespace: str, command: SubmitTasks) -> int:
     each += _CHILD_US if command.parent is not None else 0
     looks = _LOOKS_US if command.refuse_infeasible else 0
     options = special * _OPTIONS_US + labels * _LABEL_US + needs * _NEEDS_US
-    known = len(command.tasks) * each + options + looks
+    cached = sum([_CACHE_US for spec in command.tasks if spec.cache_ms])
+    known = len(command.tasks) * each + options + looks + cached
     return known + _keys_cost(state, namespace, command) if needs else known
 
 

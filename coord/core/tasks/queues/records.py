@@ -121,6 +121,8 @@ class Queue:
     order: Order = PLAIN
     fairness_charge: int = BY_COUNT  # a `FairnessCharge`
     placement: Placement = FIRST_COME  # from level 4 on
+    cache_hits_total: int = 0  # see `coord.core.cache`
+    cache_misses_total: int = 0
     # ---- derived
     plain: bool = True  # every task has its `rank_key`
     order_in_force: Order = PLAIN  # see there
@@ -140,7 +142,9 @@ class Queue:
     old_arrivals: deque[int] = field(default_factory=deque)  # before those: what trimming has kept
     retained: dict[int, Retained] = field(default_factory=dict)  # by retention_ms of the options
     stones: int = 0  # how many tombstones
-    size: int = 0  # bytes of all its tasks and tombstones: coord.core.tasks.accounting
+    size: int = 0  # bytes of all its tasks, tombstones and cached results
+    cached_results: int = 0
+    cached_size: int = 0  # of those
     completed_size: int = 0  # of those in `retained`
     kept_by_flows: int = 0  # completed tasks that are kept as long as their workflows
     kept_by_parents: int = 0  # completed tasks that are kept for their parents
@@ -181,6 +185,9 @@ def encode_queue(_: Name, q: Queue) -> Row:
     )
     # The first release reads exactly eight fields, and nothing else is set at its level.
     settings = (q.quota_tasks, q.quota_bytes, int(q.policy), q.forgotten_early_total, q.deleting)
+    if q.cache_hits_total or q.cache_misses_total:
+        order = (order_row(q.order), q.fairness_charge, tuple(q.placement))
+        return (*row, *settings, *order, q.cache_hits_total, q.cache_misses_total)
     if q.placement != FIRST_COME:
         return (*row, *settings, order_row(q.order), q.fairness_charge, tuple(q.placement))
     if q.order != PLAIN or q.fairness_charge != BY_COUNT:
@@ -198,6 +205,8 @@ def decode_queue(row: GivenRow) -> tuple[Name, Queue]:
         queue.order, queue.fairness_charge = order_in(row[13]), row[14]
     if len(row) > 15:
         queue.placement = Placement(*row[15])
+    if len(row) > 16:
+        queue.cache_hits_total, queue.cache_misses_total = row[16:18]
     return queue.name, queue
 
 

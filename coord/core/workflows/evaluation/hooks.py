@@ -10,6 +10,7 @@ from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.flows import Commit, Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import TaskState
+from coord.core.workflows.data.digests import digest_of_input
 from coord.core.workflows.data.inputs import input_size
 from coord.core.workflows.definitions.model import Child
 from coord.core.workflows.errors import node_not_open, workflow_ended
@@ -189,6 +190,10 @@ class Hooks:
     def _workflow_of(self, task: Task) -> Workflow:
         assert task.flow is not None
         return self._tables.workflows[task.flow.workflow]
+
+    def digest_of_input(self, ctx: Context, task: Task) -> bytes:
+        """Return the digest of what a new task works on; b"" if it cannot use the result cache."""
+        return digest_of_input(ctx, self._tables, task)
 
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is handed out with."""

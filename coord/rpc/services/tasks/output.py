@@ -1,4 +1,4 @@
-"""coord.v1.Output: adding to the output of tasks. Reading it has a stream
+"""coord.v1.Output: adding to the output of tasks, and reading what is stored. Live output has a stream
 (`coord.rpc.streams.output`)."""
 
 from __future__ import annotations
@@ -8,20 +8,26 @@ from typing import Final
 
 from coord.codec import wire
 from coord.codec.tasks.commands import item_error
+from coord.core.base.access import Thing
 from coord.core.base.context import Caller
 from coord.core.base.refusal import Rejected
+from coord.core.journal.queries import read_journal
 from coord.core.tasks.commands.shared import HOLDS
 from coord.core.tasks.queries import check_held
 from coord.pb import output_pb2 as pb
 from coord.pb import task_pb2
-from coord.rpc.call import Call, Method
-from coord.rpc.services.context import Backend
+from coord.rpc.call import Call, Method, read_method
+from coord.rpc.needs import queues_of, reads
+from coord.rpc.services.context import Backend, checked
+from coord.rpc.services.tasks.stored_output import MAX_PAGE_BYTES, output_page
+from coord.rpc.value_reads import ValueReader
 from coord.runtime import errors
 
 MAX_CHUNK_BYTES: Final = 65_536
 MAX_CHUNKS: Final = 5_000  # of one request; to add them takes some 10 ms
 MAX_ITEMS: Final = 5_000
 _CHUNKS: Final = pb.TaskNews.CHUNKS_FIELD_NUMBER
+_READS: Final = reads(Thing.QUEUE, queues_of(pb.ReadOutputRequest, lambda one: (one.task_id,)))
 
 
 class OutputService:
@@ -33,6 +39,21 @@ class OutputService:
     def methods(self) -> Iterable[Method]:
         """The table of this service."""
         yield Method("/coord.v1.Output/Emit", self.emit, needs=HOLDS)
+        yield read_method("/coord.v1.Output/Read", self.read, _READS, MAX_PAGE_BYTES)
+
+    async def read(self, call: Call) -> bytes:
+        """Return a page of a task's durable output."""
+        request, backend = call.parse(pb.ReadOutputRequest), self._backend
+        await backend.read(call, answer_bytes=MAX_PAGE_BYTES)
+        reader = ValueReader(backend.values, call)
+        reader.task_id = request.task_id
+
+        def page() -> pb.ReadOutputResponse:
+            state = backend.state
+            task = checked(read_journal(state, request.task_id, namespace=call.namespace))
+            return output_page(state, task, request.fencing_token, request.number, reader.read)
+
+        return backend.show(await reader.build(page))
 
     async def emit(self, call: Call) -> bytes:
         """Add chunks to the output of tasks that the caller holds."""

@@ -48,6 +48,13 @@ async def pause(visit: Visit) -> str:
     return f"Paused queue {name}."
 
 
+@section.action("queue/clear-cache")
+async def clear_cache(visit: Visit) -> str:
+    name = visit.required("queue")
+    await visit.client.queues.clear_cache(name)
+    return f"Cleared the cache of queue {name}."
+
+
 @section.action("queue/change")
 async def change(visit: Visit) -> str:
     name = visit.required("queue")

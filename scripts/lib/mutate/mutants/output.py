@@ -1,4 +1,4 @@
-"""Bugs on the way of output from handlers to readers."""
+"""Bugs on the way of output from handlers to readers, and in the reuse of results."""
 
 from __future__ import annotations
 
@@ -9,8 +9,38 @@ from scripts.lib.mutate.mutant import Mutant, mutant
 _LEADER: Final = "tests/unit/runtime/test_task_output.py"
 _MODEL: Final = "tests/property/test_output_model.py"
 _NODE: Final = "tests/integration/test_node_output.py"
+_DURABLE: Final = "tests/unit/testing/test_durable_output.py"
+_CACHE: Final = "tests/unit/testing/test_result_cache.py"
 
 MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "step-is-recorded-without-its-output",
+        "agentnode/replay/output.py",
+        "if self._draft.steps or self._unsent:",
+        "if False:",
+        _DURABLE,
+    ),
+    mutant(
+        "reader-keeps-replaced-output",
+        "coord/rpc/services/tasks/stored_output.py",
+        "if at < 0 or segments[at].entry.token != token:",
+        "if at < 0:",
+        _DURABLE,
+    ),
+    mutant(
+        "cache-ignores-the-age-that-a-task-accepts",
+        "coord/core/cache/hits.py",
+        "min(entry.expires_at_ms, entry.stored_ms + task.options.cache_ms)",
+        "entry.expires_at_ms",
+        _CACHE,
+    ),
+    mutant(
+        "cache-mixes-versions",
+        "coord/core/cache/hits.py",
+        "(version == wanted or is_live) and ",
+        "",
+        _CACHE,
+    ),
     mutant(
         "chunk-that-comes-again-is-kept-twice",
         "coord/runtime/output/kept.py",

@@ -1,0 +1,1 @@
+"""The result cache: tasks with `cache_ms` reuse the results of equal tasks."""

@@ -1,0 +1,113 @@
+"""How a task gets its result from the cache: when it is created, or while it waits for a worker.
+
+Either way it is an ordinary task that completes without an attempt. So handles, parents, workflows,
+retention and access rules need to know nothing about the cache."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from coord.core.base.context import Context
+from coord.core.base.values import Ref, Value, key_of
+from coord.core.blobs.attaching import RESULT
+from coord.core.blobs.store import DELETED, Blob
+from coord.core.cache.entries import span_of
+from coord.core.cache.state import Entry, EntryKey, candidate_key, turn_key
+from coord.core.scheduling.needs import Needs
+from coord.core.scheduling.versions import MAX_VERSIONS, version_in
+from coord.core.tasks.queues.records import Queue
+from coord.core.tasks.queues.turns import is_ordered, join_line
+from coord.core.tasks.records import Lease, Task
+from coord.core.tasks.states import COMPLETED, READY, SCHEDULED
+from coord.core.tasks.tables import TaskTables
+from coord.core.tasks.transitions import enter_finished, leave
+from coord.core.tasks.versioning import late_version
+from coord.pointers import parse
+
+_ACTOR: Final = "result cache"  # in the history of a workflow
+
+
+def digest_of_payload(payload: Value) -> bytes:
+    """Return the digest of the arguments of a task outside workflows."""
+    return b"t" + (payload.key if isinstance(payload, Ref) else key_of(payload))
+
+
+def look_up(ctx: Context, tables: TaskTables, queue: Queue, task: Task, *, hedged: bool) -> bool:
+    """Complete a new task with `cache_ms` from the cache and return True, or prepare it to run. The
+    task is in no index."""
+    if task.flow is None:
+        task.cache_key = digest_of_payload(task.payload)
+    else:
+        task.cache_key = tables.flows.digest_of_input(ctx, task)
+    if not task.cache_key or task.options.delay_ms or task.options.not_before_unix_ms:
+        return False
+    key = _find(ctx, tables, task)
+    if key is not None:
+        if is_ordered(task):  # its end leaves the line
+            join_line(ctx, tables, queue, task)
+        _complete(ctx, tables, queue, task, key)
+        return True
+    tables.cache.candidates.insert(candidate_key(task), True)
+    if not hedged:  # a second copy is meant to overtake the first
+        _take_turns(ctx, tables, queue, task)
+    return False
+
+
+def _take_turns(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
+    """Let equal tasks run one at a time, so that the others get the first result."""
+    needs, kinds = task.needs or Needs(), queue.keyed.kinds
+    has_room = len(kinds) < ctx.limits.max_classes_per_queue // 2
+    if not needs.concurrency_key and (has_room or (task.type, needs.demands) in kinds):
+        task.needs = needs._replace(concurrency_key=turn_key(task), concurrency_limit=1)
+
+
+def offer(ctx: Context, tables: TaskTables, serial: int) -> None:
+    """Complete a candidate from the cache, unless a worker has it or has recorded a part of it."""
+    task = tables.tasks[serial]
+    if task.journal_size or not (task.state is READY or task.state is SCHEDULED):
+        return
+    key = _find(ctx, tables, task)
+    if key is not None:
+        task, queue = tables.tasks.edit(serial), tables.queues.edit(task.queue)
+        leave(ctx, tables, queue, task)
+        _complete(ctx, tables, queue, task, key)
+
+
+def _find(ctx: Context, tables: TaskTables, task: Task) -> EntryKey | None:
+    """Return an entry from code that might run the task now. A task without a version accepts any
+    version that has workers."""
+    entries, versions = tables.cache.entries, tables.scheduling.versions
+    wanted = version_in(task.needs) or late_version(tables, task)
+    keys = entries.keys_between(*span_of(task.queue, task.type, task.cache_key))
+    for key in islice(keys, MAX_VERSIONS):
+        version = key[4]
+        is_live = not wanted and versions.use_of(key[0], version).workers > 0
+        if (version == wanted or is_live) and _suits(ctx, tables, task, entries[key]):
+            return key
+    return None
+
+
+def _suits(ctx: Context, tables: TaskTables, task: Task, entry: Entry) -> bool:
+    if ctx.now_ms >= min(entry.expires_at_ms, entry.stored_ms + task.options.cache_ms):
+        return False
+    form = task.options.payload_form
+    if form and entry.payload_form and form != entry.payload_form:
+        return False
+    return entry.commit is None or tables.flows.check_commit(ctx, task, entry.commit) is None
+
+
+def _complete(ctx: Context, tables: TaskTables, queue: Queue, task: Task, key: EntryKey) -> None:
+    entry, owner = tables.cache.entries[key], task.serial
+    if task.flow is not None:
+        owner = task.flow.workflow
+        if key[4] and not version_in(task.needs):  # as if a worker of that version had claimed it
+            tables.flows.pin(task, key[4])
+        tables.flows.commit(ctx, task, Lease(0, _ACTOR, 0, 0, 0, 0), entry.commit)
+    result = task.result = ctx.refs.hold(key[0], entry.result)
+    if entry.content != DELETED and isinstance(result, bytes):
+        blob = Blob(entry.content, ctx.wall_ms, RESULT)
+        tables.blobs.put_owned((owner, parse(result).name), blob)
+    task.cached_from = entry.source
+    queue.cache_hits_total += 1
+    enter_finished(ctx, tables, queue, task, COMPLETED)
