@@ -9,6 +9,8 @@ A restarted handler first *confirms* the stored transcript: a replayed step conf
 it emitted, and an emit confirms an equal chunk. Readers notice nothing of that. The first new chunk
 *cuts* the transcript, which drops what has not been confirmed. From then on the run only appends,
 so a fencing token and a number identify a chunk together with everything before it.
+
+`ctx.restart` makes the transcript final: later runs neither confirm nor cut that part.
 """
 
 from __future__ import annotations
@@ -46,6 +48,7 @@ from coord.pb import output_pb2 as pb
 
 MAX_OUTPUT_BYTES: Final = 8 * 1024 * 1024
 OUTPUT_LEVEL: Final = 8
+_RESTART_KEY: Final = f"{OUTPUT_KEY}restart"
 _SEGMENT_BYTES: Final = 256 * 1024
 _UNSTORED_BYTES: Final = KEPT_BYTES // 2  # so the worker can resend the rest to a new leader
 _ID_BYTES: Final = 4
@@ -93,7 +96,8 @@ class DurableOutput:
         self._is_closed = False
         # ---- what earlier runs have left
         self._of_step: dict[str, list[_Chunk]] = {}
-        self._stored: list[_Chunk] | None = []  # the transcript, until the cut
+        self._final = 0  # the number of chunks from before a restart
+        self._stored: list[_Chunk] | None = []  # the rest of the transcript, until the cut
         self._confirmed = 0  # the length of its beginning that is confirmed
         self._loose: deque[_Chunk] = deque()  # its unconfirmed chunks that belong to no step
         self._stored_ids: set[int] = set()
@@ -118,10 +122,17 @@ class DurableOutput:
         """Read the segments that earlier runs have written."""
         transcript: list[_Chunk] = []
         by_id: dict[int, _Chunk] = {}
+        final_token = 0
         for entry in segments:
+            if entry.stored_key == _RESTART_KEY:
+                final_token = entry.fencing_token
+                continue
             segment = pb.StoredOutput.FromString(entry.outcome)
             self._segments, first = map(int, entry.stored_key.removeprefix(OUTPUT_KEY).split(";"))
-            del transcript[first - 1 :]
+            if entry.fencing_token <= final_token:
+                self._final = first - 1 + len(segment.ids)
+                continue
+            del transcript[first - 1 - self._final :]
             for number, one in zip(segment.ids, segment.chunks, strict=True):
                 by_id[number] = _Chunk(number, Encoded(one.data, one.format))
                 transcript.append(by_id[number])
@@ -132,7 +143,7 @@ class DurableOutput:
         in_steps = {one.id for chunks in self._of_step.values() for one in chunks}
         self._loose.extend(one for one in transcript if one.id not in in_steps)
         self._stored, self._stored_ids = transcript, {one.id for one in transcript}
-        self._length, self._last_id = len(transcript), max(by_id, default=0)
+        self._length, self._last_id = self._final + len(transcript), max(by_id, default=0)
         self._must_write = not self._segments  # it tells readers that the output is durable
 
     # ---- the handler
@@ -186,7 +197,7 @@ class DurableOutput:
         self._placed.update(ids)
         self._size += sum([len(one.content.data) + CHUNK_BYTES for one in chunks])
         for collected in self._enclosing():
-            collected += ids
+            collected.extend(ids)
         if self._stored is None:
             for one in chunks:
                 self._append(one)
@@ -214,7 +225,7 @@ class DurableOutput:
         return found
 
     def _cut(self, stored: list[_Chunk]) -> None:
-        self._stored, self._length = None, self._confirmed
+        self._stored, self._length = None, self._final + self._confirmed
         self._loose.clear()
         self._cut_in = self._segments + 1
         self._must_write = self._must_write or self._confirmed < len(stored)
@@ -318,18 +329,24 @@ class DurableOutput:
 
     # ---- the end of the run
 
+    async def commit(self) -> None:
+        """Store the output of this run, and drop what it has not confirmed. Raises what `insist`
+        raises."""
+        with self._lock:
+            if self._stored is not None:
+                self._cut(self._stored)
+        await self.store()
+
     async def finish(self, outcome: Outcome) -> Outcome:
         """Store the rest. A result counts only together with its output."""
         if self._held.lost or not isinstance(outcome, Done | Failed):
             return outcome
         with self._lock:
+            self._is_closed = True
             if isinstance(outcome, Failed):
                 self._draft.is_last = self._must_write = True
-            elif self._stored is not None:
-                self._cut(self._stored)
-            self._is_closed = True
         try:
-            await self.store()
+            await (self.commit() if isinstance(outcome, Done) else self.store())
         except Exception as error:
             if isinstance(outcome, Done):
                 give_up_locks(outcome.locks)

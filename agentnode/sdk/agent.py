@@ -98,7 +98,15 @@ class Agent:
             )
         options.setdefault("queue", self._queue)
         return Declaration(
-            partial(self._add, name, checked_aliases(aliases), permanent, process, durable_output, options)
+            partial(
+                self._add,
+                name,
+                checked_aliases(aliases),
+                permanent,
+                process,
+                durable_output,
+                options,
+            )
         )
 
     def workflow(

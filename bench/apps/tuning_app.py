@@ -15,9 +15,16 @@ from dataclasses import dataclass
 import structlog
 import uvloop
 
-from agentnode import Agent, Overloaded, Retry, ServiceFault, WorkerConfig, gather
-from agentnode.runners.in_process import RegistryRunner
-from agentnode.worker.worker import Worker
+from agentnode import (
+    Agent,
+    Overloaded,
+    RegistryRunner,
+    Retry,
+    ServiceFault,
+    Worker,
+    WorkerConfig,
+    gather,
+)
 from coord.client import Breaker, Client, Rate
 
 CALLS_PER_SECOND = 100

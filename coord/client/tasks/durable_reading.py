@@ -101,6 +101,8 @@ class DurableReading:
                 self._token, self._number = page.fencing_token, 0
                 yield OutputReset(page.fencing_token)
             for part in page.parts:
+                if missing := part.chunks[0].number - self._number - 1:  # a restart dropped them
+                    yield OutputGap(missing)
                 for one in part.chunks:
                     yield self._take(Piece(part.fencing_token, one.number, one.format, one.data))
             page.ClearField("parts")

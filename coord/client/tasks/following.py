@@ -55,7 +55,9 @@ class Following:
                 for event in reader.events():
                     yield event
             if not reader.is_over:
-                async with aclosing(DurableReading(self._core, reader, timeout_ms).events()) as rest:
+                async with aclosing(
+                    DurableReading(self._core, reader, timeout_ms).events()
+                ) as rest:
                     async for event in rest:
                         yield event
         finally:

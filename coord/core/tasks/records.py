@@ -357,6 +357,10 @@ def _decode_later_fields(task: Task, row: GivenRow) -> None:
         task.wait = Wait(key, tuple(names), ends_at_ms, keeps)
     if len(row) > 32:
         task.flow, task.parked = row[32] and FlowPlace(*row[32]), row[33]
+        _decode_level_8_fields(task, row)
+
+
+def _decode_level_8_fields(task: Task, row: GivenRow) -> None:
     if len(row) > 34 and row[34] is not None:
         task.spending = spending_in(row[34])
     if len(row) > 35:

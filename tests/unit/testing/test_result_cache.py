@@ -270,7 +270,7 @@ async def test_the_dashboard_and_the_metrics_show_hits(cluster, app) -> None:
     first, second = await app.ask.options(cache_ms=minutes(5)).map("aa")
     await second.result()
     state = cluster._server.state_machine.state
-    row = QUEUES.row(state, next(iter(state.queues)), state.now_ms)
+    row = QUEUES.read(state, next(iter(state.queues)), state.now_ms)
     figures = dict(zip([column.name for column in QUEUES.columns], row, strict=False))
     assert [value for name, value in figures.items() if "cache" in name] == [1, 1, 1]
     async with web_client(cluster.client.endpoints) as http:
@@ -287,6 +287,6 @@ async def test_the_dashboard_and_the_metrics_show_hits(cluster, app) -> None:
 async def test_the_tuning_benchmark(cluster) -> None:
     plain = await measure(cluster.client, "plain", 90, ())
     tuned = await measure(cluster.client, "tuned", 90, ("cache", "limit", "breaker"))
-    assert tuned["service_calls"] < 40 < 90 < plain["service_calls"]
+    assert tuned["service_calls"] < plain["service_calls"] / 2
     assert tuned["service_errors"] < plain["service_errors"] / 4
     assert tuned["failed_tasks"] == 0

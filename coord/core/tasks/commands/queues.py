@@ -13,8 +13,8 @@ from coord.core.base.context import Context
 from coord.core.base.limits import LIMITS
 from coord.core.base.refusal import Rejected, limit_exceeded
 from coord.core.base.request import Done
-from coord.core.cluster.commands import _MAX_QUOTA
 from coord.core.cache.entries import remove_span, span_of
+from coord.core.cluster.commands import _MAX_QUOTA
 from coord.core.domain import CommandSpec
 from coord.core.history.state import Erasure
 from coord.core.scheduling.admission import charge_by, set_weights

@@ -57,7 +57,7 @@ _LABEL_US: Final = 3
 _NEEDS_US: Final = 12  # for example, a concurrency key
 _AFFINITY_US: Final = 12
 _STRATEGY_US: Final = 20
-_CACHE_US: Final = 30
+_CACHE_US: Final = 20
 _CANCEL_US: Final = 15
 _LOOKS_US: Final = 10_000  # at workers: coord.core.scheduling.feasibility
 
@@ -163,22 +163,22 @@ def _validate_label_count(command: SubmitTasks) -> Rejected | None:
 
 def _submit_cost(state: State, namespace: str, command: SubmitTasks) -> int:
     labels = sum([len(spec.labels) for spec in command.tasks])
-    needs = sum([spec.needs is not None for spec in command.tasks])
+    needs = sum([spec.needs is not None or spec.cache_ms != 0 for spec in command.tasks])
     special = sum([spec.max_attempts != 0 or spec.delay_ms != 0 for spec in command.tasks])
     queue = state.queues.get((namespace, command.tasks[0].queue)) if command.tasks else None
     each = _TASK_US if queue is None else _TASK_US + len(queue.ready.views) * _VIEW_US
     each += _CHILD_US if command.parent is not None else 0
     looks = _LOOKS_US if command.refuse_infeasible else 0
     options = special * _OPTIONS_US + labels * _LABEL_US + needs * _NEEDS_US
-    cached = sum([_CACHE_US for spec in command.tasks if spec.cache_ms])
-    known = len(command.tasks) * each + options + looks + cached
+    known = len(command.tasks) * each + options + looks
     return known + _keys_cost(state, namespace, command) if needs else known
 
 
 def _keys_cost(state: State, namespace: str, command: SubmitTasks) -> int:
-    """Return the cost of affinity keys, keys of limits, and concurrency strategies, which may
-    cancel other tasks."""
+    """Return the cost of affinity keys, keys of limits, the cache, and concurrency strategies,
+    which may cancel other tasks."""
     affinity = count = waiting = limited = 0
+    cached = sum([_CACHE_US for spec in command.tasks if spec.cache_ms])
     has_keys = len(state.parts["scheduling"].keyed) > 0
     for spec in command.tasks:
         needs = spec.needs
@@ -191,7 +191,7 @@ def _keys_cost(state: State, namespace: str, command: SubmitTasks) -> int:
             if queue is not None:
                 waiting += len(queue.keyed.waiting.get(needs.concurrency_key, ()))
     strategies = count * _STRATEGY_US + min(waiting, MAX_REPLACED) * _CANCEL_US
-    return affinity * _AFFINITY_US + strategies + limited * LIMIT_KEY_US
+    return affinity * _AFFINITY_US + strategies + limited * LIMIT_KEY_US + cached
 
 
 def _settle_submit(ctx: Context, tables: TaskTables, command: SubmitTasks) -> None:

@@ -39,7 +39,9 @@ def digest_of_input(ctx: Context, tables: FlowTables, task: Task) -> bytes:
     given = {graph.nodes[one.place].name: _results(tables, workflow, one) for one in found.before}
     arguments: list[Any]
     if found.arguments:
-        arguments = [(one.name, one.in_list, _argument(one, found, given)) for one in found.arguments]
+        arguments = [
+            (one.name, one.in_list, _argument(one, found, given)) for one in found.arguments
+        ]
     else:
         own = found.parts or found.items or found.payload
         arguments = [found.is_value, *[_digest(one) for one in (own, *given.values())]]

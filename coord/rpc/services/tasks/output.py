@@ -1,5 +1,5 @@
-"""coord.v1.Output: adding to the output of tasks, and reading what is stored. Live output has a stream
-(`coord.rpc.streams.output`)."""
+"""coord.v1.Output: adding to the output of tasks, and reading what is stored. Live output has a
+stream (`coord.rpc.streams.output`)."""
 
 from __future__ import annotations
 

@@ -11,6 +11,7 @@ from google.protobuf.message import DecodeError
 from coord.core.base.limits import LIMITS
 from coord.core.base.values import Read, size_of
 from coord.core.journal.output import Segment, output_segments
+from coord.core.journal.queries import journal_of
 from coord.core.state import State
 from coord.core.tasks.records import Task
 from coord.core.tasks.states import TaskState
@@ -27,7 +28,7 @@ def output_page(
 ) -> pb.ReadOutputResponse:
     """Return the chunks after chunk `number` of the attempt `token`, or from the beginning if that
     chunk has been replaced. Raises CallError."""
-    segments = output_segments(state, task.serial)
+    segments = output_segments(journal_of(state), task.serial)
     page = pb.ReadOutputResponse(fencing_token=task.token, is_running=task.lease is not None)
     at = bisect_right(segments, number, key=lambda one: one.first) - 1
     if number and not _is_current(task, segments, at, (token, number), read):
