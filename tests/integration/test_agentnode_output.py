@@ -30,6 +30,20 @@ async def write(words: list[str], ctx: AsyncTaskContext) -> int:
     if ctx.attempt == 1:
         await asyncio.sleep(60)
     return len(words)
+
+
+@registry.task(durable_output=True)
+async def durable(words: list[str], ctx: AsyncTaskContext) -> None:
+    async def say(part: list[str]) -> None:
+        for word in part:
+            ctx.emit(word)
+        if ctx.attempt == 1 and part[-1] == words[-1]:
+            ctx.emit("unfinished")
+            await asyncio.sleep(60)
+
+    await ctx.step(say, words[: len(words) // 2])
+    await ctx.step(say, words[len(words) // 2 :])
+    await ctx.sleep(10)
 """
 
 
@@ -63,3 +77,26 @@ async def test_half_an_answer_of_a_dead_worker_is_reset_and_comes_again_whole(
     assert head.value["pid"] != second.pid
     assert [chunk.value for chunk in chunks if isinstance(chunk, OutputChunk)] == words
     assert end == OutputEnd(TaskState.COMPLETED, "")
+
+
+@pytest.mark.long
+async def test_durable_output_survives_a_killed_worker(tmp_path: Path) -> None:
+    """The later runs are in processes of their own, and the output overflows every buffer."""
+    (tmp_path / "handlers.py").write_text(HANDLERS)
+    words = [f"word {number} " for number in range(30_000)]
+    queue = f"q-{uuid.uuid4().hex[:8]}"
+    async with local_node() as node, Client(node.address) as client:
+        task = await client.tasks.submit(queue, json.dumps(words).encode(), type="durable")
+        run = ["run", "handlers.py", "--queues", queue, "--endpoints", node.address]
+        early = client.tasks.stream(task.task_id)
+        async with agent(tmp_path, *run, "--lease-ttl-ms", "3000") as first:
+            seen = [await anext(early) for _ in range(len(words) + 1)]
+            first.signal(signal.SIGKILL)
+        async with agent(tmp_path, *run):
+            reset, *rest = [event async for event in early]
+        late = [event async for event in client.tasks.stream(task.task_id)]
+    assert [getattr(event, "value", event) for event in seen] == [*words, "unfinished"]
+    assert isinstance(reset, OutputReset)
+    for events in rest, late:
+        values = [getattr(event, "value", event) for event in events]
+        assert values == [*words, OutputEnd(TaskState.COMPLETED, "")]
