@@ -48,6 +48,7 @@ class TaskSpec:
     affinity_key: str = ""  # tasks with the same key prefer the same worker
     affinity_wait_ms: int = 0  # how long to wait for that worker; 0 means 3000
     payload_form: int = field(default=0, compare=False)  # a PayloadForm
+    cache_ms: int = 0  # reuse the result of an equal task for this long
 
     @classmethod
     def of(cls, queue: str, payload: bytes, options: TaskOptions) -> TaskSpec:
@@ -94,3 +95,4 @@ class TaskOptions(TypedDict, total=False):
     affinity_key: str
     affinity_wait_ms: Duration
     payload_form: int
+    cache_ms: Duration

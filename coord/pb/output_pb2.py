@@ -22,15 +22,15 @@ except AttributeError:
   coord_dot_v1_dot_task__spec__pb2 = coord_dot_v1_dot_task__pb2.coord.v1.task_spec_pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x63oord/v1/output.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x15\x63oord/v1/stream.proto\x1a\x13\x63oord/v1/task.proto\"S\n\x0bOutputChunk\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12&\n\x06\x66ormat\x18\x03 \x01(\x0e\x32\x16.coord.v1.OutputFormat\"g\n\x0b\x45mitRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12!\n\x05items\x18\x02 \x03(\x0b\x32\x12.coord.v1.EmitItem\x12\x0c\n\x04term\x18\x03 \x01(\x04\"Y\n\x08\x45mitItem\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12%\n\x06\x63hunks\x18\x03 \x03(\x0b\x32\x15.coord.v1.OutputChunk\"_\n\x0c\x45mitResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07results\x18\x02 \x03(\x0b\x32\x14.coord.v1.ItemResult\"A\n\rFollowRequest\x12#\n\x05\x62\x65gin\x18\x01 \x03(\x0b\x32\x14.coord.v1.FollowTask\x12\x0b\n\x03\x65nd\x18\x02 \x03(\x04\"P\n\nFollowTask\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0e\n\x06number\x18\x04 \x01(\x04\"2\n\x0e\x46ollowResponse\x12 \n\x04news\x18\x01 \x03(\x0b\x32\x12.coord.v1.TaskNews\"\xbc\x01\n\x08TaskNews\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12%\n\x06\x63hunks\x18\x03 \x03(\x0b\x32\x15.coord.v1.OutputChunk\x12 \n\x03\x65nd\x18\x04 \x01(\x0b\x32\x11.coord.v1.TaskEndH\x00\x12(\n\x07\x66\x61ilure\x18\x05 \x01(\x0b\x32\x15.coord.v1.CallFailureH\x00\x12\x12\n\nis_unknown\x18\x06 \x01(\x08\x42\x06\n\x04last\"f\n\x07TaskEnd\x12\"\n\x05state\x18\x01 \x01(\x0e\x32\x13.coord.v1.TaskState\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x18\n\x0blast_number\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0e\n\x0c_last_number*W\n\x0cOutputFormat\x12\x17\n\x13OUTPUT_FORMAT_BYTES\x10\x00\x12\x16\n\x12OUTPUT_FORMAT_TEXT\x10\x01\x12\x16\n\x12OUTPUT_FORMAT_JSON\x10\x02\x32\x80\x01\n\x06Output\x12\x35\n\x04\x45mit\x12\x15.coord.v1.EmitRequest\x1a\x16.coord.v1.EmitResponse\x12?\n\x06\x46ollow\x12\x17.coord.v1.FollowRequest\x1a\x18.coord.v1.FollowResponse(\x01\x30\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x63oord/v1/output.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\x1a\x15\x63oord/v1/stream.proto\x1a\x13\x63oord/v1/task.proto\"S\n\x0bOutputChunk\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12&\n\x06\x66ormat\x18\x03 \x01(\x0e\x32\x16.coord.v1.OutputFormat\"g\n\x0b\x45mitRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12!\n\x05items\x18\x02 \x03(\x0b\x32\x12.coord.v1.EmitItem\x12\x0c\n\x04term\x18\x03 \x01(\x04\"Y\n\x08\x45mitItem\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12%\n\x06\x63hunks\x18\x03 \x03(\x0b\x32\x15.coord.v1.OutputChunk\"_\n\x0c\x45mitResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12%\n\x07results\x18\x02 \x03(\x0b\x32\x14.coord.v1.ItemResult\"A\n\rFollowRequest\x12#\n\x05\x62\x65gin\x18\x01 \x03(\x0b\x32\x14.coord.v1.FollowTask\x12\x0b\n\x03\x65nd\x18\x02 \x03(\x04\"P\n\nFollowTask\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x15\n\rfencing_token\x18\x03 \x01(\x04\x12\x0e\n\x06number\x18\x04 \x01(\x04\"2\n\x0e\x46ollowResponse\x12 \n\x04news\x18\x01 \x03(\x0b\x32\x12.coord.v1.TaskNews\"\xd1\x01\n\x08TaskNews\x12\n\n\x02id\x18\x01 \x01(\x04\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12%\n\x06\x63hunks\x18\x03 \x03(\x0b\x32\x15.coord.v1.OutputChunk\x12 \n\x03\x65nd\x18\x04 \x01(\x0b\x32\x11.coord.v1.TaskEndH\x00\x12(\n\x07\x66\x61ilure\x18\x05 \x01(\x0b\x32\x15.coord.v1.CallFailureH\x00\x12\x12\n\nis_unknown\x18\x06 \x01(\x08\x12\x13\n\nis_durable\x18\x98\x02 \x01(\x08\x42\x06\n\x04last\"f\n\x07TaskEnd\x12\"\n\x05state\x18\x01 \x01(\x0e\x32\x13.coord.v1.TaskState\x12\r\n\x05\x65rror\x18\x02 \x01(\t\x12\x18\n\x0blast_number\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x0e\n\x0c_last_number\"K\n\x11ReadOutputRequest\x12\x0f\n\x07task_id\x18\x01 \x01(\t\x12\x15\n\rfencing_token\x18\x02 \x01(\x04\x12\x0e\n\x06number\x18\x03 \x01(\x04\"\xc0\x01\n\x12ReadOutputResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\r\n\x05reset\x18\x02 \x01(\x08\x12#\n\x05parts\x18\x03 \x03(\x0b\x32\x14.coord.v1.OutputPart\x12\x0c\n\x04more\x18\x04 \x01(\x08\x12\x15\n\rfencing_token\x18\x05 \x01(\x04\x12\x12\n\nis_running\x18\x06 \x01(\x08\x12\x13\n\x0bis_complete\x18\x07 \x01(\x08\"J\n\nOutputPart\x12\x15\n\rfencing_token\x18\x01 \x01(\x04\x12%\n\x06\x63hunks\x18\x02 \x03(\x0b\x32\x15.coord.v1.OutputChunk\"x\n\x0cStoredOutput\x12%\n\x06\x63hunks\x18\x01 \x03(\x0b\x32\x15.coord.v1.OutputChunk\x12\x0f\n\x07is_last\x18\x02 \x01(\x08\x12\x0b\n\x03ids\x18\x03 \x03(\r\x12#\n\x05steps\x18\x04 \x03(\x0b\x32\x14.coord.v1.StepOutput\"\'\n\nStepOutput\x12\x0c\n\x04step\x18\x01 \x01(\t\x12\x0b\n\x03ids\x18\x02 \x03(\r*W\n\x0cOutputFormat\x12\x17\n\x13OUTPUT_FORMAT_BYTES\x10\x00\x12\x16\n\x12OUTPUT_FORMAT_TEXT\x10\x01\x12\x16\n\x12OUTPUT_FORMAT_JSON\x10\x02\x32\xc3\x01\n\x06Output\x12\x35\n\x04\x45mit\x12\x15.coord.v1.EmitRequest\x1a\x16.coord.v1.EmitResponse\x12?\n\x06\x46ollow\x12\x17.coord.v1.FollowRequest\x1a\x18.coord.v1.FollowResponse(\x01\x30\x01\x12\x41\n\x04Read\x12\x1b.coord.v1.ReadOutputRequest\x1a\x1c.coord.v1.ReadOutputResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.output_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_OUTPUTFORMAT']._serialized_start=976
-  _globals['_OUTPUTFORMAT']._serialized_end=1063
+  _globals['_OUTPUTFORMAT']._serialized_start=1508
+  _globals['_OUTPUTFORMAT']._serialized_end=1595
   _globals['_OUTPUTCHUNK']._serialized_start=102
   _globals['_OUTPUTCHUNK']._serialized_end=185
   _globals['_EMITREQUEST']._serialized_start=187
@@ -46,9 +46,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_FOLLOWRESPONSE']._serialized_start=629
   _globals['_FOLLOWRESPONSE']._serialized_end=679
   _globals['_TASKNEWS']._serialized_start=682
-  _globals['_TASKNEWS']._serialized_end=870
-  _globals['_TASKEND']._serialized_start=872
-  _globals['_TASKEND']._serialized_end=974
-  _globals['_OUTPUT']._serialized_start=1066
-  _globals['_OUTPUT']._serialized_end=1194
+  _globals['_TASKNEWS']._serialized_end=891
+  _globals['_TASKEND']._serialized_start=893
+  _globals['_TASKEND']._serialized_end=995
+  _globals['_READOUTPUTREQUEST']._serialized_start=997
+  _globals['_READOUTPUTREQUEST']._serialized_end=1072
+  _globals['_READOUTPUTRESPONSE']._serialized_start=1075
+  _globals['_READOUTPUTRESPONSE']._serialized_end=1267
+  _globals['_OUTPUTPART']._serialized_start=1269
+  _globals['_OUTPUTPART']._serialized_end=1343
+  _globals['_STOREDOUTPUT']._serialized_start=1345
+  _globals['_STOREDOUTPUT']._serialized_end=1465
+  _globals['_STEPOUTPUT']._serialized_start=1467
+  _globals['_STEPOUTPUT']._serialized_end=1506
+  _globals['_OUTPUT']._serialized_start=1598
+  _globals['_OUTPUT']._serialized_end=1793
 # @@protoc_insertion_point(module_scope)

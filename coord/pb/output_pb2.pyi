@@ -84,20 +84,22 @@ class FollowResponse(_message.Message):
     def __init__(self, news: _Optional[_Iterable[_Union[TaskNews, _Mapping]]] = ...) -> None: ...
 
 class TaskNews(_message.Message):
-    __slots__ = ("id", "fencing_token", "chunks", "end", "failure", "is_unknown")
+    __slots__ = ("id", "fencing_token", "chunks", "end", "failure", "is_unknown", "is_durable")
     ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     CHUNKS_FIELD_NUMBER: _ClassVar[int]
     END_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     IS_UNKNOWN_FIELD_NUMBER: _ClassVar[int]
+    IS_DURABLE_FIELD_NUMBER: _ClassVar[int]
     id: int
     fencing_token: int
     chunks: _containers.RepeatedCompositeFieldContainer[OutputChunk]
     end: TaskEnd
     failure: _stream_pb2.CallFailure
     is_unknown: bool
-    def __init__(self, id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., end: _Optional[_Union[TaskEnd, _Mapping]] = ..., failure: _Optional[_Union[_stream_pb2.CallFailure, _Mapping]] = ..., is_unknown: bool = ...) -> None: ...
+    is_durable: bool
+    def __init__(self, id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., end: _Optional[_Union[TaskEnd, _Mapping]] = ..., failure: _Optional[_Union[_stream_pb2.CallFailure, _Mapping]] = ..., is_unknown: bool = ..., is_durable: bool = ...) -> None: ...
 
 class TaskEnd(_message.Message):
     __slots__ = ("state", "error", "last_number")
@@ -108,3 +110,59 @@ class TaskEnd(_message.Message):
     error: str
     last_number: int
     def __init__(self, state: _Optional[_Union[_task_pb2.TaskState, str]] = ..., error: _Optional[str] = ..., last_number: _Optional[int] = ...) -> None: ...
+
+class ReadOutputRequest(_message.Message):
+    __slots__ = ("task_id", "fencing_token", "number")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    fencing_token: int
+    number: int
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., number: _Optional[int] = ...) -> None: ...
+
+class ReadOutputResponse(_message.Message):
+    __slots__ = ("header", "reset", "parts", "more", "fencing_token", "is_running", "is_complete")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
+    PARTS_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    IS_RUNNING_FIELD_NUMBER: _ClassVar[int]
+    IS_COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    header: _common_pb2.ResponseHeader
+    reset: bool
+    parts: _containers.RepeatedCompositeFieldContainer[OutputPart]
+    more: bool
+    fencing_token: int
+    is_running: bool
+    is_complete: bool
+    def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., reset: bool = ..., parts: _Optional[_Iterable[_Union[OutputPart, _Mapping]]] = ..., more: bool = ..., fencing_token: _Optional[int] = ..., is_running: bool = ..., is_complete: bool = ...) -> None: ...
+
+class OutputPart(_message.Message):
+    __slots__ = ("fencing_token", "chunks")
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    CHUNKS_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    chunks: _containers.RepeatedCompositeFieldContainer[OutputChunk]
+    def __init__(self, fencing_token: _Optional[int] = ..., chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ...) -> None: ...
+
+class StoredOutput(_message.Message):
+    __slots__ = ("chunks", "is_last", "ids", "steps")
+    CHUNKS_FIELD_NUMBER: _ClassVar[int]
+    IS_LAST_FIELD_NUMBER: _ClassVar[int]
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    chunks: _containers.RepeatedCompositeFieldContainer[OutputChunk]
+    is_last: bool
+    ids: _containers.RepeatedScalarFieldContainer[int]
+    steps: _containers.RepeatedCompositeFieldContainer[StepOutput]
+    def __init__(self, chunks: _Optional[_Iterable[_Union[OutputChunk, _Mapping]]] = ..., is_last: bool = ..., ids: _Optional[_Iterable[int]] = ..., steps: _Optional[_Iterable[_Union[StepOutput, _Mapping]]] = ...) -> None: ...
+
+class StepOutput(_message.Message):
+    __slots__ = ("step", "ids")
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    IDS_FIELD_NUMBER: _ClassVar[int]
+    step: str
+    ids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, step: _Optional[str] = ..., ids: _Optional[_Iterable[int]] = ...) -> None: ...

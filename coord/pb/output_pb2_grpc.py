@@ -44,6 +44,11 @@ class OutputStub(object):
                 request_serializer=coord_dot_v1_dot_output__pb2.FollowRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_output__pb2.FollowResponse.FromString,
                 _registered_method=True)
+        self.Read = channel.unary_unary(
+                '/coord.v1.Output/Read',
+                request_serializer=coord_dot_v1_dot_output__pb2.ReadOutputRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_output__pb2.ReadOutputResponse.FromString,
+                _registered_method=True)
 
 
 class OutputServicer(object):
@@ -65,6 +70,14 @@ class OutputServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Read(self, request, context):
+        """Returns a task's durable output after a position, one page at a time. A reader calls it when
+        the chunks from Follow do not continue its position, after it reconnects, and at the end.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_OutputServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -77,6 +90,11 @@ def add_OutputServicer_to_server(servicer, server):
                     servicer.Follow,
                     request_deserializer=coord_dot_v1_dot_output__pb2.FollowRequest.FromString,
                     response_serializer=coord_dot_v1_dot_output__pb2.FollowResponse.SerializeToString,
+            ),
+            'Read': grpc.unary_unary_rpc_method_handler(
+                    servicer.Read,
+                    request_deserializer=coord_dot_v1_dot_output__pb2.ReadOutputRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_output__pb2.ReadOutputResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -133,6 +151,33 @@ class Output(object):
             '/coord.v1.Output/Follow',
             coord_dot_v1_dot_output__pb2.FollowRequest.SerializeToString,
             coord_dot_v1_dot_output__pb2.FollowResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Read(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Output/Read',
+            coord_dot_v1_dot_output__pb2.ReadOutputRequest.SerializeToString,
+            coord_dot_v1_dot_output__pb2.ReadOutputResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -124,6 +124,11 @@ class TasksStub(object):
                 request_serializer=coord_dot_v1_dot_task__pb2.DeleteQueueRequest.SerializeToString,
                 response_deserializer=coord_dot_v1_dot_task__pb2.DeleteQueueResponse.FromString,
                 _registered_method=True)
+        self.ClearCache = channel.unary_unary(
+                '/coord.v1.Tasks/ClearCache',
+                request_serializer=coord_dot_v1_dot_task__pb2.ClearCacheRequest.SerializeToString,
+                response_deserializer=coord_dot_v1_dot_task__pb2.ClearCacheResponse.FromString,
+                _registered_method=True)
 
 
 class TasksServicer(object):
@@ -252,6 +257,14 @@ class TasksServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ClearCache(self, request, context):
+        """Removes cached results of a queue in batches. Repeat the call with a new sequence while `more` is
+        set.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_TasksServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -344,6 +357,11 @@ def add_TasksServicer_to_server(servicer, server):
                     servicer.DeleteQueue,
                     request_deserializer=coord_dot_v1_dot_task__pb2.DeleteQueueRequest.FromString,
                     response_serializer=coord_dot_v1_dot_task__pb2.DeleteQueueResponse.SerializeToString,
+            ),
+            'ClearCache': grpc.unary_unary_rpc_method_handler(
+                    servicer.ClearCache,
+                    request_deserializer=coord_dot_v1_dot_task__pb2.ClearCacheRequest.FromString,
+                    response_serializer=coord_dot_v1_dot_task__pb2.ClearCacheResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -832,6 +850,33 @@ class Tasks(object):
             '/coord.v1.Tasks/DeleteQueue',
             coord_dot_v1_dot_task__pb2.DeleteQueueRequest.SerializeToString,
             coord_dot_v1_dot_task__pb2.DeleteQueueResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ClearCache(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/coord.v1.Tasks/ClearCache',
+            coord_dot_v1_dot_task__pb2.ClearCacheRequest.SerializeToString,
+            coord_dot_v1_dot_task__pb2.ClearCacheResponse.FromString,
             options,
             channel_credentials,
             insecure,

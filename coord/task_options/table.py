@@ -39,4 +39,5 @@ OPTIONS: Final = (
     Option(name='affinity_key', type='text', in_needs=True, help='Tasks in the queue that share this key go to the same worker.', metavar='KEY'),
     Option(name='affinity_wait_ms', type='duration', max=31622400000, in_needs=True, only_with='affinity_key', help='Maximum wait for the preferred worker, after which any worker may claim the task. 0 means 3000.'),
     Option(name='payload_form', type='choice', words=('unspecified', 'single', 'named', 'none'), level=8, advisory=True, refusal='must be SINGLE, NAMED, NONE or unspecified', annotation='int', help="Whether the payload is the task function's only argument, or its arguments by name.", metavar='single|named|none', shown_default='inferred'),
+    Option(name='cache_ms', type='duration', max=31622400000, level=8, help='Reuse the result of a task with the same queue, type and payload if it is at most this old, and keep a new result for this long. 0 means no caching.'),
 )

@@ -119,3 +119,20 @@ class Queues:
         Raises FailedPreconditionError (QUEUE_NOT_EMPTY) if the queue has unfinished tasks. Pass
         `force` to cancel them instead."""
         return self._loop.run(self._inner.delete(queue, force=force, timeout_ms=timeout_ms))
+
+    def clear_cache(
+        self,
+        queue: str,
+        *,
+        type: str | None = None,  # noqa: A002
+        payload: bytes | None = None,
+        timeout_ms: int | None = None,
+    ) -> int:
+        """Remove cached results and return their number: all of a queue, those of one task `type`,
+        or that of one `payload` of the type. A payload above 1 MiB clears the whole type.
+        `timeout_ms` applies to each underlying request.
+
+        Raises NotFoundError if the queue does not exist."""
+        return self._loop.run(
+            self._inner.clear_cache(queue, type=type, payload=payload, timeout_ms=timeout_ms)
+        )

@@ -60,6 +60,7 @@ class TaskSpec:
     weight: int = 0
     size: int = 0
     payload_form: int = field(default=0, compare=False, hash=False)
+    cache_ms: int = 0
 
 
 class StoredOptions(NamedTuple):
@@ -80,6 +81,7 @@ class StoredOptions(NamedTuple):
     retry_jitter_permille: int = 0
     on_exhausted: int = 0
     payload_form: int = 0
+    cache_ms: int = 0
 
 
 def sets_stored_options(spec: TaskSpec) -> bool:
@@ -100,6 +102,7 @@ def sets_stored_options(spec: TaskSpec) -> bool:
         or spec.retry_jitter_permille
         or spec.on_exhausted
         or spec.payload_form
+        or spec.cache_ms
     )
 
 
@@ -121,6 +124,7 @@ def stored_options(spec: TaskSpec) -> StoredOptions:
         spec.retry_jitter_permille,
         spec.on_exhausted,
         spec.payload_form,
+        spec.cache_ms,
     )
 
 
@@ -141,6 +145,7 @@ def copy_options(options: StoredOptions, spec: TaskSpec) -> None:
     spec.retry_jitter_permille = options.retry_jitter_permille
     spec.on_exhausted = options.on_exhausted
     spec.payload_form = options.payload_form
+    spec.cache_ms = options.cache_ms
 
 
 def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912
@@ -207,6 +212,8 @@ def check_spec(spec: TaskSpec) -> Rejected | None:  # noqa: C901, PLR0912
         )
     if spec.on_exhausted and not 0 <= spec.on_exhausted <= 2:
         return invalid("on_exhausted", "on_exhausted must be one of DEAD, PAUSE, ASK")
+    if spec.cache_ms and not 0 <= spec.cache_ms <= 31_622_400_000:
+        return out_of_range("cache_ms", spec.cache_ms, 0, 31_622_400_000)
     return None
 
 
@@ -220,6 +227,10 @@ def _clear_level_3(spec: TaskSpec) -> None:
     spec.size = 0
 
 
+def _clear_level_8(spec: TaskSpec) -> None:
+    spec.cache_ms = 0
+
+
 def _clear_advisory_level_8(spec: TaskSpec) -> None:
     spec.payload_form = 0
 
@@ -227,5 +238,6 @@ def _clear_advisory_level_8(spec: TaskSpec) -> None:
 # A feature level, the function that clears its options, and whether they are advisory.
 OPTION_LEVELS: Final = (
     (3, _clear_level_3, False),
+    (8, _clear_level_8, False),
     (8, _clear_advisory_level_8, True),
 )
