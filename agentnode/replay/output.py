@@ -270,16 +270,17 @@ class DurableOutput:
         if delay_s < self._delay_s:
             self._delay_s = delay_s
             with contextlib.suppress(RuntimeError):  # the worker has ended
-                self._services.loop.call_soon_threadsafe(self._arm, delay_s, context=self._context)
+                self._services.loop.call_soon_threadsafe(self._arm, delay_s)
 
     def _arm(self, delay_s: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
         if not self._is_closed:
-            self._timer = self._services.loop.call_later(delay_s, self._start)
+            loop = asyncio.get_running_loop()
+            self._timer = loop.call_later(delay_s, self._start, context=self._context)
 
     def _start(self) -> None:
-        task = self._services.loop.create_task(self._store_quietly())
+        task = asyncio.create_task(self._store_quietly())
         self._background.add(task)
         task.add_done_callback(self._background.discard)
 

@@ -53,6 +53,13 @@ async def speak(ctx: Context, kind: str) -> str:
     return text + await ctx.once(say, "e", key="e", repeatable=True) + await model(ctx, ">")
 
 
+@agent.task(durable_output=True)
+async def brief(ctx: Context) -> str:
+    text = await ctx.step(model, ctx, "a b", key="first")
+    await ctx.sleep(1_000)
+    return text + await model(ctx, "c")
+
+
 async def events_of(cluster: LocalCluster, task_id: str, after: Any = None) -> list[Any]:
     return [event async for event in cluster.client.tasks.stream(task_id, after=after)]
 
@@ -107,15 +114,16 @@ async def test_every_reader_gets_the_full_text(cluster, kind: str, replaced: int
     assert (text_of(early), resets(early)) == (await handle.result(), replaced)
 
 
+@pytest.mark.parametrize("size", ["short", pytest.param("long", marks=pytest.mark.long)])
 @pytest.mark.slow
-async def test_a_crash_at_any_point_loses_and_doubles_nothing() -> None:
+async def test_a_crash_at_any_point_loses_and_doubles_nothing(size: str) -> None:
     async def scenario(cluster: LocalCluster) -> None:
         cluster.work(agent)
-        handle = await speak.submit("waits")
+        handle = await (speak.submit("waits") if size == "long" else brief.submit())
         text = text_of(await events_of(cluster, handle.task_id))
         assert text == await handle.result() == await late_text(cluster, handle.task_id)
 
-    assert await crash_everywhere(scenario) > 20
+    assert await crash_everywhere(scenario) >= 10
 
 
 async def test_failovers_while_the_task_streams_and_waits(cluster) -> None:

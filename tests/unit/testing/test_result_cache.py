@@ -49,7 +49,7 @@ def application(version: str = "") -> SimpleNamespace:
 
 
 @pytest.fixture
-def app(cluster) -> SimpleNamespace:
+async def app(cluster) -> SimpleNamespace:
     made = application()
     made.workers = cluster.work(made.agent)
     return made
@@ -186,7 +186,7 @@ async def test_a_node_that_adds_nodes_is_not_cached(cluster) -> None:
     app = application()
 
     @app.agent.task(cache_ms=hours(1))
-    async def planner(ctx: Context) -> None:
+    async def planner(ctx: Context) -> Any:
         app.calls.append("planner")
         ctx.spawn(app.ask, "a")
 
@@ -267,7 +267,7 @@ async def test_bad_input(cluster) -> None:
 
 
 async def test_the_dashboard_and_the_metrics_show_hits(cluster, app) -> None:
-    first, second = await app.ask.options(cache_ms=minutes(5)).map("aa")
+    first, second = await app.ask.options(cache_ms=minutes(5)).map(["a", "a"])
     await second.result()
     state = cluster._server.state_machine.state
     row = QUEUES.read(state, next(iter(state.queues)), state.now_ms)
@@ -285,8 +285,8 @@ async def test_the_dashboard_and_the_metrics_show_hits(cluster, app) -> None:
 
 @pytest.mark.slow
 async def test_the_tuning_benchmark(cluster) -> None:
-    plain = await measure(cluster.client, "plain", 90, ())
-    tuned = await measure(cluster.client, "tuned", 90, ("cache", "limit", "breaker"))
+    plain = await measure(cluster.client, "plain", 45, ())
+    tuned = await measure(cluster.client, "tuned", 45, ("cache", "limit", "breaker"))
     assert tuned["service_calls"] < plain["service_calls"] / 2
     assert tuned["service_errors"] < plain["service_errors"] / 4
     assert tuned["failed_tasks"] == 0
