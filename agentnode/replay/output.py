@@ -298,7 +298,7 @@ class DurableOutput:
             return await self._send(items)
         return list(await self._services.journal.write(task, items))
 
-    async def read(self, task_id: str, **options: Any) -> Sequence[JournalEntry]:
+    async def read(self, task_id: str, **options: Any) -> list[JournalEntry]:
         """See `JournalApi.read`."""
         return await self._services.journal.read(task_id, **options)
 

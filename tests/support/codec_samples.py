@@ -963,6 +963,11 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
         SubmitTasks([TaskSpec("r", b"", payload_form=2)]),
     ),
     (
+        K.SUBMIT_TASKS,
+        task_pb2.SubmitRequest(header=HEADER, tasks=[task_pb2.TaskSpec(queue="r", cache_ms=2)]),
+        SubmitTasks([TaskSpec("r", b"", cache_ms=2)]),
+    ),
+    (
         K.WAIT_TASK,
         wait_pb2.SuspendRequest(
             header=HEADER, task_id="t1", fencing_token=2, timeout_ms=3, journal_length=4
