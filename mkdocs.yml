@@ -31,6 +31,7 @@ nav:
           - guides/workers.md
           - guides/values.md
           - guides/history.md
+          - guides/schedules.md
           - guides/large-values.md
           - guides/retries.md
           - guides/tracing.md
@@ -70,6 +71,7 @@ nav:
           - guides/examples/support.md
           - guides/examples/evaluation.md
           - guides/examples/planner.md
+          - guides/examples/recommender.md
           - guides/examples/placement.md
           - guides/examples/saga.md
           - guides/examples/try_confirm_cancel.md
@@ -102,6 +104,7 @@ nav:
           - reference/serialization.md
           - reference/exec-protocol.md
           - reference/scheduling.md
+          - reference/schedules.md
           - reference/keys.md
           - reference/topics.md
           - reference/versions.md

@@ -9,7 +9,15 @@ import sys
 from coord.client import CoordError, WorkflowFailedError
 from coord.localcluster import LocalClusterError
 
-NAMES = ("evaluation", "placement", "planner", "saga", "support", "try_confirm_cancel")
+NAMES = (
+    "evaluation",
+    "placement",
+    "planner",
+    "recommender",
+    "saga",
+    "support",
+    "try_confirm_cancel",
+)
 
 
 def main(arguments: list[str]) -> int:

@@ -11,6 +11,7 @@ from collections.abc import (
     Mapping,
 )
 from contextlib import suppress
+from datetime import datetime
 from functools import cached_property
 from typing import Any
 
@@ -29,6 +30,7 @@ from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord import clock
 from coord.client import Fence
+from coord.client.schedules.types import SCHEDULE_LABEL, due_time_in
 from coord.pb.workflow_pb2 import Commit
 
 MAX_CHECKPOINT_BYTES = 1_048_576
@@ -66,6 +68,16 @@ class BaseContext:
     def logger(self) -> Any:
         """A structlog logger bound to the task, its workflow and the attempt."""
         return structlog.get_logger("agentnode.task").bind(**self._held.log_fields)
+
+    @property
+    def schedule(self) -> str | None:
+        """The name of the schedule that started this task or its workflow, if one did."""
+        return self.labels.get(SCHEDULE_LABEL)
+
+    @property
+    def due_time(self) -> datetime | None:
+        """The due time of a scheduled run in UTC, however late it starts; otherwise None."""
+        return due_time_in(self.labels)
 
     @property
     def fence(self) -> Fence:

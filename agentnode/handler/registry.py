@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import inspect
 import typing
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Protocol, TypeVar
@@ -18,11 +18,13 @@ from agentnode.base.values import UNUSABLE, ValueType, annotated, encode, to_byt
 from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
-from coord.client import AppVersion
+from coord.client import AppVersion, Client
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
 Arguments = tuple[Sequence[object], Mapping[str, object]]
+PutSchedule = Callable[[Client], Awaitable[str]]
+"""A function that stores one schedule, and returns the outcome of `client.schedules.put`."""
 
 
 class CallForm(Protocol):
@@ -146,6 +148,7 @@ class Registry:
         if not isinstance(version, str | None):
             raise TypeError(f"version must be a string such as '2', not {version!r}")
         self.version = version or ""
+        self.schedules: dict[str, PutSchedule] = {}  # by name; see `Agent.schedule`
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
 

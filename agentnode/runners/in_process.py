@@ -13,7 +13,7 @@ import contextvars
 import functools
 import os
 import threading
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Protocol
 
 from agentnode.base.held import HeldTask
@@ -32,7 +32,7 @@ from agentnode.errors import PayloadMismatchError
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.handler.current import set_current_context
 from agentnode.handler.parenthood import as_parent
-from agentnode.handler.registry import Handler, Registry
+from agentnode.handler.registry import Handler, PutSchedule, Registry
 from agentnode.handler.results import Result
 from agentnode.handler.workflow_input import Input, parts_of, payload_of
 from agentnode.replay.branches import HANDLER_THREAD
@@ -45,7 +45,7 @@ _EXIT_FORKED = 70
 
 class Runner(Protocol):
     """The interface of a runner, which runs one attempt and returns its outcome. An optional
-    `version` attribute gives the application version."""
+    `version` attribute gives the application version, and `schedules` its schedules."""
 
     async def run(self, held: HeldTask, services: ContextServices) -> Outcome:
         """Return when the handler has ended, also after `held` was cancelled.
@@ -79,6 +79,11 @@ class RegistryRunner:
     def version(self) -> str:
         """The application version, or "" if there is none."""
         return self._registry.version
+
+    @property
+    def schedules(self) -> Mapping[str, PutSchedule]:
+        """The schedules that a worker stores when it starts."""
+        return self._registry.schedules
 
     def timeout_ms(self, held: HeldTask) -> int:
         handler = self.handler_of(held)

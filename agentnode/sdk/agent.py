@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 from os import PathLike
@@ -16,6 +16,7 @@ from agentnode.sdk.connections import Connections
 from agentnode.sdk.function import CoroutineTask, P, PlainTask, R
 from agentnode.sdk.nodes import Node
 from agentnode.sdk.options import FunctionOptions, resolved
+from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow import WorkflowFunction, WorkflowOptions, workflow_options
 from coord.client import Client, Credentials
@@ -131,6 +132,37 @@ class Agent:
         return WorkflowDeclaration(
             name, self._connections, rules, options.get("budget"), self.registry
         )
+
+    def schedule(
+        self,
+        cron: str = "",
+        *,
+        name: str = "",
+        args: Sequence[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+        **options: Unpack[ScheduleOptions],
+    ) -> ScheduleDeclaration:
+        """Run a task or workflow on a schedule. Put this above its decorator; a plain function
+        becomes a task.
+
+            @agent.schedule("0 3 * * *", tz="Europe/Berlin", overlap="skip")
+            @agent.task()
+            async def nightly(ctx: Context) -> None: ...
+
+        `name` defaults to that of the task or workflow, and each run gets `args` and `kwargs`. For
+        the other options, see `client.schedules.put`. Raises ValueError for a bad expression.
+
+        Each worker stores the schedule when it starts, which neither resets nor resumes it.
+        Removing the decorator does not delete the schedule: use `coord schedule delete`.
+        """
+        arguments = (args, kwargs or {})
+        return ScheduleDeclaration(self.registry, self.task(), name, cron, arguments, options)
+
+    async def put_schedules(self) -> dict[str, str]:
+        """Store the declared schedules, as a starting worker does, and return "created", "updated"
+        or "unchanged" for each name. Use this in a deployment job if workers lack the rights."""
+        client = await self._connections.client()
+        return {name: await put(client) for name, put in self.registry.schedules.items()}
 
     def _add(
         self,

@@ -170,6 +170,15 @@ class TaskFunction(Generic[P, R]):
             self._version,
         )
 
+    def as_scheduled(self, *args: P.args, **kwargs: P.kwargs) -> Mapping[str, Any]:
+        """Describe a run with these arguments for `client.schedules.put`."""
+        return {"task": self.spec(*args, **kwargs)}
+
+    async def define_limits(self, client: Client) -> None:
+        """Create the rate limit that the task uses. `submit` does this automatically."""
+        async with limits_defined(client, Prerequisites(rates=rates_of(self._options))):
+            pass
+
     def node_options(self) -> Mapping[str, Any]:
         """Return the task options in the form that a workflow node uses."""
         undone = {name: Item() for name in self._signature.names[:1]}

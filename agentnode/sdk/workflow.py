@@ -195,6 +195,10 @@ class WorkflowFunction(Generic[P, R]):
             pack=functools.partial(packed, self.result_type),
         )
 
+    def as_scheduled(self, *args: Any, **kwargs: Any) -> Mapping[str, Any]:
+        """Describe a run with these arguments for `client.schedules.put`."""
+        return {"workflow": self, "input": self._payload(args, kwargs)}
+
     async def upgrade(self, workflow_id: str) -> str:
         """Switch a running workflow to this definition, and return its digest. Nodes that have
         already opened must be unchanged. If the agent has a version, the remaining nodes run on

@@ -49,6 +49,7 @@ from agentnode.runners.in_process import Runner
 from agentnode.worker.heartbeat import Heartbeats
 from agentnode.worker.lease_keeper_client import KeeperProcess
 from agentnode.worker.offer import Offer
+from agentnode.worker.schedules import store_schedules
 from agentnode.worker.settlement import Ending, Settlement
 from coord import clock
 from coord.client import Client
@@ -184,12 +185,14 @@ class Worker:
             lend_slot=Lender(asyncio.get_running_loop(), self._lend_slot).lent,
         )
         offering = asyncio.create_task(self._offer.run())
+        schedules = getattr(self._runner, "schedules", {})
+        storing = asyncio.create_task(store_schedules(cast(Client, self._client), schedules))
         try:
             await self._first_offer(offering)
             await self._serve(self._charges.serving(services), offering)
         finally:
             self._charges.close()
-            await _end(offering)
+            await _end(offering, storing)
 
     async def _first_offer(self, offering: asyncio.Task[None]) -> None:
         """Wait until the cluster knows what this worker offers, before it claims anything."""

@@ -38,7 +38,7 @@ class Timing:
     agents: tuple[int, ...] = (10, 100)
     idle_s: float = 10.0  # idle agents speak every four seconds
     streams: int = 1_000  # tasks with output
-    watchers: int = 1_000  # ten times as many idle ones, and a hundred times as many leases
+    watchers: int = 1_000  # ten times as many idle ones, and 100 times as many leases or schedules
     sizes: tuple[int, ...] = (3, 5)
     state_tasks: int = 100_000
     approvals: int = 100_000  # workflows that wait for people

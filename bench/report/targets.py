@@ -47,6 +47,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.keys import watches
+from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
 
 DEEP = "1,000,000 pending"
@@ -81,6 +82,7 @@ PACED_P99 = dataclasses.replace(
     title="1,000 watchers and a slow writer, p99",
     label=watches.fan_out_row(1_000, watches.PACED_PER_SECOND),
 )
+IDLE_SCHEDULES = (idle_schedules.NAME, idle_schedules.row(100_000))
 IDLE_WATCHES = ("idle-watches", watches.idle_row(10_000))
 LEASE_EXPIRY = ("lease-expiry", watches.expiry_row(100_000), "pause_ms")
 LEASES = Headline("Lease grant + revoke, 32 callers", "leases", watches.GRANTS)
@@ -341,6 +343,15 @@ CLAIMS: tuple[Claim, ...] = (
     _ratio(0, FAN_OUT, "etcd", 0.5),
     _ratio(0, FAN_OUT_P99, "etcd", 0.5),
     _ratio(0, PACED_P99, "etcd", 0.5),
+    _value(0, "100,000 idle schedules: memory", (*IDLE_SCHEDULES, "bytes_each"), 1_024, "bytes"),
+    _value(0, "100,000 idle schedules: CPU", (*IDLE_SCHEDULES, "cpu_percent"), 1, "%"),
+    _value(
+        0,
+        "100,000 idle schedules: CPU with a leader change",
+        (*IDLE_SCHEDULES, "new_leader_cpu_percent"),
+        1,
+        "%",
+    ),
     _value(0, "10,000 idle watches: memory", (*IDLE_WATCHES, "memory_mb"), 50, "MB"),
     _value(0, "10,000 idle watches: CPU", (*IDLE_WATCHES, "cpu_percent"), 2, "%"),
     _value(0, "100,000 leases expire together: longest pause", LEASE_EXPIRY, 50, "ms"),

@@ -33,6 +33,7 @@ from bench.scenarios import (
 )
 from bench.scenarios.base import Scenario
 from bench.scenarios.keys import watches
+from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
 
 SCENARIOS: dict[str, Scenario] = {
@@ -61,6 +62,7 @@ SCENARIOS: dict[str, Scenario] = {
         tuning.SCENARIO,
         placement.SCENARIO,
         streams.SCENARIO,
+        idle_schedules.SCENARIO,
         *watches.SCENARIOS,
         steps.SCENARIO,
         counts.SCENARIO,

@@ -14,6 +14,7 @@ from chaos.checkers.models import MODELS
 from chaos.checkers.queue import check_queue
 from chaos.checkers.register import linearizable_as
 from chaos.checkers.result import Checker
+from chaos.checkers.schedules import check_schedules
 from chaos.checkers.sets import check_sets
 from chaos.checkers.topics import check_topics
 from chaos.checkers.watches import check_key_leases, check_watches
@@ -33,6 +34,7 @@ CHECKERS: dict[str, Checker] = {
     "topic": check_topics,
     "queue": check_queue,
     "limits": check_limits,
+    "schedules": check_schedules,
     "agents": check_agents,
     "journal": check_journal,
     "workflows": check_workflows,

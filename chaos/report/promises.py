@@ -16,6 +16,7 @@ WORKLOADS: Final = {
     "semaphores": "No more permits are held than the limit allows, and none is leaked.",
     "elections": "There is one leader at a time, and none writes after its successor.",
     "leases": "Nobody gets a lock before the lease of its holder is over.",
+    "schedules": "Each due time starts exactly one run, and none starts early.",
     "watches": "Every watcher receives each change once and in order.",
     "key-leases": "A key lasts as long as its lease, and is deleted afterwards.",
     "topics": "No message is lost, stored twice, reordered, or delivered once acknowledged.",

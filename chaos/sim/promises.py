@@ -30,6 +30,7 @@ from chaos.sim.workloads.rules import Credentials
 from chaos.sim.workloads.waits import Signals
 from chaos.sim.workloads.workflows import Flows
 from coord.core.base.values import same_content
+from coord.core.schedules.records import SCHEDULE_LABEL
 from coord.core.state import State
 from coord.core.tasks.accounting import is_compact
 from coord.core.tasks.records import Task
@@ -169,8 +170,8 @@ class Promises:
 
 def _is_first_of_its_type(task: Task) -> bool:
     """Return whether no other task has the type of this one, unless it was submitted twice. The
-    tasks of a gang share a type, and so do those of workflows."""
-    if task.flow is not None:
+    tasks of a gang share a type, and so do those of workflows and schedules."""
+    if task.flow is not None or SCHEDULE_LABEL in dict(task.labels):
         return False
     demands = None if task.needs is None else task.needs.demands
     return demands is None or demands.gang in {0, task.serial}

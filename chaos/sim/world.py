@@ -29,6 +29,7 @@ from chaos.sim.values import ValueChecks
 from chaos.sim.workloads.clients import PATIENCE_S, SimClient
 from chaos.sim.workloads.grants import GrantsClient
 from chaos.sim.workloads.rules import Warden
+from chaos.sim.workloads.schedules import Deployers
 from chaos.sim.workloads.topics import TopicsClient, check_topic
 from chaos.sim.workloads.watches import KeyClients
 from coord.core.batch import Applied
@@ -103,6 +104,7 @@ class World:
         if plan.guarded:
             Warden(plan, self.clock, self, self.promises.credentials)
         self.keys = KeyClients(self) if plan.profile == "watches" else None
+        self.schedules = Deployers(self) if plan.profile == "schedules" else None
         self.values = ValueChecks(plan.seed, self.invariants, self.nodes.values(), self.guard)
         self.faults = FaultInjector(self, self.values)
         self._rng = Random(f"clients/{plan.seed}")
@@ -210,6 +212,8 @@ class World:
             self.invariants.finish(node)
         self.promises.check_state(self.invariants.machine.state)
         self.bounds.check_state(self.invariants.machine.state)
+        if self.schedules is not None:
+            self.schedules.check()
         self.promises.check_history()
         if any(isinstance(client, TopicsClient) for client in self.clients):
             check_topic(self.promises.events, self.invariants.machine.state)

@@ -15,6 +15,7 @@ from chaos.stores import shares, topics
 from chaos.stores.flows import StoredFlow
 from chaos.stores.memory import MemoryStore, Place, StoredSession, StoredTask
 from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, total
+from chaos.stores.schedules import RedeployFiresAgain
 from coord.client import Compare, KeyValue, TaskState, WatchEvent
 
 EVERY = 10  # one in this many calls goes wrong
@@ -344,6 +345,7 @@ BROKEN: Mapping[str, tuple[Callable[[], MemoryStore], tuple[str, ...]]] = {
     "leaks permits": (lambda: MemoryStore(shares=shares.LeakedPermits()), ("semaphores",)),
     "ignores fences": (lambda: MemoryStore(shares=shares.NoFences()), ("elections",)),
     "reports an old leader": (lambda: MemoryStore(shares=shares.CachedLeader()), ("elections",)),
+    "fires twice": (lambda: MemoryStore(schedules=RedeployFiresAgain()), ("schedules",)),
     "commits twice": (CommitsTwice, ("tasks", "agents")),
     "forgets acknowledged tasks": (ForgetsTasks, ("tasks", "agents")),
     "tears values": (TearsValues, ("tasks",)),

@@ -12,13 +12,14 @@ import builtins
 import itertools
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from types import TracebackType
 from typing import Self
 
 from chaos.stores.flows import MemoryWorkflows, StoredFlow
 from chaos.stores.keys import MemoryLeases, MemoryWatch
 from chaos.stores.room import NO_NEEDS, StoredNeeds, Thing, ThingSizes, total
+from chaos.stores.schedules import MemorySchedules
 from chaos.stores.shares import MemoryShares, Shares
 from chaos.stores.topics import MemoryTopics, StoredTopic
 from coord.client import (
@@ -103,6 +104,7 @@ class MemoryStore:
     steps: dict[Place, str] = field(default_factory=dict)  # outcomes
     effects: dict[Place, str | None] = field(default_factory=dict)  # None: nobody knows
     flows: dict[str, StoredFlow] = field(default_factory=dict)
+    schedules: MemorySchedules = field(default_factory=MemorySchedules)
     room: ThingSizes = field(default_factory=ThingSizes)
     revisions: itertools.count[int] = field(default_factory=lambda: itertools.count(1))
     last_revision: int = 0
@@ -465,7 +467,10 @@ class MemoryTasks:
         after: str = "",
     ) -> builtins.list[Task]:
         tasks = self._store.tasks.values()
-        return [_shown(task, queue) for task in tasks if not states or task.state in states]
+        return [_shown(task, queue) for task in tasks if not states or task.state in states] + [
+            replace(_shown(StoredTask("", b""), queue), spec=spec, submitted_unix_ms=started_ms)
+            for spec, started_ms in self._store.schedules.runs
+        ]
 
 
 class MemoryLimits:
@@ -517,6 +522,7 @@ class MemoryClient:
         self.topics = MemoryTopics(store.topic)
         self.tasks = MemoryTasks(store, session.session_id)
         self.limits = MemoryLimits(store)
+        self.schedules = store.schedules
         self.workers = MemoryWorkers(store, session.session_id)
         self.workflows = MemoryWorkflows(store)
 

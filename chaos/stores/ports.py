@@ -27,6 +27,7 @@ from coord.client import (
     SubmittedTask,
     Task,
     TaskHandle,
+    TaskSpec,
     TaskState,
     TopicInfo,
     TxnResult,
@@ -163,6 +164,27 @@ class TasksPort(Protocol):
     ) -> builtins.list[Task]: ...
 
 
+class ScheduleView(Protocol):
+    @property
+    def next_unix_ms(self) -> tuple[int, ...]: ...
+
+    @property
+    def started(self) -> int: ...
+
+    @property
+    def missed(self) -> int: ...
+
+
+class SchedulesPort(Protocol):
+    async def put(
+        self, name: str, *, every_ms: int, task: TaskSpec, catch_up_ms: int, jitter_ms: int
+    ) -> str: ...
+
+    async def get(self, name: str) -> ScheduleView: ...
+
+    async def delete(self, name: str) -> None: ...
+
+
 class LimitsPort(Protocol):
     async def set(self, name: str, *, slots: int | None = None) -> None: ...
 
@@ -235,6 +257,9 @@ class StoreClient(Protocol):
 
     @property
     def limits(self) -> LimitsPort: ...
+
+    @property
+    def schedules(self) -> SchedulesPort: ...
 
     @property
     def workers(self) -> WorkersPort: ...

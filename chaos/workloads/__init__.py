@@ -12,6 +12,7 @@ from chaos.workloads.leases import LeasesWorkload
 from chaos.workloads.limits import LimitsWorkload
 from chaos.workloads.locks import LocksWorkload
 from chaos.workloads.register import CasRegisterWorkload, RegisterWorkload
+from chaos.workloads.schedules import SchedulesWorkload
 from chaos.workloads.sets import SetWorkload
 from chaos.workloads.tasks import TasksWorkload
 from chaos.workloads.topics import TopicsWorkload
@@ -35,6 +36,7 @@ WORKLOADS: dict[str, type[Workload]] = {
         TopicsWorkload,
         TasksWorkload,
         LimitsWorkload,
+        SchedulesWorkload,
         AgentsWorkload,
         JournalWorkload,
         WorkflowsWorkload,

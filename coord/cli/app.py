@@ -49,6 +49,7 @@ MODULES: Final = {
     "task": "tasks.task",
     "workflow": "workflows.workflow",
     "history": "tasks.history",
+    "schedule": "tasks.schedule",
     "queue": "tasks.queue",
     "limit": "tasks.limit",
     "worker": "tasks.worker",

@@ -77,6 +77,7 @@ from coord.client.locks import LockExplanation, LockGrant, LockSet, WaitLink
 from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset
 from coord.client.primitives.barriers import BarrierPass
 from coord.client.primitives.fences import Fence
+from coord.client.schedules.types import Overlap, Schedule
 from coord.client.scheduling_types import (
     ActivityPoint,
     Blocker,
@@ -287,6 +288,7 @@ __all__ = [
     "OutputEvent",
     "OutputGap",
     "OutputReset",
+    "Overlap",
     "Parent",
     "PayloadForm",
     "PendingDecision",
@@ -313,6 +315,7 @@ __all__ = [
     "RunAttempt",
     "RunDetails",
     "RunPage",
+    "Schedule",
     "SessionExpiredError",
     "SessionInfo",
     "Stale",

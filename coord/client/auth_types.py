@@ -15,6 +15,7 @@ THINGS: Final = (
     "lock",
     "limit",
     "worker",
+    "schedule",
     "session",
     "workflow",
     "topic",

@@ -27,6 +27,7 @@ from coord.client.primitives.elections import Elections
 from coord.client.primitives.grants import Grants
 from coord.client.primitives.groups import Groups
 from coord.client.primitives.semaphores import Semaphores
+from coord.client.schedules.schedules import Schedules
 from coord.client.session import SessionKeeper, SessionOptions, Writer
 from coord.client.sessions import Sessions
 from coord.client.tasks.queues import Queues
@@ -123,6 +124,7 @@ class Client:
         self.limits = Limits(self._core)
         self.workers = Workers(self._core)
         self.deployments = Deployments(self._core)
+        self.schedules = Schedules(self._core)
         grants = Grants(self._core)
         self.locks = Locks(self._core, grants)
         self.semaphores = Semaphores(self._core, grants)

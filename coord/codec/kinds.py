@@ -12,6 +12,7 @@ from google.protobuf.message import Message
 
 from coord.codec import auth, backups, blobs, cluster, deployments, kv, locks, scheduling, sessions
 from coord.codec.row import Kind, KindError, KindRow
+from coord.codec.schedules import ROWS as SCHEDULE_ROWS
 from coord.codec.tasks import bulk, cache, history, journal, waits
 from coord.codec.tasks import commands as tasks
 from coord.codec.topics import commands as topics
@@ -36,6 +37,7 @@ DOMAIN_ROWS: Final = (
     auth.ROWS,
     workflows.ROWS,
     deployments.ROWS,
+    SCHEDULE_ROWS,
     backups.ROWS,
     blobs.ROWS,
 )

@@ -27,6 +27,7 @@ from coord.core.journal.commands import JOURNAL
 from coord.core.kv.domain import KV
 from coord.core.locks.commands import LOCKS
 from coord.core.registry import Registry
+from coord.core.schedules.commands import SCHEDULES
 from coord.core.scheduling.commands import SCHEDULING
 from coord.core.sessions.commands import SESSIONS
 from coord.core.state import State
@@ -50,6 +51,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     CHILDREN,
     BULK,
     DEPLOYMENTS,
+    SCHEDULES,
     BACKUPS,
     TOPICS,
     BLOBS,

@@ -8,13 +8,19 @@ from typing import Final
 
 from coord.core.backups.state import backups_of
 from coord.core.locks.state import BARRIER, GROUP, PLAIN
+from coord.core.schedules.state import MISSED, SKIPPED, STARTED, schedule_tables
 from coord.core.workflows.state.tables import flow_tables
-from coord.metrics.families import Family, Gauge, LabelValues, Node
+from coord.metrics.families import Counter, Family, Gauge, LabelValues, Node
 
 
 def _backup_age_s(node: Node) -> float | None:
     created_ms = backups_of(node.state).created_unix_ms
     return max(0, node.backend.clock.wall_ms() - created_ms) / 1000 if created_ms else None
+
+
+def _schedule_outcomes(node: Node) -> dict[LabelValues, float]:
+    totals = schedule_tables(node.state).totals
+    return {(outcome,): totals.get(outcome) or 0 for outcome in (STARTED, SKIPPED, MISSED)}
 
 
 def _holders(node: Node) -> dict[LabelValues, float]:
@@ -46,6 +52,23 @@ CLUSTER: Final[tuple[Family, ...]] = (
         "coord_workflows",
         "Workflows, including finished ones that are retained.",
         lambda node: len(flow_tables(node.state).by_name),
+    ),
+    Gauge("coord_schedules", "Schedules.", lambda node: len(schedule_tables(node.state).schedules)),
+    Gauge(
+        "coord_schedules_paused",
+        "Paused schedules.",
+        lambda node: schedule_tables(node.state).paused,
+    ),
+    Gauge(
+        "coord_schedules_blocked",
+        "Schedules whose run is refused, for example by a quota or for lack of rights.",
+        lambda node: schedule_tables(node.state).blocked,
+    ),
+    Counter(
+        "coord_schedule_runs_total",
+        "Runs of schedules that were started, skipped by the overlap policy, or missed.",
+        _schedule_outcomes,
+        ("outcome",),
     ),
     Gauge("coord_keys", "Keys in the key-value store.", lambda node: len(node.state.kv)),
     Gauge("coord_key_leases", "Leases on keys.", lambda node: len(node.state.kv.leases)),

@@ -34,6 +34,8 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_NODE_NOT_OPEN: _ClassVar[Reason]
     REASON_ALREADY_DECIDED: _ClassVar[Reason]
     REASON_LOCK_NOT_FOUND: _ClassVar[Reason]
+    REASON_SCHEDULE_NOT_FOUND: _ClassVar[Reason]
+    REASON_SCHEDULE_BUSY: _ClassVar[Reason]
     REASON_VERSION_NOT_FOUND: _ClassVar[Reason]
     REASON_LOCK_NOT_HELD: _ClassVar[Reason]
     REASON_BLOB_NOT_FOUND: _ClassVar[Reason]
@@ -116,6 +118,8 @@ REASON_WORKFLOW_ENDED: Reason
 REASON_NODE_NOT_OPEN: Reason
 REASON_ALREADY_DECIDED: Reason
 REASON_LOCK_NOT_FOUND: Reason
+REASON_SCHEDULE_NOT_FOUND: Reason
+REASON_SCHEDULE_BUSY: Reason
 REASON_VERSION_NOT_FOUND: Reason
 REASON_LOCK_NOT_HELD: Reason
 REASON_BLOB_NOT_FOUND: Reason

@@ -57,6 +57,7 @@ from coord.rpc.services.diagnosis import DiagnosisService
 from coord.rpc.services.history.service import HistoryService
 from coord.rpc.services.key_history import KeyHistoryService
 from coord.rpc.services.locks import LockService
+from coord.rpc.services.schedules import ScheduleService
 from coord.rpc.services.scheduling import SchedulingService
 from coord.rpc.services.sessions import SessionService
 from coord.rpc.services.tasks.bulk import BulkService
@@ -101,6 +102,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     WorkflowService,
     BulkService,
     DeploymentService,
+    ScheduleService,
     ActivityService,
     KeyHistoryService,
     HistoryService,
@@ -223,6 +225,9 @@ class RpcServer:
             self.state_machine, settings.history_directory, self.clock.wall_ms, self._spare_bytes
         )
         self.backend = self._make_backend()
+        self._driver.schedules.check_quota = lambda command: self.backend.quota.check(
+            self._state(), self.leadership.members.values(), command
+        )
         self._services = [make(self.backend) for make in services]
         self._methods = method_table(self.backend, self._services)
         self._dispatcher.add(self._methods.values())
@@ -246,6 +251,12 @@ class RpcServer:
             self.state_machine.on_applied(part.on_applied)
             self.state_machine.on_restored(part.on_restored)
             self.leadership.on_change(part.on_leader_change)
+
+    def check_idle_streams_every(self, seconds: float) -> None:
+        """Check the callers of streams less often while nothing is written. On virtual time, the
+        usual interval would make an idle day take seconds."""
+        self._callers.idle_s = seconds
+        self.state_machine.on_applied(lambda _: self._callers.look_soon())
 
     async def start(self) -> None:
         """Listen. The replicator is started by whoever made it, before or after.

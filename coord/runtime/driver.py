@@ -23,6 +23,7 @@ from coord.runtime.matches import Matches
 from coord.runtime.parts import Leadership, Part
 from coord.runtime.proposer import EntryLog, Proposer, ProposerLimits
 from coord.runtime.scheduler import OutcomeT, Scheduler
+from coord.runtime.schedules.firer import ScheduleFirer
 from coord.runtime.state_machine import ReplicatedStateMachine
 from coord.runtime.task_supply import TaskSupply
 from coord.runtime.ticker import Ticker
@@ -62,6 +63,7 @@ class Driver(Part, Generic[OutcomeT]):
             replicator, state_machine, self.proposer, leadership, scheduler, founding_level
         )
         self._supply = ValueSupply(state_machine, self.proposer, scheduler)
+        self.schedules = ScheduleFirer(state_machine, clock, self.proposer, scheduler)
         self._ticker = Ticker(
             clock, state_machine.next_deadline_ms, self.proposer.propose_empty, scheduler
         )
@@ -87,6 +89,7 @@ class Driver(Part, Generic[OutcomeT]):
         self.levels.tell()
         self._ticker.look()
         self._supply.look()
+        self.schedules.look()
 
     def on_restored(self) -> None:
         """See `Part.on_restored`."""
@@ -94,6 +97,7 @@ class Driver(Part, Generic[OutcomeT]):
         self.levels.tell()
         self._ticker.look()
         self._supply.look()
+        self.schedules.look()
 
     def on_leader_change(self, leadership: Leadership) -> None:
         """See `Part.on_leader_change`."""
@@ -102,6 +106,7 @@ class Driver(Part, Generic[OutcomeT]):
             self._ticker.lead()
             self.levels.lead()
             self._supply.lead()
+            self.schedules.lead()
             return
         self._clock.stop()
         self.rest()
@@ -119,3 +124,4 @@ class Driver(Part, Generic[OutcomeT]):
         self._ticker.rest()
         self.levels.rest()
         self._supply.rest()
+        self.schedules.rest()

@@ -39,6 +39,7 @@ START: Final = datetime(2030, 1, 1, tzinfo=UTC)
 _ADDRESS: Final = "local-cluster:1"
 _WORKER: Final = "worker"  # the user of all workers, if there are rules
 _MOST_SECONDS: Final = 30 * 86_400
+_IDLE_CHECK_S: Final = 600
 _MEMORY_BYTES: Final = 1 << 30
 
 
@@ -252,6 +253,7 @@ class LocalCluster:
             lambda machine: LocalReplicator("n1", machine, highest_level=HIGHEST_LEVEL),
             clock,
         )
+        self._server.check_idle_streams_every(_IDLE_CHECK_S)
         replicator = self._server.replicator
         assert isinstance(replicator, LocalReplicator)
         replicator.on_fatal(self._time.fail)
@@ -286,7 +288,7 @@ class LocalCluster:
         return InMemoryChannel(self._server.handlers, peer, self._context)
 
     def _wall_ns(self) -> int:
-        return int(self.now.timestamp() * 1_000) * 1_000_000
+        return round(self.now.timestamp() * 1_000) * 1_000_000
 
     def _is_behind(self) -> bool:
         """Return whether something is due that has not happened: deadlines that are close together

@@ -142,6 +142,7 @@ class _ExposedClient:
         self.workers, self.kv = client.workers, client.kv
         self.workflows, self.report_stuck = client.workflows, client.report_stuck
         self.auth, self.blobs = client.auth, client.blobs
+        self.schedules = client.schedules
 
 
 class Fleet:

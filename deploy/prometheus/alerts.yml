@@ -53,6 +53,14 @@ groups:
           summary: "The leader changes frequently."
           runbook: docs/operations/alerts.md#coordfrequentleaderchanges
 
+      - alert: CoordSchedulesBlocked
+        expr: max by (job) (coord_schedules_blocked) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster refuses the runs of a schedule."
+          runbook: docs/operations/alerts.md#coordschedulesblocked
+
       - alert: CoordOnHold
         expr: max by (job) (coord_on_hold) == 1
         for: 15m

@@ -59,6 +59,15 @@ tests:
         eval_time: 15m
         exp_samples: [{labels: '{alertname="CoordFrequentLeaderChanges"}', value: 1}]
 
+  - name: CoordSchedulesBlocked fires
+    interval: 1m
+    input_series:
+      - {series: 'coord_schedules_blocked{job="c", instance="n1"}', values: 1x20}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 13m
+        exp_samples: [{labels: '{alertname="CoordSchedulesBlocked"}', value: 1}]
+
   - name: CoordOnHold fires
     interval: 1m
     input_series:

@@ -27,6 +27,7 @@ EXEMPT = {
     "coord.cli.keys.guard": "/proc",
     "coord.web.dashboard.rendering": "its own static files",
     "coord.cli.new": "templates in the package",
+    "coord.cron": "the zone files of the tzdata package",
     "coord.demo": "the standard library, and its own report",
     "coord.wal": "the data directory",
     "coord.localcluster": "its own state, logs and /proc",

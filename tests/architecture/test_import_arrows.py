@@ -22,6 +22,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     "coord.audit_chain": (),
     "coord.tracing": (),
     "coord.core": ("coord.audit_chain",),
+    "coord.cron": (),
     "coord.histogram": (),
     "coord.pb": (),
     "coord.pointers": (),
@@ -43,6 +44,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     # How a node drives the state machine, without gRPC.
     "coord.runtime": (
         "coord.core",
+        "coord.cron",
         "coord.codec",
         "coord.ratelimit",
         "coord.replication",
@@ -71,6 +73,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
         "coord.security",
     ),
     "coord.rpc": (
+        "coord.cron",
         "coord.history",
         "coord.histogram",
         "coord.values",
@@ -167,6 +170,7 @@ ROOMS: dict[str, tuple[str, ...]] = {
     ),
     "agentnode": (
         "coord.tracing",
+        "coord.cron",
         "coord.client",
         "coord.clock",
         "coord.node.grpc_io",

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from coord.client import Client, Stale
+from coord.client import Client, Stale, TaskSpec
 from coord.client.sync import client as sync
 from coord.client.transport import channel
 from coord.client.transport.discovery import Discovery
@@ -82,6 +82,7 @@ async def prepare(cluster: Cluster) -> Cluster:
         await face.call("kv.put", "stale", "v")
         await face.call("topics.create", "stale")
         await face.call("limits.set", "stale", slots=1, by="user")
+        await face.call("schedules.put", "stale", "@yearly", task=TaskSpec("stale"), paused=True)
         stale = workflow_client_samples.definition("stale")
         await face.call("workflows.start", stale, workflow_id="stale")
         await face.call("workflows.start", stale, workflow_id="finished")

@@ -18,7 +18,7 @@ from coord.client import Budget, WorkflowNode
 from coord.client.workflows.convert import nodes_of
 from coord.demo.stdlib_report import workflow as report
 from coord.testing import LocalCluster
-from examples import evaluation, placement, planner, saga, try_confirm_cancel
+from examples import evaluation, placement, planner, recommender, saga, try_confirm_cancel
 from examples.support import agents as support
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -45,6 +45,7 @@ def check_picture(page: str, nodes: Sequence[WorkflowNode]) -> None:
     [
         ("evaluation", evaluation.evaluation),
         ("placement", placement.search_engine),
+        ("recommender", recommender.retrain),
         ("report", report.stdlib_report),
         ("saga", saga.book_trip),
         ("support", support.support),

@@ -50,6 +50,7 @@ NO_METHOD: Final = {
     "UseJoinToken",
     "Bootstrap",
     "RecordAudit",
+    "FireSchedule",
     "SupplyValues",
     "AdvanceBackupSchedule",
 }

@@ -1,37 +1,34 @@
 """A sample call of every public method of the client, for `test_client_paths.py`."""
 
 from __future__ import annotations
-
+from collections.abc import Awaitable
+from collections.abc import Callable
+from coord.client import Charges
+from coord.client import Compare
+from coord.client import Get
+from coord.client import HeartbeatItem
+from coord.client import JournalState
+from coord.client import JournalWrite
+from coord.client import NewMessage
+from coord.client import NotFoundError
+from coord.client import OutputEnd
+from coord.client import Put
+from coord.client import Rate
+from coord.client import SessionExpiredError
+from coord.client import TaskFilter
+from coord.client import TaskSpec
+from coord.client import TaskState
+from coord.client.sync import client as sync
+from coord.node.node import Node
+from dataclasses import dataclass
+from typing import Any
 import asyncio
 import inspect
 import io
 import itertools
-import tempfile
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from typing import Any
-
 import pytest
+import tempfile
 
-from coord.client import (
-    Charges,
-    Compare,
-    Get,
-    HeartbeatItem,
-    JournalState,
-    JournalWrite,
-    NewMessage,
-    NotFoundError,
-    OutputEnd,
-    Put,
-    Rate,
-    SessionExpiredError,
-    TaskFilter,
-    TaskSpec,
-    TaskState,
-)
-from coord.client.sync import client as sync
-from coord.node.node import Node
 
 _numbers = itertools.count(1)
 
@@ -467,6 +464,27 @@ async def _(face: Face, cluster: Cluster) -> None:
     await face.call("history.erase_queue", "recorded")
 
 
+@sample("schedules.put")
+@sample("schedules.get")
+@sample("schedules.list")
+@sample("schedules.pause")
+@sample("schedules.resume")
+@sample("schedules.trigger")
+@sample("schedules.backfill")
+@sample("schedules.cancel_backfill")
+@sample("schedules.delete")
+async def _(face: Face, cluster: Cluster) -> None:
+    assert await face.call("schedules.put", "s", "@yearly", task=TaskSpec("yearly")) == "created"
+    await face.call("schedules.pause", "s")
+    assert [one.state for one in await face.call("schedules.list")][:1] == ["paused"]
+    await face.call("schedules.resume", "s")
+    run_id = await face.call("schedules.trigger", "s")
+    assert (await face.call("schedules.get", "s")).last_run_id == run_id
+    assert await face.call("schedules.backfill", "s", 1, 2) == 0
+    await face.call("schedules.cancel_backfill", "s")
+    await face.call("schedules.delete", "s")
+
+
 @sample("deployments.list")
 @sample("deployments.set")
 @sample("deployments.unset")
@@ -835,6 +853,8 @@ READS: dict[str, tuple[Any, ...]] = {
     "workers.list": (),
     "topics.get": ("stale",),
     "topics.list": (),
+    "schedules.get": ("stale",),
+    "schedules.list": (),
     "deployments.list": (),
     "history.list": (),
     "history.status": (),

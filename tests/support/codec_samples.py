@@ -99,6 +99,7 @@ from coord.pb import (
 )
 from coord.pb import etcd_rpc_pb2 as etcd
 from coord.pb.workflow_pb2 import StartWorkflowRequest
+from tests.support.schedule_samples import OTHER_SCHEDULE_FIELDS, SCHEDULE_SAMPLES
 from tests.support.workflow_samples import (
     CLEANUP_SAMPLE,
     KEYS_SAMPLE,
@@ -472,6 +473,7 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
         history_pb2.EraseRunsRequest(header=HEADER, task_id="t1", queue="q"),
         EraseRuns("t1", queue="q"),
     ),
+    **SCHEDULE_SAMPLES,
     K.SET_DEPLOYMENT: (
         deployment_pb2.SetDeploymentRequest(header=HEADER, version="2", share=10),
         SetDeployment("2", 10),
@@ -902,6 +904,7 @@ def _with_compressed(**fields: Any) -> common_pb2.RequestHeader:
 
 
 LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
+    *OTHER_SCHEDULE_FIELDS,
     (
         K.SIGNAL_TASK,
         wait_pb2.SignalRequest(

@@ -27,6 +27,7 @@ from coord.pb import (
     key_history_pb2,
     lock_pb2,
     output_pb2,
+    schedule_pb2,
     scheduling_pb2,
     session_pb2,
     stream_pb2,
@@ -47,6 +48,7 @@ _FILES = (
     topic_pb2,
     bulk_pb2,
     fence_pb2,
+    schedule_pb2,
     *(scheduling_pb2, session_pb2, stream_pb2, task_pb2, wait_pb2, work_pb2, workflow_pb2),
 )
 F = FieldDescriptor

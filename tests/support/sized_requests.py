@@ -21,6 +21,8 @@ from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
 from coord.core.kv.transactions import KvOp, KvTxn
 from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.locks.commands import AcquireLock, JoinLock, SetLockValue
+from coord.core.schedules.commands import PutSchedule
+from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.sessions.commands import OpenSession
@@ -102,6 +104,9 @@ REQUESTS: dict[str, tuple[Ask, ...]] = {
         lambda n: SetLockValue("g", 1, b"v" * n),
     ),
     "max_fences": (lambda n: FencedTxn([Fence("", "l", 1)] * n, KvTxn([], [], [])),),
+    "max_schedule_payload_bytes": (
+        lambda n: PutSchedule("s", Timing(every_ms=1_000), TaskSpec("q", bytes(n))),
+    ),
     "max_name_bytes": (
         lambda n: PauseQueue("q" * n, True),
         lambda n: SubmitTasks([replace(SPEC, queue="q" * n)]),

@@ -100,7 +100,9 @@ class SimNode(ABC):
         self.witnesses: set[str] = set()  # defects of the published engine that were seen in action
         self._rng = Random(f"node/{plan.seed}/{node_id}")
         rate = self._rng.uniform(0.98, 1.02) if plan.drift else 1.0
-        self.clock = NodeClock(clock, self._rng.uniform(0, 1_000), rate)
+        # A schedule would spend the whole run waiting for a clock that is minutes behind.
+        spread_s = 3 if plan.profile == "schedules" else 1_000
+        self.clock = NodeClock(clock, self._rng.uniform(0, spread_s), rate)
         self._sim_clock = clock
         self.scheduler = NodeScheduler(self)
 

@@ -28,6 +28,7 @@ from coord.client.sync.leases import Leases
 from coord.client.sync.limits import Limits
 from coord.client.sync.locks import Locks
 from coord.client.sync.queues import Queues
+from coord.client.sync.schedules import Schedules
 from coord.client.sync.semaphores import Semaphores
 from coord.client.sync.sessions import Sessions
 from coord.client.sync.tasks import Tasks
@@ -116,6 +117,7 @@ class Client(BlockingClient):
         self.limits = Limits(self._loop, self._inner.limits)
         self.workers = Workers(self._loop, self._inner.workers)
         self.deployments = Deployments(self._loop, self._inner.deployments)
+        self.schedules = Schedules(self._loop, self._inner.schedules)
         self.locks = Locks(self._loop, self._inner.locks)
         self.semaphores = Semaphores(self._loop, self._inner.semaphores)
         self.barriers = Barriers(self._loop, self._inner.barriers)

@@ -92,13 +92,16 @@ _OBJECTS: Final = {
     "topic": "this topic",
     "limit": "this limit",
     "worker": "this worker",
+    "schedule": "this schedule",
     "session": "this session",
     "workflow": "this workflow",
     "cluster": "the cluster",
     "security": "users, roles and tokens",
     "backup": "backups",
 }
-_IN_NAMESPACES: Final = frozenset({"queue", "topic", "lock", "limit", "worker", "session"})
+_IN_NAMESPACES: Final = frozenset(
+    {"queue", "topic", "lock", "limit", "schedule", "worker", "session"}
+)
 _PREPOSITIONS: Final = {"submit": "submit to", "work": "work on"}
 
 

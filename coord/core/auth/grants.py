@@ -53,7 +53,7 @@ BUILT_IN: Final[Mapping[str, tuple[Rule, ...]]] = {
     "submitter": (
         *_READ,
         *_all((Verb.SUBMIT, Thing.QUEUE), (Verb.SUBMIT, Thing.WORKFLOW)),
-        *_all((Verb.SUBMIT, Thing.TOPIC)),
+        *_all((Verb.SUBMIT, Thing.TOPIC), (Verb.WRITE, Thing.SCHEDULE)),
     ),
     "operator": _all(*[(verb, thing) for verb in FIRST_VERBS for thing in _OPEN_THINGS]) + _USE,
     ADMIN: _all(*[(verb, thing) for verb in FIRST_VERBS for thing in Thing]) + _USE,

@@ -48,6 +48,7 @@ def rule_terms(level: int) -> tuple[tuple[Verb, ...], tuple[Thing, ...]]:
     """Return the verbs and the things that a rule may name below `RIGHTS_LEVEL`."""
     things = [one for one in Thing if one is not Thing.WORKFLOW or level >= _WORKFLOW_LEVEL]
     things.remove(Thing.TOPIC)
+    things.remove(Thing.SCHEDULE)
     things.remove(Thing.BACKUP)
     return FIRST_VERBS, tuple(things)
 

@@ -44,6 +44,7 @@ class Thing(StrEnum):
     WORKER = "worker"
     WORKFLOW = "workflow"  # by the names of their definitions; from level 6 on
     TOPIC = "topic"  # with its subscriptions; from level 8 on
+    SCHEDULE = "schedule"  # from level 8 on
     SESSION = "session"
     CLUSTER = "cluster"
     SECURITY = "security"  # users, roles, tokens, members, the audit log

@@ -46,6 +46,7 @@ new level. The level never goes down.
               the right to take backups, and the record of the last backup and of the schedule;
               restored clusters, and their hold;
               the result cache;
+              schedules;
               leases on keys;
               topics and subscriptions, and rules that name them;
               the state holds references in place of large values;
@@ -58,8 +59,8 @@ in the domain's `legacy` module, because old logs are replayed with it.
 """
 
 from __future__ import annotations
-
 from typing import Final
+
 
 HIGHEST_LEVEL: Final = 8
 """The highest level that this build supports."""

@@ -86,6 +86,8 @@ class Limits:
     max_workflow_events: int = 10_000  # per workflow
     max_workflow_steps: int = 200  # evaluation steps per batch
     max_decisions: int = 100  # quorum of an approval
+    max_schedules: int = 500_000  # (level 8)
+    max_schedule_payload_bytes: int = 65_536  # the task payload or workflow input of a schedule
     upload_ttl_ms: int = 600_000  # after the latest chunk of a blob (level 8)
     max_history_erasures: int = 100_000  # that are kept for nodes that catch up (level 8)
     # ---- topics (level 8)

@@ -37,6 +37,8 @@ class Reason(StrEnum):
     LOCK_NOT_FOUND = "LOCK_NOT_FOUND"
     LIMIT_NOT_FOUND = "LIMIT_NOT_FOUND"  # a named limit
     VERSION_NOT_FOUND = "VERSION_NOT_FOUND"  # of an application
+    SCHEDULE_NOT_FOUND = "SCHEDULE_NOT_FOUND"
+    SCHEDULE_BUSY = "SCHEDULE_BUSY"  # its previous run or backfill has not finished
     INFEASIBLE = "INFEASIBLE"  # a task that nobody could ever take
     LOCK_NOT_HELD = "LOCK_NOT_HELD"
     REVISION_COMPACTED = "REVISION_COMPACTED"  # metadata: compacted

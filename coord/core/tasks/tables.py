@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final, TypeVar
 
 from coord.core.base.context import Context
@@ -58,6 +58,7 @@ class TaskTables:
         "cache",
         "compact_after",
         "elsewhere",
+        "end_watchers",
         "family",
         "finished",
         "flows",
@@ -129,6 +130,8 @@ class TaskTables:
         # Forgotten tasks whose journals `coord.core.journal` has not removed yet.
         self.left_journals: SortedKeys[int] = SortedKeys()
         self.left_journals_size = 0  # bytes
+        # What to call when the run with a serial ends. It may change only derived data.
+        self.end_watchers: dict[int, Callable[[], None]] = {}
         self._shared: dict[Any, Any] = {}
         # What evaluates workflows. It registers itself, and no task needs it before that.
         self.flows: Flows

@@ -172,6 +172,8 @@ def enter_finished(
         resize(tables, queue, task, task_size(task, compact=False))
         arm(ctx, task)
         tables.finished[task.serial] = None
+    if task.serial in tables.end_watchers:
+        tables.end_watchers.pop(task.serial)()
     if len(tables.family.links):
         _tell_family(tables.family, task)
     ctx.emit(_TASK_FINISHED, task_id_of(task.serial))

@@ -34,6 +34,8 @@ class StreamCallers:
     """See the module. `problem` returns why a caller may not be here any more."""
 
     def __init__(self, problem: Callable[[Caller], CallError | None], timers: Timers) -> None:
+        self.idle_s = _LOOK_S  # between two looks; to raise it, call `look_soon` after each entry
+        self._due = 0.0
         self._problem = problem
         self._timers = timers
         self._streams: dict[Caller, set[Held]] = {}
@@ -60,14 +62,21 @@ class StreamCallers:
             if not streams:
                 del self._streams[stream.caller]
 
-    def _look_later(self) -> None:
-        self._timer = self._timers.call_at(self._timers.time() + _LOOK_S, self._on_time)
+    def look_soon(self) -> None:
+        """Look within the usual interval, even if `idle_s` is longer."""
+        if self._timer is not None and self._due > self._timers.time() + _LOOK_S:
+            self._timer.cancel()
+            self._look_later()
+
+    def _look_later(self, delay_s: float = _LOOK_S) -> None:
+        self._due = self._timers.time() + delay_s
+        self._timer = self._timers.call_at(self._due, self._on_time)
 
     def _on_time(self) -> None:
         self._timer = None
         if self._streams:
             self._look()
-            self._look_later()
+            self._look_later(self.idle_s)
 
     def _look(self) -> None:
         for caller, streams in self._streams.items():

@@ -25,7 +25,7 @@ from coord.web.errors import http_status
 
 # The sidebar: each group's heading, and its pages with the key that opens them after "g".
 _NAVIGATION: Final = {
-    "": {"overview": "o", "runs": "r", "approvals": "a"},
+    "": {"overview": "o", "runs": "r", "schedules": "s", "approvals": "a"},
     "Capacity": {"queues": "q", "limits": "l", "workers": "w"},
     "State": {"locks": "c", "keys": "k", "audit": "u"},
 }

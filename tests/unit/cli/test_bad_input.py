@@ -62,6 +62,8 @@ EXTRA = {
     "coord kv txn": ["--then", "get k"],
     "coord limit set": ["--rate", "1/s"],
     "coord queue set": ["--retention-policy", "refuse"],
+    "coord schedule backfill": ["--from", "1h"],
+    "coord schedule put": ["--every", "1h", "--queue", "q"],
     **{
         f"coord {kind} bulk {action}": ["--all"]
         for kind in ("task", "workflow")

@@ -136,6 +136,7 @@ def test_every_action_is_a_method() -> None:
         "record",
         "match",
         "leave the queue of a lock",
+        "fire schedule",
         "backup schedule",
         "supply",
     }

@@ -27,6 +27,8 @@ from coord.core.kv.lease_commands import GrantLease
 from coord.core.kv.reads import KvRange, KvRangeReply
 from coord.core.kv.writes import KvDelete, KvPut
 from coord.core.machine import Machine
+from coord.core.schedules.commands import PutSchedule
+from coord.core.schedules.records import Timing
 from coord.core.scheduling.commands import SetLimit
 from coord.core.scheduling.needs import Needs
 from coord.core.sessions.commands import OpenSession, SessionOpened
@@ -325,6 +327,13 @@ def reply_bytes() -> None:
     assert not is_full(world.do(put, sequence=1)[0])
 
 
+def schedules() -> None:
+    names = [*range(SMALL + 1), 0]
+    puts = [PutSchedule(f"s{name}", Timing(every_ms=1_000), SPEC) for name in names]
+    replies = World("max_schedules").do(*puts)
+    assert [is_full(reply) for reply in replies] == [False] * SMALL + [True, False]
+
+
 def named_limits() -> None:
     """Those that there are can be changed all the same."""
     world = World("max_limits")
@@ -478,6 +487,7 @@ STATES: dict[str, Callable[[], None]] = {
     "max_queues": queues,
     "max_history_erasures": history_erasures,
     "max_limits": named_limits,
+    "max_schedules": schedules,
     "max_journal_entries": journal_entries,
     "max_journal_bytes": journal_bytes,
     "max_journal_plain_bytes": lambda: journal_bytes("max_journal_plain_bytes"),

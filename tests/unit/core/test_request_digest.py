@@ -27,6 +27,7 @@ from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvPut, KvPutReply
 from coord.core.locks.commands import AcquireLock, JoinLock
 from coord.core.machine import Machine
+from coord.core.schedules.commands import ScheduledWorkflow
 from coord.core.scheduling.needs import Needs
 from coord.core.scheduling.versions import AppVersion
 from coord.core.sessions.commands import OpenSession, SessionOpened
@@ -46,6 +47,9 @@ from tests.support.codec_samples import all_samples, bytes_of
 
 # Fields that may be left out, and something of their type.
 GIVEN: dict[str, Any] = {
+    "task": TaskSpec("q", b""),
+    "workflow": ScheduledWorkflow("d"),
+    "catch_up_ms": 1_000,
     "expected_revision": 7,
     "charge": 1,
     "retries_per_minute": 0,

@@ -45,6 +45,9 @@ GROWTH = {
     CommandKind.GRANT_LEASE,
     CommandKind.FENCED_TXN,
     CommandKind.START_WORKFLOW,
+    CommandKind.PUT_SCHEDULE,
+    CommandKind.TRIGGER_SCHEDULE,
+    CommandKind.FIRE_SCHEDULE,
     CommandKind.FORK_WORKFLOW,
     CommandKind.FORK_TASK,
 }

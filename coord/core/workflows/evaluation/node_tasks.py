@@ -12,6 +12,7 @@ from typing import Final
 
 from coord.core.base.context import Context
 from coord.core.base.refusal import Rejected
+from coord.core.schedules.records import DUE_LABEL, SCHEDULE_LABEL, SCHEDULES_LEVEL
 from coord.core.scheduling.needs import Demands, Needs
 from coord.core.scheduling.versions import version_in
 from coord.core.tasks.creation import create_task, queue_for_edit
@@ -23,6 +24,7 @@ from coord.core.tasks.versioning import pinned_needs
 from coord.core.workflows.state.records import FlowNode, Workflow
 from coord.core.workflows.state.tables import FlowTables, around, set_version, version_of
 
+_OF_SCHEDULE: Final = frozenset({SCHEDULE_LABEL, DUE_LABEL})
 _WORKFLOW_LABEL: Final = "workflow"
 """The label with the id of its workflow that a task has if it names limits. With a colon and the
 name of a definition behind it, it has the id of the outermost workflow with that definition. So a
@@ -66,6 +68,8 @@ def make_task(
             node.tasks.append(serial)
     if needs is not None and needs.demands is not None and needs.demands.limits:
         spec = replace(spec, labels={**_labels_of(tables, workflow), **spec.labels})
+    if (workflow.attributes or workflow.parent[0]) and ctx.level >= SCHEDULES_LEVEL:
+        spec = _with_due_time(tables, workflow, spec)
     if tables.tasks.scheduling.versions.exist:
         needs = _needs_with_version(tables, workflow, spec, needs)
     queue = queue_for_edit(tables.tasks, (workflow.name[0], spec.queue))
@@ -78,6 +82,14 @@ def _labels_of(tables: FlowTables, workflow: Workflow) -> dict[str, str]:
     for one in around(tables, workflow):
         labels[f"{_WORKFLOW_LABEL}:{tables.stored(one).definition.name}"] = one.name[1]
     return labels
+
+
+def _with_due_time(tables: FlowTables, workflow: Workflow, spec: TaskSpec) -> TaskSpec:
+    for one in around(tables, workflow):
+        labels = {key: str(value) for key, value in one.attributes if key in _OF_SCHEDULE}
+        if labels:
+            return replace(spec, labels={**spec.labels, **labels})
+    return spec
 
 
 def with_limits(needs: Needs | None, limits: tuple[tuple[str, int], ...]) -> Needs | None:

@@ -193,6 +193,8 @@ def finish(ctx: Context, tables: FlowTables, workflow: Workflow, state: Workflow
         leave_line(ctx, tables, workflow)
     arm(ctx, workflow)
     ctx.emit(WorkflowEvent.ENDED, workflow.name)
+    if workflow.serial in tables.tasks.end_watchers:
+        tables.tasks.end_watchers.pop(workflow.serial)()
     tables.tasks.family.child_ended(workflow.serial, WORKFLOW_SIGNAL + workflow.name[1])
     parent, place, _ = workflow.parent
     if parent and not workflow.abandoned:

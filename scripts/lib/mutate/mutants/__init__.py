@@ -27,6 +27,7 @@ from scripts.lib.mutate.mutants import (
     replay,
     replication,
     restore,
+    schedules,
     scheduling,
     sdk,
     testing,
@@ -41,6 +42,7 @@ from scripts.lib.mutate.mutants import (
 MUTANTS: Final[tuple[Mutant, ...]] = (
     *core.MUTANTS,
     *scheduling.MUTANTS,
+    *schedules.MUTANTS,
     *operations.MUTANTS,
     *operator_pages.MUTANTS,
     *charges.MUTANTS,

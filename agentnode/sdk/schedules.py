@@ -1,0 +1,102 @@
+"""The schedules that `Agent.schedule` declares."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from typing import Any, TypedDict, TypeVar, overload
+
+from agentnode.base.durations import Duration, to_ms
+from agentnode.handler.registry import Registry
+from agentnode.sdk.function import CoroutineTask, PlainTask, TaskFunction
+from agentnode.sdk.workflow import WorkflowFunction
+from coord.client import Client, Overlap
+from coord.client.schedules.types import overlap_number
+from coord.workflow.problems import did_you_mean
+
+R = TypeVar("R")
+Scheduled = TypeVar("Scheduled", bound=TaskFunction[..., Any] | WorkflowFunction[..., Any])
+
+
+class ScheduleOptions(TypedDict, total=False):
+    """The keyword options of a schedule. See `client.schedules.put`."""
+
+    tz: str
+    every_ms: Duration
+    overlap: Overlap
+    catch_up_ms: Duration
+    jitter_ms: Duration
+    paused: bool
+
+
+class ScheduleDeclaration:
+    """The decorator that `Agent.schedule` returns."""
+
+    def __init__(
+        self,
+        registry: Registry,
+        as_task: Callable[[Callable[..., Any]], Any],
+        name: str,
+        cron: str,
+        arguments: tuple[Sequence[Any], Mapping[str, Any]],
+        options: ScheduleOptions,
+    ) -> None:
+        _check(cron, options)
+        if isinstance(arguments[0], str | bytes):
+            raise TypeError(f"args must be a list of arguments: write args=[{arguments[0]!r}]")
+        self._registry, self._as_task = registry, as_task
+        self._name, self._cron, self._arguments, self._options = name, cron, arguments, options
+
+    @overload
+    def __call__(self, function: Scheduled, /) -> Scheduled: ...
+    @overload
+    def __call__(  # type: ignore[overload-overlap]
+        self, function: Callable[..., Coroutine[Any, Any, R]], /
+    ) -> CoroutineTask[..., R]: ...
+    @overload
+    def __call__(self, function: Callable[..., R], /) -> PlainTask[..., R]: ...
+    def __call__(self, function: Any, /) -> Any:
+        """Declare the schedule, and return its task or workflow."""
+        if not isinstance(function, TaskFunction | WorkflowFunction):
+            function = self._as_task(function)
+        name, (args, kwargs) = self._name or function.name, self._arguments
+        if name in self._registry.schedules:
+            raise ValueError(f"two schedules are named {name!r}: pass name=... to one of them")
+        try:
+            target = function.as_scheduled(*args, **kwargs)
+        except TypeError as error:
+            raise TypeError(f"schedule {name!r}: {error}; check args= and kwargs=") from None
+
+        async def put(client: Client) -> str:
+            await function.define_limits(client)
+            return await client.schedules.put(name, self._cron, **target, **self._options)
+
+        self._registry.schedules[name] = put
+        return function
+
+
+def _check(cron: object, options: ScheduleOptions) -> None:
+    """Report mistakes when the module is imported, rather than when a worker connects."""
+    from coord.cron import check_cron  # most agents have no schedule
+
+    if not isinstance(cron, str):
+        raise TypeError(
+            'write @agent.schedule("0 3 * * *") or @agent.schedule(every_ms=minutes(5))'
+        )
+    known = ScheduleOptions.__annotations__
+    if unknown := options.keys() - known.keys():
+        raise TypeError(f"unknown option {min(unknown)!r}{did_you_mean(min(unknown), known)}")
+    overlap_number(options.get("overlap", "allow"))
+    given: Mapping[str, Any] = options
+    for name, least in (("every_ms", 100), ("catch_up_ms", 1_000), ("jitter_ms", 0)):
+        value = to_ms(given.get(name, least))
+        if not isinstance(value, int) or value < least:
+            raise ValueError(
+                f"{name} must be a timedelta or whole milliseconds, at least {least}, not {value!r}"
+            )
+    if bool(cron) == ("every_ms" in options):
+        raise TypeError("a schedule needs either a cron expression or every_ms")
+    if cron:
+        check_cron(cron, str(options.get("tz", "")), time.time_ns() // 1_000_000)
+    elif options.get("tz"):
+        raise TypeError("an interval has no time zone: use a cron expression")

@@ -1,0 +1,58 @@
+"""The refusals of schedules, and their messages."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from coord.core.base.refusal import Reason, Rejected, refuse
+from coord.core.base.sentences import Case, Sentence, Values
+
+_AUTHOR: Final = "schedule_author"
+
+
+def schedule_not_found(name: str) -> Rejected:
+    return refuse(Reason.SCHEDULE_NOT_FOUND, ("schedule", name))
+
+
+def run_is_open(name: str, run_id: str) -> Rejected:
+    """Return the refusal of a trigger that would overlap a run."""
+    return refuse(Reason.SCHEDULE_BUSY, ("run_id", run_id), ("schedule", name))
+
+
+def backfill_is_open(name: str) -> Rejected:
+    """Return the refusal of a second backfill."""
+    return refuse(Reason.SCHEDULE_BUSY, ("schedule", name))
+
+
+def author_is_gone(user: str) -> Rejected:
+    """Return the refusal of a start for a user that was deleted or disabled."""
+    return refuse(Reason.PERMISSION_DENIED, ("of", _AUTHOR), ("user", user))
+
+
+def _not_found(values: Values) -> str:
+    return f"schedule {values['schedule']!a} does not exist: `coord schedule list` shows all"
+
+
+def _busy(values: Values) -> str:
+    name = values["schedule"]
+    if "run_id" not in values:
+        return f"schedule {name!a} has a backfill in progress: wait for it, or cancel it first"
+    return (
+        f"run {values['run_id']} of schedule {name!a} has not finished, and the overlap policy "
+        "allows only one: wait for it, cancel it, or trigger with force (--force)"
+    )
+
+
+def _gone(values: Values) -> str:
+    return (
+        f"its author, user {values['user']!a}, was deleted or disabled: put the schedule again as "
+        "a user who may start its runs"
+    )
+
+
+SENTENCES: Final[Mapping[Case, Sentence]] = {
+    Reason.SCHEDULE_NOT_FOUND: _not_found,
+    Reason.SCHEDULE_BUSY: _busy,
+    (Reason.PERMISSION_DENIED, _AUTHOR): _gone,
+}

@@ -1,0 +1,179 @@
+"""The tables of schedules, the agenda that is derived from them, and their invariants."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any, Final
+
+from coord.core.base.context import Context
+from coord.core.base.invariants import invariant
+from coord.core.base.limits import Limits
+from coord.core.base.names import Name
+from coord.core.base.sorted_keys import SortedKeys
+from coord.core.base.table import GivenRow, Row, Table
+from coord.core.schedules.records import (
+    NEVER,
+    SCHEDULES_LEVEL,
+    Overlap,
+    Run,
+    Schedule,
+    decode_schedule,
+    encode_schedule,
+)
+from coord.core.state import State
+from coord.core.workflows.state.records import GOES_ON, TERMINAL
+from coord.core.workflows.state.tables import FlowTables
+
+STARTED: Final = "started"
+SKIPPED: Final = "skipped"
+MISSED: Final = "missed"
+
+
+class ScheduleTables:
+    """The schedules, and the totals of all that ever existed."""
+
+    __slots__ = ("agenda", "blocked", "flows", "paused", "schedules", "size", "tasks", "totals")
+
+    def __init__(self, flows: FlowTables) -> None:
+        self.flows = flows
+        self.tasks = flows.tasks
+        self.schedules: Table[Name, Schedule] = Table(
+            "schedules", encode_schedule, decode_schedule, place=1200
+        )
+        self.totals: Table[str, int] = Table("schedule_totals", _encode, _decode, place=1201)
+        # ---- derived
+        # When the leader next has to look at each schedule. Every node keeps it, so a new leader
+        # has nothing to compute. No command reads it.
+        self.agenda: SortedKeys[tuple[int, Name]] = SortedKeys()
+        self.size = 0
+        self.paused = 0
+        self.blocked = 0
+
+    def tables(self) -> list[Table[Any, Any]]:
+        """Return the tables with rows."""
+        return [self.schedules, self.totals]
+
+    def add_to_total(self, outcome: str, count: int) -> None:
+        """Count due times with one outcome."""
+        known = self.totals.get(outcome)
+        if known is not None:
+            self.totals.replace(outcome, known + count)
+        elif count:
+            self.totals.insert(outcome, count)
+
+    def open_run(self, schedule: Schedule) -> Run | None:
+        """Return the unfinished run that a new one must not overlap, if there is one."""
+        run = schedule.last_run
+        if run is None or schedule.policy.overlap == Overlap.ALLOW:
+            return None
+        if run.workflow_id:
+            workflow = self.flows.workflows.get(run.serial)
+            return None if workflow is None or workflow.state in TERMINAL else run
+        task = self.tasks.tasks.get(run.serial)
+        return None if task is None or task.finished else run
+
+    def must_wait(self, schedule: Schedule, run: Run) -> bool:
+        """Return whether regular due times wait for an open run. A backfill always does."""
+        overlap = schedule.policy.overlap
+        if overlap == Overlap.QUEUE or run.is_backfill:
+            return True
+        if overlap != Overlap.CANCEL or not run.workflow_id:
+            return False
+        return self.flows.workflows[run.serial].state not in GOES_ON  # it is stopping
+
+    def enter(self, schedule: Schedule) -> None:
+        """Add a schedule to the derived data, after it was created or changed."""
+        self._count(schedule, 1)
+        run = self.open_run(schedule)
+        if run is None:
+            self._move(schedule, min(schedule.regular_wake_ms, schedule.backfill_wake_ms))
+            return
+        waits = self.must_wait(schedule, run)
+        self._move(schedule, NEVER if waits else schedule.regular_wake_ms)
+        if waits or schedule.backfill is not None:
+            self.tasks.end_watchers[run.serial] = partial(self._run_ended, schedule)
+
+    def leave(self, schedule: Schedule) -> None:
+        """Remove a schedule from the derived data, before it is changed or deleted."""
+        self._count(schedule, -1)
+        self._move(schedule, NEVER)
+        if schedule.last_run is not None:
+            self.tasks.end_watchers.pop(schedule.last_run.serial, None)
+
+    def _run_ended(self, schedule: Schedule) -> None:
+        self._move(schedule, min(schedule.regular_wake_ms, schedule.backfill_wake_ms))
+
+    def _move(self, schedule: Schedule, wake_ms: int) -> None:
+        if schedule.wake_ms != NEVER:
+            self.agenda.remove((schedule.wake_ms, schedule.name))
+        schedule.wake_ms = wake_ms
+        if wake_ms != NEVER:
+            self.agenda.add((wake_ms, schedule.name))
+
+    def _count(self, schedule: Schedule, sign: int) -> None:
+        size, namespace, usage = sign * schedule.size, schedule.name[0], self.tasks.other_bytes
+        self.size += size
+        usage[namespace] = usage.get(namespace, 0) + size
+        if not usage[namespace]:
+            del usage[namespace]
+        self.paused += sign * (schedule.pause is not None)
+        self.blocked += sign * is_blocked(schedule)
+
+
+def is_blocked(schedule: Schedule) -> bool:
+    """Return whether a start was refused and will be tried again."""
+    backfill = schedule.backfill
+    if backfill is not None and backfill.retry_ms and not backfill.held:
+        return True
+    return schedule.pause is None and schedule.retry_ms > 0
+
+
+def _encode(outcome: str, count: int) -> Row:
+    return (outcome, count)
+
+
+def _decode(row: GivenRow) -> tuple[str, int]:
+    return row[0], row[1]
+
+
+def schedule_tables(state: State) -> ScheduleTables:
+    """Return the tables of this domain."""
+    tables: ScheduleTables = state.parts["schedules"]
+    return tables
+
+
+def make_tables(limits: Limits, parts: Mapping[str, Any]) -> ScheduleTables:
+    """Return empty tables."""
+    return ScheduleTables(parts["workflows"])
+
+
+def tables_size(tables: ScheduleTables) -> int:
+    """Return the bytes of all rows."""
+    return tables.size
+
+
+def rebuild(ctx: Context, tables: ScheduleTables) -> None:
+    for schedule in tables.schedules.values():
+        tables.enter(schedule)
+
+
+def check(state: State) -> None:
+    tables = schedule_tables(state)
+    known = list(tables.schedules.values())
+    invariant(not known or state.level >= SCHEDULES_LEVEL, "schedules came with level 8", known)
+    listed = sorted([(one.wake_ms, one.name) for one in known if one.wake_ms != NEVER])
+    invariant(listed == list(tables.agenda), "agenda of schedules", listed)
+    counts = (
+        sum([one.size for one in known]),
+        sum([one.pause is not None for one in known]),
+        sum([is_blocked(one) for one in known]),
+    )
+    invariant(counts == (tables.size, tables.paused, tables.blocked), "counts of schedules", counts)
+    for one in known:
+        is_ahead = not one.next_ms or one.next_ms > one.after_ms
+        invariant(is_ahead, "next due time is after the position", one.name)
+        if one.wake_ms > min(one.regular_wake_ms, one.backfill_wake_ms):
+            run = tables.open_run(one)
+            is_woken = run is not None and run.serial in tables.tasks.end_watchers
+            invariant(is_woken, "a waiting schedule is woken by its run", one.name)

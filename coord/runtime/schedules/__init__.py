@@ -1,0 +1,1 @@
+"""What a leader does for schedules outside the state machine."""

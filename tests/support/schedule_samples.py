@@ -1,0 +1,97 @@
+"""A request for each command about schedules, and what it decodes to."""
+
+from __future__ import annotations
+
+from google.protobuf.message import Message
+
+from coord.codec.kinds import CommandKind as K
+from coord.core.batch import Command
+from coord.core.schedules import commands
+from coord.core.schedules.firing import FireSchedule
+from coord.core.schedules.records import Timing
+from coord.core.tasks.spec import TaskSpec
+from coord.pb import schedule_pb2 as pb
+from coord.pb import task_spec_pb2, workflow_pb2
+from tests.support.workflow_samples import HEADER
+
+SCHEDULE_SAMPLES: dict[K, tuple[Message, Command]] = {
+    K.PUT_SCHEDULE: (
+        pb.PutScheduleRequest(
+            header=HEADER,
+            name="s",
+            spec=pb.ScheduleSpec(
+                cron="0 3 * * *",
+                time_zone="Europe/Berlin",
+                overlap=pb.SCHEDULE_OVERLAP_SKIP,
+                catch_up_ms=5_000,
+                jitter_ms=7,
+                task=task_spec_pb2.TaskSpec(queue="q", payload=b"p"),
+            ),
+            paused=True,
+        ),
+        commands.PutSchedule(
+            "s", Timing("0 3 * * *", "Europe/Berlin"), TaskSpec("q", b"p"), None, 1, 5_000, 7, True
+        ),
+    ),
+    K.PAUSE_SCHEDULE: (
+        pb.PauseScheduleRequest(header=HEADER, name="s", reason="r"),
+        commands.PauseSchedule("s", "r"),
+    ),
+    K.RESUME_SCHEDULE: (
+        pb.ResumeScheduleRequest(header=HEADER, name="s"),
+        commands.ResumeSchedule("s"),
+    ),
+    K.DELETE_SCHEDULE: (
+        pb.DeleteScheduleRequest(header=HEADER, name="s"),
+        commands.DeleteSchedule("s"),
+    ),
+    K.TRIGGER_SCHEDULE: (
+        pb.TriggerScheduleRequest(header=HEADER, name="s", force=True),
+        commands.TriggerSchedule("s", force=True),
+    ),
+    K.BACKFILL_SCHEDULE: (
+        pb.BackfillScheduleRequest(header=HEADER, name="s", start_unix_ms=1, end_unix_ms=2),
+        commands.BackfillSchedule("s", 1, 2),
+    ),
+    K.FIRE_SCHEDULE: (
+        pb.FireScheduleRequest(
+            name="s", mod_revision=2, passed_ms=3, missed=4, skipped=5, due_ms=[6], next_ms=7
+        ),
+        FireSchedule("s", 2, False, 3, 4, 5, (6,), 7),
+    ),
+}
+
+# The fields that exclude those above.
+OTHER_SCHEDULE_FIELDS: list[tuple[K, Message, Command]] = [
+    (
+        K.PUT_SCHEDULE,
+        pb.PutScheduleRequest(
+            header=HEADER,
+            name="s",
+            spec=pb.ScheduleSpec(
+                every_ms=100,
+                workflow=pb.ScheduledWorkflow(
+                    definition="d",
+                    input=b"i",
+                    attributes={"a": workflow_pb2.FactValue(text="b")},
+                    retention_ms=9,
+                ),
+            ),
+        ),
+        commands.PutSchedule(
+            "s",
+            Timing(every_ms=100),
+            workflow=commands.ScheduledWorkflow("d", b"i", (("a", "b"),), 9),
+        ),
+    ),
+    (
+        K.BACKFILL_SCHEDULE,
+        pb.BackfillScheduleRequest(header=HEADER, name="s", cancel=True),
+        commands.BackfillSchedule("s", cancel=True),
+    ),
+    (
+        K.FIRE_SCHEDULE,
+        pb.FireScheduleRequest(name="s", backfill=True, problem="p"),
+        FireSchedule("s", 0, backfill=True, problem="p"),
+    ),
+]
