@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeVar
 
 from agentnode.base.held import HeldTask
 from agentnode.base.lending import LendSlot, keep_slot
@@ -21,6 +21,8 @@ from agentnode.base.ports import (
 )
 from agentnode.errors import TaskCancelledError
 from coord.client import Client
+
+_T = TypeVar("_T")
 
 
 class LeaseKeeper(Protocol):
@@ -60,6 +62,18 @@ class ContextServices:
     # `with lend_slot(held):` lets the worker run another task while the handler waits in the block.
     lend_slot: LendSlot = keep_slot
     observe: Callable[[Observation], None] | None = None
+    # Tests crash the worker here: before and after each command that writes its own journal entry.
+    pass_point: Callable[[str], Awaitable[None]] | None = None
+
+
+async def exposed(services: ContextServices, what: str, request: Callable[[], Awaitable[_T]]) -> _T:
+    """Make a request that records `what`, between two points at which tests can crash."""
+    if services.pass_point is None:
+        return await request()
+    await services.pass_point(f"before the cluster recorded {what}")
+    answer = await request()
+    await services.pass_point(f"after the cluster recorded {what}")
+    return answer
 
 
 async def confirm(held: HeldTask, services: ContextServices) -> None:

@@ -28,7 +28,7 @@ from agentnode.replay.events import WaitOptions, duration_of
 from agentnode.replay.journal import Written, is_without_journal
 from agentnode.replay.matching import Request
 from agentnode.replay.order import Turn
-from agentnode.replay.run import Run
+from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Note, Recorded, Slot
 from agentnode.replay.waits import Pending
@@ -72,6 +72,11 @@ class DurableCall:
     def once(self, repeatable: bool) -> Coroutine[Any, Any, Any]:
         """Return the outcome of an effect."""
         return self._observe(self._decode, lambda: self._run_effect(repeatable))
+
+    async def command(self, send: Send) -> JournalEntry:
+        """Return the entry that a command has written."""
+        entry: JournalEntry = await self._observe(lambda e: e, lambda: self._run_command(send))
+        return entry
 
     async def wait(self, signals: Sequence[str], options: WaitOptions) -> JournalEntry:
         """Return the entry that says how a wait has ended."""
@@ -225,6 +230,29 @@ class DurableCall:
         self._outcome = written.recorded.entry.outcome
         if self._call.named:
             self._run.history.outcomes[self._call.kind, self._slot.key] = written.recorded
+
+    async def _run_command(self, send: Send) -> JournalEntry:
+        run, turn, entries = self._run, Turn(), list[JournalEntry]()
+
+        async def request() -> None:  # it outlives a cancellation of the call, as a write does
+            try:
+                written = await run.send(self._slot.key, send)
+            except Exception as error:
+                turn.finish(error)
+                return
+            self._succeeded(written)
+            entries.append(written.recorded.entry)
+            run.order.add(turn, written.recorded.position)
+
+        self._turn = turn
+        try:
+            with Scope(run, self._call, self._slot):
+                run.journal.keep(request())
+                await turn.wait()
+        except Exception as error:
+            await self._failed(error)
+            raise
+        return entries[0]
 
     async def _run_effect(self, repeatable: bool) -> Any:
         effects = self._run.effects

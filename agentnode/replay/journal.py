@@ -55,6 +55,7 @@ class Journal:
         self._queue: deque[tuple[Sequence[JournalWrite], OnWritten]] = deque()
         self._sender: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
+        self._kept: set[asyncio.Task[None]] = set()
         left = held.claim.handover
         self.inherited = 0 if left is None else left.journal_length  # entries of earlier runs
         self.length_read = self._position = self.inherited
@@ -87,6 +88,12 @@ class Journal:
         """Start a task that does not count as a branch of the handler."""
         return asyncio.get_running_loop().create_task(work, context=self._context.copy())
 
+    def keep(self, work: Coroutine[Any, Any, None]) -> None:
+        """Start such a task, which no caller awaits."""
+        task = self.start(work)
+        self._kept.add(task)
+        task.add_done_callback(self._kept.discard)
+
     def submit(self, items: Sequence[JournalWrite], on_written: OnWritten) -> None:
         """Write items in one request, whatever becomes of the caller. Report on the last one."""
         self.writes += 1
@@ -105,7 +112,7 @@ class Journal:
     @property
     def is_idle(self) -> bool:
         """True if no ordered write is waiting or under way."""
-        return self._sender is None and not self._lock.locked()
+        return self._sender is None and not self._lock.locked() and not self._kept
 
     async def write_exclusively(self, item: JournalWrite) -> JournalEntry | None:
         """Write a step while the journal `is_idle`, and hold back later writes until then. Return

@@ -6,8 +6,8 @@ import asyncio
 import contextlib
 import json
 import threading
-from collections.abc import Callable
-from functools import cached_property
+from collections.abc import Awaitable, Callable
+from functools import cached_property, partial
 from typing import Any, Final, NamedTuple, NoReturn
 
 import structlog
@@ -23,8 +23,8 @@ from agentnode.base.outcome import (
     from_exception,
     give_up_locks,
 )
-from agentnode.base.ports import JournalState, JournalWrite
-from agentnode.base.services import ContextServices, Observation
+from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
+from agentnode.base.services import ContextServices, Observation, exposed
 from agentnode.errors import (
     ReplayError,
     StepFailedError,
@@ -38,7 +38,7 @@ from agentnode.replay.calls import Call, Kind, has_changed_arguments
 from agentnode.replay.effects import Effects
 from agentnode.replay.hints import Describer, Hints
 from agentnode.replay.history import History, drop_entry, failure_id
-from agentnode.replay.journal import Journal, Written
+from agentnode.replay.journal import Journal, Written, insist
 from agentnode.replay.matching import Matcher, Request
 from agentnode.replay.order import Order
 from agentnode.replay.output import DurableOutput, is_output
@@ -46,8 +46,12 @@ from agentnode.replay.scope import current_step
 from agentnode.replay.slots import Note, Slot
 from agentnode.replay.waits import Waits, grace_for
 from coord import clock
+from coord.client.journal_types import JournalCall, split_key
 
 _NO_HINTS: Final = Hints()
+
+Send = Callable[[JournalCall], Awaitable[JournalEntry]]
+"""Makes one request for a command, and returns the entry that it has written."""
 
 
 class _Unwinding(asyncio.CancelledError, TaskSuspended):
@@ -276,6 +280,16 @@ class Run:
                 return
             with contextlib.suppress(RuntimeError):  # the worker has ended
                 self.services.loop.call_soon_threadsafe(self.waits.wake)
+
+    async def send(self, key: str, send: Send) -> Written:
+        """Make a command that writes the entry `key`, in order with the other writes."""
+        request = partial(send, JournalCall(*self.held.key, key))
+        what = f"the outcome of {split_key(key)[0]!r}"
+        recorded = await self.journal.in_order(
+            partial(insist, self.held, partial(exposed, self.services, what, request))
+        )
+        assert recorded is not None
+        return Written(recorded, False)
 
     def check_arguments(self, call: Call, origin: Origin) -> None:
         """Warn about a step that has changed its arguments, which a replay does not do."""

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from agentnode.base.ports import JournalState, JournalWrite
+from agentnode.base.ports import JournalEntry, JournalState, JournalWrite
 from agentnode.errors import SideEffectNotDoneError, TaskCancelledError
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call
 from agentnode.replay.effects import Announced
 from agentnode.replay.journal import is_without_journal
-from agentnode.replay.run import Run
+from agentnode.replay.run import Run, Send
 from agentnode.replay.scope import Scope
 from agentnode.replay.slots import Slot
 
@@ -40,7 +40,12 @@ class BlockingCall:
         """Return the outcome of an effect."""
         return self._observe(lambda: self._run_effect(repeatable))
 
-    def _observe(self, perform: Callable[[], tuple[bytes, Any]]) -> Any:
+    def command(self, send: Send) -> JournalEntry:
+        """Return the entry that a command has written."""
+        entry: JournalEntry = self._observe(lambda: self._run_command(send), as_entry=True)
+        return entry
+
+    def _observe(self, perform: Callable[[], tuple[bytes, Any]], *, as_entry: bool = False) -> Any:
         run, call = self._run, self._call
         run.check()
         found = run.begin(call, self._origin)
@@ -49,7 +54,7 @@ class BlockingCall:
                 self._on_loop(gate.wait())
             run.check()
             self._slot = found if isinstance(found, Slot) else run.choose(found)
-            outcome, value = self._replay() or perform()
+            outcome, value = self._replay(as_entry) or perform()
         except Exception as error:
             if run.is_recording:
                 run.observe(call, self._origin, error)
@@ -59,14 +64,15 @@ class BlockingCall:
         run.observe(call, self._origin, outcome)
         return value
 
-    def _replay(self) -> tuple[bytes, Any] | None:
+    def _replay(self, as_entry: bool) -> tuple[bytes, Any] | None:
         if self._slot.failure is not None and not self._slot.cancelled:
             self._run.replay_output(self._slot)
             raise self._run.replayed_failure(self._call, self._slot)
         if (recorded := self._run.history.outcome(self._slot)) is None:
             return None
         self._run.replay_output(self._slot)
-        return recorded.entry.outcome, self._call.decode(recorded.entry.outcome)
+        entry = recorded.entry
+        return entry.outcome, entry if as_entry else self._call.decode(entry.outcome)
 
     def _invoke(self) -> Any:
         with Scope(self._run, self._call, self._slot):
@@ -82,6 +88,17 @@ class BlockingCall:
         outcome, value = self._call.round_trip(value)
         counts = self._record(JournalWrite(JournalState.STEP, self._slot.key, outcome))
         return counts, value if counts == outcome else self._call.decode(counts)
+
+    def _run_command(self, send: Send) -> tuple[bytes, JournalEntry]:
+        try:
+            with Scope(self._run, self._call, self._slot):
+                recorded = self._on_loop(self._run.send(self._slot.key, send)).recorded
+        except Exception as error:
+            self._failed(error)
+            raise
+        if self._call.named:
+            self._run.history.outcomes[self._call.kind, self._slot.key] = recorded
+        return recorded.entry.outcome, recorded.entry
 
     def _run_effect(self, repeatable: bool) -> tuple[bytes, Any]:
         effects = self._run.effects

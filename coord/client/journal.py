@@ -8,11 +8,18 @@ from collections.abc import Sequence
 from coord.client.blobs.large_values import upload_value, whole_entry
 from coord.client.blobs.transfer import Owner
 from coord.client.context import ClientContext
-from coord.client.journal_types import JournalEntry, JournalResult, JournalState, JournalWrite
+from coord.client.journal_types import (
+    JournalCall,
+    JournalEntry,
+    JournalResult,
+    JournalState,
+    JournalWrite,
+)
 from coord.client.limits import charges_message
 from coord.client.tasks.batching import Batcher
 from coord.client.tasks.convert import item_error, journal_entry, size_of
 from coord.client.transport.channel import ClientMethod
+from coord.client.transport.errors import StaleFencingTokenError
 from coord.client.transport.retry import Deadline
 from coord.client.transport.stale import Stale
 from coord.client.types import ClaimedTask, TaskHandle
@@ -197,6 +204,27 @@ class Journal:
 
     async def _close(self) -> None:
         await self._writes.close()
+
+
+def call_message(call: JournalCall | None) -> pb.JournalCall | None:
+    """Return the `call` of a request."""
+    if call is None:
+        return None
+    return pb.JournalCall(task_id=call.task_id, fencing_token=call.fencing_token, key=call.key)
+
+
+async def recorded_entry(
+    core: ClientContext, call: JournalCall, message: pb.JournalEntry
+) -> JournalEntry:
+    """Return the entry that a command has written, with the value in place of a pointer."""
+    if not message.number:
+        text = f"task {call.task_id} was purged or restarted before the response arrived"
+        raise StaleFencingTokenError(text, "STALE_FENCING_TOKEN")
+    entry = journal_entry(message)
+    if not is_pointer(entry.outcome):
+        return entry
+    owner = Owner(call.task_id, fencing_token=call.fencing_token)
+    return await whole_entry(core, entry, owner, None, omit=False)
 
 
 def _result(result: pb.JournalResult) -> JournalResult:

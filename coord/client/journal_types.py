@@ -49,7 +49,7 @@ class JournalEntry(NamedTuple):
     """An entry in a task's journal: a step, side effect, wait or signal. `number` is its position,
     starting at 1. `outcome_bytes` is the size of the outcome, even if the outcome was omitted.
     `signal` is the name of the related signal. Workers use `hint` to distinguish calls with the
-    same key."""
+    same key. `detail` is what a command has recorded besides the outcome, as JSON."""
 
     number: int
     state: JournalState
@@ -62,6 +62,7 @@ class JournalEntry(NamedTuple):
     written_unix_ms: int
     signal: str = ""
     hint: str = ""
+    detail: str = ""
 
     @property
     def stored_key(self) -> str:
@@ -84,6 +85,15 @@ class JournalWrite(NamedTuple):
     outcome: bytes = b""
     repeatable: bool = False
     charges: Charges | None = None  # reported with the entry, as in `Limits.charge`
+
+
+class JournalCall(NamedTuple):
+    """Makes a command a durable call of a task: it takes effect once, and writes the journal entry
+    `key` in the same step."""
+
+    task_id: str
+    fencing_token: int
+    key: str
 
 
 class JournalResult(NamedTuple):

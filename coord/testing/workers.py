@@ -44,8 +44,11 @@ Connect = Callable[[str], InMemoryChannel]
 class _Runner(RegistryRunner):
     """A runner whose handlers end with the life of their worker."""
 
-    def __init__(self, fleet: Fleet, life: lives.Life, client: Client) -> None:
+    def __init__(
+        self, fleet: Fleet, life: lives.Life, client: Client, pass_point: Callable[[str], Any]
+    ) -> None:
         super().__init__(fleet.registry)
+        self._pass_point = pass_point
         self._life, self._time, self._client = life, fleet.time, client
         self._replays = fleet.replays
 
@@ -53,7 +56,9 @@ class _Runner(RegistryRunner):
         """See `Runner.run`."""
         lives.current.set(self._life)
         run = self._replays.begin(held.claim)
-        services = replace(services, client=lambda: self._client, observe=run.observe)
+        services = replace(
+            services, client=lambda: self._client, observe=run.observe, pass_point=self._pass_point
+        )
         run.outcome = await self._run(held, services)
         return run.outcome
 
@@ -111,7 +116,7 @@ class Process:
                 slots=config.slots,
             ) as self.client:
                 await self.client.open_session()
-                runner = _Runner(self._fleet, self.life, self.client)
+                runner = _Runner(self._fleet, self.life, self.client, self._pass_point)
                 self._worker = Worker(self._exposed(self.client), runner, config)
                 await self._worker.run()
 

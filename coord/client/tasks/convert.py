@@ -218,6 +218,7 @@ def journal_entry(entry: journal_pb2.JournalEntry) -> JournalEntry:
         entry.written_unix_ms,
         entry.signal,
         hint,
+        entry.detail,
     )
 
 

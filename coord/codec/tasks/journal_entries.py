@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from coord.codec.lookup import Lookup
 from coord.core.base.values import Read, size_of
-from coord.core.journal.queries import MAX_TAIL_BYTES, handover, journal_of
+from coord.core.journal.calls import JournalCall
+from coord.core.journal.queries import MAX_TAIL_BYTES, entry_of, handover, journal_of
 from coord.core.journal.state import Entry
 from coord.core.state import State
-from coord.core.tasks.records import LastAttempt, Task
+from coord.core.tasks.records import LastAttempt, Task, serial_of
 from coord.pb import journal_pb2 as pb
 
 MAX_HANDOVERS_BYTES: Final = 524_288
@@ -31,7 +33,23 @@ def entry_message(
         worker=entry.worker,
         written_unix_ms=entry.wall_ms,
         signal=entry.signal,
+        detail=entry.detail,
     )
+
+
+def call_in(request: Any) -> JournalCall | None:
+    """Return the `call` of a request, if it has one."""
+    if not request.HasField("call"):
+        return None
+    return JournalCall(request.call.task_id, request.call.fencing_token, request.call.key)
+
+
+def recorded_message(call: JournalCall, number: int, lookup: Lookup) -> pb.JournalEntry | None:
+    """Return the entry of a call, or None if its task has been purged or restarted since."""
+    entry = entry_of(lookup.state, serial_of(call.task_id), number)
+    if entry is None or entry.key != call.key:
+        return None
+    return entry_message(number, entry, lookup.read)
 
 
 def handover_message(

@@ -38,6 +38,7 @@ from coord.core.domain import (
     under_way,
 )
 from coord.core.journal import legacy
+from coord.core.journal.calls import Recorded
 from coord.core.journal.forking import FORK, SENTENCES
 from coord.core.journal.invariants import check, check_step, mark
 from coord.core.journal.state import (
@@ -298,7 +299,11 @@ JOURNAL: Final = Domain(
     sentences=SENTENCES,
     check=check,
     size=tables_size,
-    replies={40: ReplyKind(Written), 41: ReplyKind(JournalWritten, _items_size)},
+    replies={
+        40: ReplyKind(Written),
+        41: ReplyKind(JournalWritten, _items_size),
+        385: ReplyKind(Recorded),
+    },
     chore=Chore(3, has_left_journals, remove_left_journals),
     steps=Steps(mark, check_step),
     value_tables=(ValueTable(entries_of, convert),),

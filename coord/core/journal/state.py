@@ -61,11 +61,12 @@ class Entry:
     worker: str
     wall_ms: int
     signal: str = ""  # the name of a signal, whose value is the outcome
+    detail: str = ""  # see `coord.core.journal.calls`
 
     @property
     def size(self) -> int:
         """The bytes that it counts for."""
-        return entry_size(self.key, self.outcome, self.signal)
+        return entry_size(self.key, self.outcome, self.signal) + len(self.detail)
 
 
 class Signals:
@@ -113,8 +114,10 @@ class Journal:
 
 def _encode_entry(at: EntryId, entry: Entry) -> Row:
     """The name of a signal precedes its value and a zero byte, or follows the row if the value is a
-    reference."""
+    reference or the entry has a detail."""
     outcome, rest = entry.outcome, (entry.token, entry.attempt, entry.worker, entry.wall_ms)
+    if entry.detail:
+        return (*at, entry.key, entry.state, outcome, *rest, entry.signal, entry.detail)
     if not entry.signal:
         return (*at, entry.key, entry.state, outcome, *rest)
     if isinstance(outcome, Ref):
@@ -124,7 +127,7 @@ def _encode_entry(at: EntryId, entry: Entry) -> Row:
 
 def _decode_entry(row: GivenRow) -> tuple[EntryId, Entry]:
     entry = Entry(*row[2:])
-    if entry.state in _WITH_SIGNAL and not isinstance(entry.outcome, Ref):
+    if entry.state in _WITH_SIGNAL and not entry.signal and not isinstance(entry.outcome, Ref):
         name, _, entry.outcome = entry.outcome.partition(b"\0")
         entry.signal = name.decode()
     return (row[0], row[1]), entry

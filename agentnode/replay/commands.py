@@ -1,0 +1,40 @@
+"""Durable calls that are one command of the cluster, which writes their journal entry itself.
+
+The operation and its record are atomic, so the operation happens once however often the request is
+repeated. To replay, such a call is a step: its outcome is its entry, and a refusal is its
+exception."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from agentnode.base.ports import JournalEntry
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call, step_of
+from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.run import Run, Send
+from agentnode.replay.threads import BlockingCall, OnLoop
+
+
+def command_of(name: str, arguments: Sequence[Any], key: str | None, origin: Origin) -> Call:
+    """Return the call of a command. Without a `key`, its name and its plain arguments identify
+    it."""
+
+    def command() -> Any:
+        raise NotImplementedError  # it only lends its name to the journal and to traces
+
+    command.__name__ = name
+    return step_of(command, arguments, {}, key, origin.inside)
+
+
+async def perform(run: Run, call: Call, origin: Origin, send: Send) -> JournalEntry:
+    """Return the entry of a command. `send` makes the request, unless the journal has the entry."""
+    return await DurableCall(run, call, origin).command(send)
+
+
+def perform_blocking(
+    run: Run, call: Call, origin: Origin, send: Send, on_loop: OnLoop
+) -> JournalEntry:
+    """Do the same as `perform` in a thread. `send` runs on the event loop."""
+    return BlockingCall(run, call, origin, on_loop).command(send)
