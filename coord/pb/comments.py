@@ -343,6 +343,8 @@ COMMENTS: dict[str, str] = {
     "coord.v1.Journal.Fork": "Submits a copy of a task that keeps the first entries of its journal.",
     "coord.v1.Journal.Read": "Returns a task's journal in order, one page at a time.",
     "coord.v1.Journal.Write": "Writes entries to the journals of tasks that the caller holds. Each item succeeds or fails independently.",
+    "coord.v1.JournalCall": "Makes a command a durable call of a task's handler. The command takes effect only if the caller holds the task, and writes a journal entry under `key` in the same step. If that entry exists, the command does nothing and returns it.",
+    "coord.v1.JournalEntry.detail": "What a command has recorded besides the outcome, as JSON: see JournalCall.",
     "coord.v1.JournalEntry.fencing_token": "The fencing token, attempt number and worker that wrote the entry.",
     "coord.v1.JournalEntry.key": "A step and a side effect may have the same key.",
     "coord.v1.JournalEntry.number": "The position in the journal, starting at 1.",

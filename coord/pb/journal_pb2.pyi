@@ -30,7 +30,7 @@ JOURNAL_STATE_WAITED: JournalState
 JOURNAL_STATE_TIMED_OUT: JournalState
 
 class JournalEntry(_message.Message):
-    __slots__ = ("number", "state", "key", "outcome", "outcome_bytes", "fencing_token", "attempt", "worker", "written_unix_ms", "signal")
+    __slots__ = ("number", "state", "key", "outcome", "outcome_bytes", "fencing_token", "attempt", "worker", "written_unix_ms", "signal", "detail")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
@@ -41,6 +41,7 @@ class JournalEntry(_message.Message):
     WORKER_FIELD_NUMBER: _ClassVar[int]
     WRITTEN_UNIX_MS_FIELD_NUMBER: _ClassVar[int]
     SIGNAL_FIELD_NUMBER: _ClassVar[int]
+    DETAIL_FIELD_NUMBER: _ClassVar[int]
     number: int
     state: JournalState
     key: str
@@ -51,7 +52,18 @@ class JournalEntry(_message.Message):
     worker: str
     written_unix_ms: int
     signal: str
-    def __init__(self, number: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., outcome_bytes: _Optional[int] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., written_unix_ms: _Optional[int] = ..., signal: _Optional[str] = ...) -> None: ...
+    detail: str
+    def __init__(self, number: _Optional[int] = ..., state: _Optional[_Union[JournalState, str]] = ..., key: _Optional[str] = ..., outcome: _Optional[bytes] = ..., outcome_bytes: _Optional[int] = ..., fencing_token: _Optional[int] = ..., attempt: _Optional[int] = ..., worker: _Optional[str] = ..., written_unix_ms: _Optional[int] = ..., signal: _Optional[str] = ..., detail: _Optional[str] = ...) -> None: ...
+
+class JournalCall(_message.Message):
+    __slots__ = ("task_id", "fencing_token", "key")
+    TASK_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    task_id: str
+    fencing_token: int
+    key: str
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., key: _Optional[str] = ...) -> None: ...
 
 class JournalItem(_message.Message):
     __slots__ = ("task_id", "fencing_token", "state", "key", "outcome", "repeatable", "charges")
