@@ -51,6 +51,7 @@ nav:
           - guides/workflows.md
           - guides/workflow-files.md
           - guides/workflow-maps.md
+          - guides/board.md
           - guides/workflow-failures.md
           - guides/workflow-cleanup.md
       - Scheduling:
@@ -73,6 +74,7 @@ nav:
           - guides/examples/planner.md
           - guides/examples/recommender.md
           - guides/examples/placement.md
+          - guides/examples/training.md
           - guides/examples/saga.md
           - guides/examples/try_confirm_cancel.md
   - Operations:

@@ -22,6 +22,7 @@ from agentnode.errors import (
     UnfinishedSideEffectError,
     WaitTimeoutError,
 )
+from agentnode.handler.board import BlockingTaskBoard, TaskBoard
 from agentnode.handler.child_handles import BlockingChildHandle, ChildHandle
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.current import current_context
@@ -50,6 +51,7 @@ __all__ = [
     "Agent",
     "AsyncTaskContext",
     "BlockingChildHandle",
+    "BlockingTaskBoard",
     "Budget",
     "ChildHandle",
     "Concurrency",
@@ -76,6 +78,7 @@ __all__ = [
     "SideEffectNotDoneError",
     "StepFailedError",
     "StepRunningError",
+    "TaskBoard",
     "TaskCancelledError",
     "TaskContext",
     "TaskFunction",

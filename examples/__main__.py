@@ -16,6 +16,7 @@ NAMES = (
     "recommender",
     "saga",
     "support",
+    "training",
     "try_confirm_cancel",
 )
 

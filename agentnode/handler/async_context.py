@@ -20,6 +20,8 @@ from agentnode.base import limits as limit_use
 from agentnode.base.durations import Duration
 from agentnode.handler import child_handles
 from agentnode.handler.base_context import BaseContext
+from agentnode.handler.board import TaskBoard
+from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import Callee, ChildHandle
 from agentnode.handler.shared_client import SharedClient
 from agentnode.replay import signals as waiting
@@ -48,6 +50,11 @@ class AsyncTaskContext(BaseContext):
     def loop(self) -> asyncio.AbstractEventLoop:
         """The handler's event loop, for `asyncio.run_coroutine_threadsafe` in its threads."""
         return self._services.loop
+
+    @cached_property
+    def board(self) -> TaskBoard:
+        """The state that the tasks of this workflow share. `board.named` returns other boards."""
+        return TaskBoard(BoardCalls(self._run))
 
     async def flush(self) -> None:
         """Wait until the checkpoints and progress reported so far are durable.

@@ -76,13 +76,13 @@ class BlockingChildHandle(Generic[R]):
 
     def result(self, *, timeout_ms: Duration | None = None, keep_concurrency: bool = False) -> R:
         """Block until the child's result is available. See `ChildHandle.result`."""
-        return _blocking(
+        return blocking(
             self._handle.result(timeout_ms=timeout_ms, keep_concurrency=keep_concurrency)
         )
 
     def cancel(self, reason: str = "") -> None:
         """Cancel the child if it has not finished."""
-        _blocking(self._handle.cancel(reason))
+        blocking(self._handle.cancel(reason))
 
 
 def kind_of(function: Callee[..., R], args: Sequence[Any], kwargs: dict[str, Any]) -> ChildKind[R]:
@@ -120,7 +120,7 @@ async def call(run: Run, origin: Origin, kind: ChildKind[R]) -> R:
 def start_blocking(run: Run, kind: ChildKind[R], on_loop: OnLoop) -> BlockingChildHandle[R]:
     """Start a child from a thread, and return its handle."""
     child = _child(run, kind, on_loop)
-    _blocking(child.start(run.origin()))
+    blocking(child.start(run.origin()))
     return BlockingChildHandle(child)
 
 
@@ -190,7 +190,7 @@ def _in_new_loop(work: Coroutine[Any, Any, R]) -> R:
         return thread.submit(asyncio.run, work).result()
 
 
-def _blocking(work: Coroutine[Any, Any, R]) -> R:
+def blocking(work: Coroutine[Any, Any, R]) -> R:
     """Run a coroutine whose calls block instead of yielding."""
     try:
         work.send(None)

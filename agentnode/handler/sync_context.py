@@ -20,6 +20,8 @@ from agentnode.base.durations import Duration
 from agentnode.errors import TaskCancelledError
 from agentnode.handler import child_handles
 from agentnode.handler.base_context import BaseContext
+from agentnode.handler.board import BlockingTaskBoard
+from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import BlockingChildHandle, Callee
 from agentnode.handler.shared_client import SharedBlockingClient
 from agentnode.replay import signals as waiting
@@ -42,6 +44,11 @@ class TaskContext(BaseContext):
         again when the handler restarts."""
         services = self._services
         return SharedBlockingClient(services.client(), services.loop, services.loop_thread)
+
+    @cached_property
+    def board(self) -> BlockingTaskBoard:
+        """The state that the tasks of this workflow share. `board.named` returns other boards."""
+        return BlockingTaskBoard(BoardCalls(self._run, self._on_loop))
 
     @property
     def cancelled(self) -> Any:

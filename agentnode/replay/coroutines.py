@@ -38,6 +38,9 @@ _PATIENCE_S: Final = 1.0  # for a recorded cancellation, on top of the time that
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
+Prepare = Callable[[], Awaitable[object]]
+"""A part of a call that is not recorded. Its exception is that of the call."""
+
 
 def returns_coroutine(function: _F) -> _F:
     """Mark a plain function as a coroutine function, for `inspect` and for mocks of it."""
@@ -73,20 +76,35 @@ class DurableCall:
         """Return the outcome of an effect."""
         return self._observe(self._decode, lambda: self._run_effect(repeatable))
 
-    async def command(self, send: Send) -> JournalEntry:
-        """Return the entry that a command has written."""
-        entry: JournalEntry = await self._observe(lambda e: e, lambda: self._run_command(send))
+    async def command(self, send: Send, prepare: Prepare | None = None) -> JournalEntry:
+        """Return the entry that a command has written. `prepare` runs before each `send`."""
+        entry: JournalEntry = await self._observe(
+            lambda e: e, lambda: self._run_command(send, prepare)
+        )
         return entry
 
-    async def wait(self, signals: Sequence[str], options: WaitOptions) -> JournalEntry:
-        """Return the entry that says how a wait has ended."""
+    async def wait(
+        self, signals: Sequence[str], options: WaitOptions, prepare: Prepare | None = None
+    ) -> JournalEntry:
+        """Return the entry that says how a wait has ended. `prepare` runs before a wait that is not
+        replayed."""
         scope = self._origin.scope
         if scope is not None and scope.running:
             raise RuntimeError(
                 f"{scope.call} is still running, and a wait inside it would cut it off: wait in"
                 " the handler, outside the step"
             )
-        entry: JournalEntry = await self._observe(lambda e: e, lambda: self._wait(signals, options))
+
+        async def perform() -> JournalEntry:
+            if prepare is not None:
+                try:
+                    await prepare()
+                except Exception as error:
+                    await self._failed(error)
+                    raise
+            return await self._wait(signals, options)
+
+        entry: JournalEntry = await self._observe(lambda e: e, perform)
         return entry
 
     async def _observe(
@@ -231,24 +249,30 @@ class DurableCall:
         if self._call.named:
             self._run.history.outcomes[self._call.kind, self._slot.key] = written.recorded
 
-    async def _run_command(self, send: Send) -> JournalEntry:
-        run, turn, entries = self._run, Turn(), list[JournalEntry]()
+    async def _run_command(self, send: Send, prepare: Prepare | None) -> JournalEntry:
+        run, entries = self._run, list[JournalEntry]()
 
-        async def request() -> None:  # it outlives a cancellation of the call, as a write does
+        async def request(turn: Turn) -> None:  # it outlives a cancelled call, as a write does
             try:
                 written = await run.send(self._slot.key, send)
             except Exception as error:
                 turn.finish(error)
                 return
+            if written is None:
+                turn.finish()
+                return
             self._succeeded(written)
             entries.append(written.recorded.entry)
             run.order.add(turn, written.recorded.position)
 
-        self._turn = turn
         try:
             with Scope(run, self._call, self._slot):
-                run.journal.keep(request())
-                await turn.wait()
+                while not entries:
+                    if prepare is not None:
+                        await prepare()
+                    self._turn = Turn()
+                    run.journal.keep(request(self._turn))
+                    await self._turn.wait()
         except Exception as error:
             await self._failed(error)
             raise

@@ -50,8 +50,9 @@ from coord.client.journal_types import JournalCall, split_key
 
 _NO_HINTS: Final = Hints()
 
-Send = Callable[[JournalCall], Awaitable[JournalEntry]]
-"""Makes one request for a command, and returns the entry that it has written."""
+Send = Callable[[JournalCall], Awaitable[JournalEntry | None]]
+"""Makes one request for a command, and returns the entry that it has written. None means that it
+has done nothing, and is to be sent again."""
 
 
 class _Unwinding(asyncio.CancelledError, TaskSuspended):
@@ -281,15 +282,14 @@ class Run:
             with contextlib.suppress(RuntimeError):  # the worker has ended
                 self.services.loop.call_soon_threadsafe(self.waits.wake)
 
-    async def send(self, key: str, send: Send) -> Written:
+    async def send(self, key: str, send: Send) -> Written | None:
         """Make a command that writes the entry `key`, in order with the other writes."""
         request = partial(send, JournalCall(*self.held.key, key))
         what = f"the outcome of {split_key(key)[0]!r}"
         recorded = await self.journal.in_order(
             partial(insist, self.held, partial(exposed, self.services, what, request))
         )
-        assert recorded is not None
-        return Written(recorded, False)
+        return None if recorded is None else Written(recorded, False)
 
     def check_arguments(self, call: Call, origin: Origin) -> None:
         """Warn about a step that has changed its arguments, which a replay does not do."""

@@ -40,9 +40,9 @@ class BlockingCall:
         """Return the outcome of an effect."""
         return self._observe(lambda: self._run_effect(repeatable))
 
-    def command(self, send: Send) -> JournalEntry:
-        """Return the entry that a command has written."""
-        entry: JournalEntry = self._observe(lambda: self._run_command(send), as_entry=True)
+    def command(self, send: Send, prepare: Callable[[], object] | None = None) -> JournalEntry:
+        """Return the entry that a command has written. `prepare` runs before each `send`."""
+        entry: JournalEntry = self._observe(lambda: self._run_command(send, prepare), as_entry=True)
         return entry
 
     def _observe(self, perform: Callable[[], tuple[bytes, Any]], *, as_entry: bool = False) -> Any:
@@ -89,13 +89,20 @@ class BlockingCall:
         counts = self._record(JournalWrite(JournalState.STEP, self._slot.key, outcome))
         return counts, value if counts == outcome else self._call.decode(counts)
 
-    def _run_command(self, send: Send) -> tuple[bytes, JournalEntry]:
+    def _run_command(
+        self, send: Send, prepare: Callable[[], object] | None
+    ) -> tuple[bytes, JournalEntry]:
+        written = None
         try:
             with Scope(self._run, self._call, self._slot):
-                recorded = self._on_loop(self._run.send(self._slot.key, send)).recorded
+                while written is None:
+                    if prepare is not None:
+                        prepare()
+                    written = self._on_loop(self._run.send(self._slot.key, send))
         except Exception as error:
             self._failed(error)
             raise
+        recorded = written.recorded
         if self._call.named:
             self._run.history.outcomes[self._call.kind, self._slot.key] = recorded
         return recorded.entry.outcome, recorded.entry

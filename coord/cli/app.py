@@ -62,6 +62,7 @@ MODULES: Final = {
     "group": "keys.group",
     "kv": "keys.kv",
     "lease": "keys.lease",
+    "board": "keys.board",
     "blob": "keys.blob",
     "cluster": "cluster.cluster",
     "leader": "cluster.leader",

@@ -30,6 +30,8 @@ from coord.client.auth_types import (
     User,
 )
 from coord.client.blob_types import BlobInfo
+from coord.client.boards.boards import Board
+from coord.client.boards.types import BoardAuthor, BoardEntry, BoardInfo
 from coord.client.bulk.types import (
     BulkAction,
     BulkFailure,
@@ -203,6 +205,10 @@ __all__ = [
     "Binding",
     "BlobInfo",
     "Blocker",
+    "Board",
+    "BoardAuthor",
+    "BoardEntry",
+    "BoardInfo",
     "Breaker",
     "Budget",
     "BulkAction",

@@ -14,6 +14,7 @@ THINGS: Final = (
     "key",
     "lock",
     "limit",
+    "board",
     "worker",
     "schedule",
     "session",

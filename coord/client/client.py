@@ -12,6 +12,7 @@ from typing import Final
 from coord.client.auth import Auth
 from coord.client.backups import Backups
 from coord.client.blobs.blobs import Blobs
+from coord.client.boards.boards import Boards
 from coord.client.bulk.bulk import Bulk
 from coord.client.cluster import Cluster
 from coord.client.context import ClientContext
@@ -134,6 +135,7 @@ class Client:
         self.kv = Kv(self._core)
         self.leases = Leases(self._core)
         self.blobs = Blobs(self._core)
+        self.boards = Boards(self._core)
         self.sessions = Sessions(self._core)
         self.cluster = Cluster(self._core)
         self.backups = Backups(self._core)

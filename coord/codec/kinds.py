@@ -10,7 +10,18 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
-from coord.codec import auth, backups, blobs, cluster, deployments, kv, locks, scheduling, sessions
+from coord.codec import (
+    auth,
+    backups,
+    blobs,
+    boards,
+    cluster,
+    deployments,
+    kv,
+    locks,
+    scheduling,
+    sessions,
+)
 from coord.codec.row import Kind, KindError, KindRow
 from coord.codec.schedules import ROWS as SCHEDULE_ROWS
 from coord.codec.tasks import bulk, cache, history, journal, waits
@@ -38,6 +49,7 @@ DOMAIN_ROWS: Final = (
     workflows.ROWS,
     deployments.ROWS,
     SCHEDULE_ROWS,
+    boards.ROWS,
     backups.ROWS,
     blobs.ROWS,
 )

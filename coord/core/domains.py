@@ -14,6 +14,7 @@ from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.batch import Command
 from coord.core.blobs.commands import BLOBS
+from coord.core.boards.commands import BOARDS
 from coord.core.bulk.commands import BULK
 from coord.core.cache.domain import CACHE
 from coord.core.children.jobs import CHILDREN
@@ -49,6 +50,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     WORKFLOWS,
     CACHE,
     CHILDREN,
+    BOARDS,
     BULK,
     DEPLOYMENTS,
     SCHEDULES,

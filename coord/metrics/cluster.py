@@ -73,6 +73,26 @@ CLUSTER: Final[tuple[Family, ...]] = (
     Gauge("coord_keys", "Keys in the key-value store.", lambda node: len(node.state.kv)),
     Gauge("coord_key_leases", "Leases on keys.", lambda node: len(node.state.kv.leases)),
     Gauge(
+        "coord_boards",
+        "Boards that have keys, named or of workflows.",
+        lambda node: len(node.state.task_tables.boards.boards),
+    ),
+    Gauge(
+        "coord_board_keys",
+        "Keys on all boards.",
+        lambda node: len(node.state.task_tables.boards.entries),
+    ),
+    Gauge(
+        "coord_board_bytes",
+        "The size of all board entries, without values of more than 1 MiB.",
+        lambda node: node.state.task_tables.boards.size,
+    ),
+    Gauge(
+        "coord_board_watches",
+        "Keys of boards that tasks are waiting for, counted once for each wait.",
+        lambda node: len(node.state.task_tables.boards.watches),
+    ),
+    Gauge(
         "coord_locks_held",
         "Holders of locks and semaphores, leaders of elections, and members of groups.",
         _holders,

@@ -16,7 +16,7 @@ _sym_db = _symbol_database.Default()
 from coord.pb import common_pb2 as coord_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/blob.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\xc9\x01\n\x10WriteBlobRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0e\n\x06upload\x18\x02 \x01(\x04\x12\x0e\n\x06offset\x18\x03 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12\x0c\n\x04last\x18\x05 \x01(\x08\x12\x0c\n\x04name\x18\x06 \x01(\t\x12\r\n\x05queue\x18\x07 \x01(\t\x12\x12\n\ndefinition\x18\x08 \x01(\t\x12\x0e\n\x05topic\x18\x84\x02 \x01(\t\x12\x0f\n\x07task_id\x18\t \x01(\t\"w\n\x11WriteBlobResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0e\n\x06upload\x18\x02 \x01(\x04\x12\x0f\n\x07pointer\x18\x03 \x01(\x0c\x12\x17\n\x0fwritten_unix_ms\x18\x04 \x01(\x04\"\x84\x01\n\x08\x42lobInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04size\x18\x02 \x01(\x04\x12\x0f\n\x07version\x18\x03 \x01(\x04\x12\x17\n\x0fwritten_unix_ms\x18\x04 \x01(\x04\x12\x0f\n\x07task_id\x18\x05 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x06 \x01(\t\x12\x0c\n\x04role\x18\x07 \x01(\t\"\xd4\x01\n\x0fReadBlobRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\r\n\x05\x63hunk\x18\x05 \x01(\r\x12\x0f\n\x07version\x18\x06 \x01(\x04\x12\x0c\n\x04node\x18\x07 \x01(\t\x12\x10\n\x08position\x18\x08 \x01(\x04\x12\x0e\n\x05topic\x18\x84\x02 \x01(\t\x12\x0f\n\x06offset\x18\x85\x02 \x01(\x04\x12\x15\n\x0csubscription\x18\x86\x02 \x01(\t\"l\n\x10ReadBlobResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12 \n\x04\x62lob\x18\x02 \x01(\x0b\x32\x12.coord.v1.BlobInfo\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"u\n\x10ListBlobsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\r\n\x05owned\x18\x04 \x01(\x08\x12\r\n\x05limit\x18\x05 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x06 \x01(\t\"n\n\x11ListBlobsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12!\n\x05\x62lobs\x18\x02 \x03(\x0b\x32\x12.coord.v1.BlobInfo\x12\x0c\n\x04next\x18\x03 \x01(\t\"\x91\x01\n\x11\x44\x65leteBlobRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x04 \x01(\t\x12\x0e\n\x06upload\x18\x05 \x01(\x04\x12\x0f\n\x07pointer\x18\x06 \x01(\x0c\"O\n\x12\x44\x65leteBlobResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07\x64\x65leted\x18\x02 \x01(\x08\x32\x8e\x02\n\x05\x42lobs\x12@\n\x05Write\x12\x1a.coord.v1.WriteBlobRequest\x1a\x1b.coord.v1.WriteBlobResponse\x12=\n\x04Read\x12\x19.coord.v1.ReadBlobRequest\x1a\x1a.coord.v1.ReadBlobResponse\x12?\n\x04List\x12\x1a.coord.v1.ListBlobsRequest\x1a\x1b.coord.v1.ListBlobsResponse\x12\x43\n\x06\x44\x65lete\x12\x1b.coord.v1.DeleteBlobRequest\x1a\x1c.coord.v1.DeleteBlobResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x13\x63oord/v1/blob.proto\x12\x08\x63oord.v1\x1a\x15\x63oord/v1/common.proto\"\xef\x01\n\x10WriteBlobRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0e\n\x06upload\x18\x02 \x01(\x04\x12\x0e\n\x06offset\x18\x03 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x04 \x01(\x0c\x12\x0c\n\x04last\x18\x05 \x01(\x08\x12\x0c\n\x04name\x18\x06 \x01(\t\x12\r\n\x05queue\x18\x07 \x01(\t\x12\x12\n\ndefinition\x18\x08 \x01(\t\x12\x0e\n\x05topic\x18\x84\x02 \x01(\t\x12\x0e\n\x05\x62oard\x18\x93\x02 \x01(\t\x12\x14\n\x0bworkflow_id\x18\x94\x02 \x01(\t\x12\x0f\n\x07task_id\x18\t \x01(\t\"w\n\x11WriteBlobResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0e\n\x06upload\x18\x02 \x01(\x04\x12\x0f\n\x07pointer\x18\x03 \x01(\x0c\x12\x17\n\x0fwritten_unix_ms\x18\x04 \x01(\x04\"\x84\x01\n\x08\x42lobInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04size\x18\x02 \x01(\x04\x12\x0f\n\x07version\x18\x03 \x01(\x04\x12\x17\n\x0fwritten_unix_ms\x18\x04 \x01(\x04\x12\x0f\n\x07task_id\x18\x05 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x06 \x01(\t\x12\x0c\n\x04role\x18\x07 \x01(\t\"\xd4\x01\n\x0fReadBlobRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\x15\n\rfencing_token\x18\x04 \x01(\x04\x12\r\n\x05\x63hunk\x18\x05 \x01(\r\x12\x0f\n\x07version\x18\x06 \x01(\x04\x12\x0c\n\x04node\x18\x07 \x01(\t\x12\x10\n\x08position\x18\x08 \x01(\x04\x12\x0e\n\x05topic\x18\x84\x02 \x01(\t\x12\x0f\n\x06offset\x18\x85\x02 \x01(\x04\x12\x15\n\x0csubscription\x18\x86\x02 \x01(\t\"l\n\x10ReadBlobResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12 \n\x04\x62lob\x18\x02 \x01(\x0b\x32\x12.coord.v1.BlobInfo\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"u\n\x10ListBlobsRequest\x12\x0e\n\x06prefix\x18\x01 \x01(\t\x12\x0f\n\x07task_id\x18\x02 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x03 \x01(\t\x12\r\n\x05owned\x18\x04 \x01(\x08\x12\r\n\x05limit\x18\x05 \x01(\r\x12\r\n\x05\x61\x66ter\x18\x06 \x01(\t\"n\n\x11ListBlobsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12!\n\x05\x62lobs\x18\x02 \x03(\x0b\x32\x12.coord.v1.BlobInfo\x12\x0c\n\x04next\x18\x03 \x01(\t\"\x91\x01\n\x11\x44\x65leteBlobRequest\x12\'\n\x06header\x18\x01 \x01(\x0b\x32\x17.coord.v1.RequestHeader\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07task_id\x18\x03 \x01(\t\x12\x13\n\x0bworkflow_id\x18\x04 \x01(\t\x12\x0e\n\x06upload\x18\x05 \x01(\x04\x12\x0f\n\x07pointer\x18\x06 \x01(\x0c\"O\n\x12\x44\x65leteBlobResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.coord.v1.ResponseHeader\x12\x0f\n\x07\x64\x65leted\x18\x02 \x01(\x08\x32\x8e\x02\n\x05\x42lobs\x12@\n\x05Write\x12\x1a.coord.v1.WriteBlobRequest\x1a\x1b.coord.v1.WriteBlobResponse\x12=\n\x04Read\x12\x19.coord.v1.ReadBlobRequest\x1a\x1a.coord.v1.ReadBlobResponse\x12?\n\x04List\x12\x1a.coord.v1.ListBlobsRequest\x1a\x1b.coord.v1.ListBlobsResponse\x12\x43\n\x06\x44\x65lete\x12\x1b.coord.v1.DeleteBlobRequest\x1a\x1c.coord.v1.DeleteBlobResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -24,23 +24,23 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'coord.v1.blob_pb2', _global
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_WRITEBLOBREQUEST']._serialized_start=57
-  _globals['_WRITEBLOBREQUEST']._serialized_end=258
-  _globals['_WRITEBLOBRESPONSE']._serialized_start=260
-  _globals['_WRITEBLOBRESPONSE']._serialized_end=379
-  _globals['_BLOBINFO']._serialized_start=382
-  _globals['_BLOBINFO']._serialized_end=514
-  _globals['_READBLOBREQUEST']._serialized_start=517
-  _globals['_READBLOBREQUEST']._serialized_end=729
-  _globals['_READBLOBRESPONSE']._serialized_start=731
-  _globals['_READBLOBRESPONSE']._serialized_end=839
-  _globals['_LISTBLOBSREQUEST']._serialized_start=841
-  _globals['_LISTBLOBSREQUEST']._serialized_end=958
-  _globals['_LISTBLOBSRESPONSE']._serialized_start=960
-  _globals['_LISTBLOBSRESPONSE']._serialized_end=1070
-  _globals['_DELETEBLOBREQUEST']._serialized_start=1073
-  _globals['_DELETEBLOBREQUEST']._serialized_end=1218
-  _globals['_DELETEBLOBRESPONSE']._serialized_start=1220
-  _globals['_DELETEBLOBRESPONSE']._serialized_end=1299
-  _globals['_BLOBS']._serialized_start=1302
-  _globals['_BLOBS']._serialized_end=1572
+  _globals['_WRITEBLOBREQUEST']._serialized_end=296
+  _globals['_WRITEBLOBRESPONSE']._serialized_start=298
+  _globals['_WRITEBLOBRESPONSE']._serialized_end=417
+  _globals['_BLOBINFO']._serialized_start=420
+  _globals['_BLOBINFO']._serialized_end=552
+  _globals['_READBLOBREQUEST']._serialized_start=555
+  _globals['_READBLOBREQUEST']._serialized_end=767
+  _globals['_READBLOBRESPONSE']._serialized_start=769
+  _globals['_READBLOBRESPONSE']._serialized_end=877
+  _globals['_LISTBLOBSREQUEST']._serialized_start=879
+  _globals['_LISTBLOBSREQUEST']._serialized_end=996
+  _globals['_LISTBLOBSRESPONSE']._serialized_start=998
+  _globals['_LISTBLOBSRESPONSE']._serialized_end=1108
+  _globals['_DELETEBLOBREQUEST']._serialized_start=1111
+  _globals['_DELETEBLOBREQUEST']._serialized_end=1256
+  _globals['_DELETEBLOBRESPONSE']._serialized_start=1258
+  _globals['_DELETEBLOBRESPONSE']._serialized_end=1337
+  _globals['_BLOBS']._serialized_start=1340
+  _globals['_BLOBS']._serialized_end=1610
 # @@protoc_insertion_point(module_scope)

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Map
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class WriteBlobRequest(_message.Message):
-    __slots__ = ("header", "upload", "offset", "data", "last", "name", "queue", "definition", "topic", "task_id")
+    __slots__ = ("header", "upload", "offset", "data", "last", "name", "queue", "definition", "topic", "board", "workflow_id", "task_id")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     UPLOAD_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -17,6 +17,8 @@ class WriteBlobRequest(_message.Message):
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     DEFINITION_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
+    BOARD_FIELD_NUMBER: _ClassVar[int]
+    WORKFLOW_ID_FIELD_NUMBER: _ClassVar[int]
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     header: _common_pb2.RequestHeader
     upload: int
@@ -27,8 +29,10 @@ class WriteBlobRequest(_message.Message):
     queue: str
     definition: str
     topic: str
+    board: str
+    workflow_id: str
     task_id: str
-    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., upload: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ..., last: bool = ..., name: _Optional[str] = ..., queue: _Optional[str] = ..., definition: _Optional[str] = ..., topic: _Optional[str] = ..., task_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_common_pb2.RequestHeader, _Mapping]] = ..., upload: _Optional[int] = ..., offset: _Optional[int] = ..., data: _Optional[bytes] = ..., last: bool = ..., name: _Optional[str] = ..., queue: _Optional[str] = ..., definition: _Optional[str] = ..., topic: _Optional[str] = ..., board: _Optional[str] = ..., workflow_id: _Optional[str] = ..., task_id: _Optional[str] = ...) -> None: ...
 
 class WriteBlobResponse(_message.Message):
     __slots__ = ("header", "upload", "pointer", "written_unix_ms")

@@ -50,6 +50,7 @@ from coord.rpc.services.activity import ActivityService
 from coord.rpc.services.auth import AuthService
 from coord.rpc.services.backups import BackupService
 from coord.rpc.services.blobs import BlobService
+from coord.rpc.services.boards import BoardService
 from coord.rpc.services.cluster import ClusterService
 from coord.rpc.services.context import Backend, numeric_id
 from coord.rpc.services.deployments import DeploymentService
@@ -107,6 +108,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     KeyHistoryService,
     HistoryService,
     BlobService,
+    BoardService,
     AuthService,
     OutputService,
     ClusterService,

@@ -33,6 +33,7 @@ def _services() -> dict[str, type]:
         if not name.startswith("_"):
             found[f"client.{name}"] = type(part)
             found |= {"work": Work} if isinstance(part, Tasks) else {}
+            found |= {"board": coord.client.Board} if name == "boards" else {}
             found |= {"watch": coord.client.Watch} if name == "kv" else {}
     return found
 

@@ -32,6 +32,7 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     ("arguments", "words"),
     [
         (["evaluation"], "twice"),
+        (["training"], "the weights are equal"),
         (["saga"], "Sorry, Bob"),
         (["try_confirm_cancel"], "confirmed room"),
         (["placement"], "train    ran on gpu-machine"),

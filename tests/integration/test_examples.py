@@ -14,7 +14,7 @@ from coord.demo.stdlib_report import workflow as report
 from coord.demo.stdlib_report.corpus import library_folder, list_modules
 from coord.demo.stdlib_report.single_process import compute_report
 from coord.testing import LocalCluster
-from examples import evaluation, placement, planner, saga, try_confirm_cancel
+from examples import evaluation, placement, planner, saga, training, try_confirm_cancel
 from examples.support import agents as service
 from examples.support.customers import PATIENCE_S, Report
 
@@ -37,6 +37,22 @@ async def test_all_evaluations_are_in_the_ranking() -> None:
         ranking = await (await evaluation.evaluation.start(10)).result()
     assert ranking.keys() == set(evaluation.PROMPTS)
     assert [*ranking.values()] == sorted(ranking.values(), reverse=True)
+
+
+@pytest.mark.slow
+async def test_four_agents_end_with_equal_weights_although_one_is_killed() -> None:
+    async with LocalCluster() as cluster:
+        names = [f"agent-{number}" for number in range(training.SHARDS)]
+        agents = {name: cluster.work(training.agent, name=name, slots=1) for name in names}
+        report = await training.main(lambda name: agents[name].kill(), rounds=3)
+        cluster.check_replays()
+        tasks = await cluster.client.tasks.list(queue="training")
+    assert sum(task.lost_leases for task in tasks) == 1
+    weights = [0.0] * 4
+    for _ in range(3):
+        weights = training.average([training.descend(shard, weights) for shard in range(4)])
+    assert report.weights == [weights] * 4
+    assert report.accuracy > 0.8
 
 
 async def test_a_task_waits_for_a_machine_with_a_gpu() -> None:

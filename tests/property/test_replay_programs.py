@@ -45,6 +45,16 @@ def test_programs_interrupted_at_random_points():
     asyncio.run(at_random([*range(20), *FAILED_ONCE]))
 
 
+@pytest.mark.slow
+def test_programs_that_use_a_board():
+    async def run():
+        async with bench() as one:
+            for seed in range(8):
+                await one.interrupt_at_random(seed, board=True)
+
+    asyncio.run(run())
+
+
 def test_an_expired_timeout_is_not_blamed_for_cancellations_in_its_cleanup():
     step = ("step", "lambda", 0)
     cleanup = ("task_group", ("wait", "a", 0), step)

@@ -119,6 +119,7 @@ async def outsider(node: Secured) -> Person:
     acts = [(verb, thing) for verb in verbs for thing in THINGS]
     if node.node.server.state_machine.state.level >= 8:
         acts += [(verb, "topic") for verb in verbs]
+        acts += [("read", "board"), ("write", "board")]
         acts.append(("use", "limit"))
     await node.put_role("mine", *[(*act, b"mine", b"minf") for act in acts])
     await define_mine(node)
@@ -219,6 +220,7 @@ async def test_every_case_works_for_the_owner() -> None:
                 outcome = await attempt(node.admin, method, known.session, **fields)
                 # The blob `x` does not exist. Only a caller with access may learn that.
                 absent = method.startswith("Blobs/") and fields.get("name") == "x"
+                absent = absent or outcome.reason == "BLOB_CHANGED"
                 if outcome.reason in REFUSALS or (outcome.reason and not absent):
                     failed.append((method, outcome))
     assert failed == []

@@ -8,13 +8,14 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import cache
-from typing import Any
+from typing import Any, cast
 
 import pytest
 import typer
 
 from coord.cli import main as cli_main
 from coord.cli import remote
+from coord.client import Board
 from coord.client.cluster_types import MemberStatus, NodeDigest
 from coord.client.task_spec import TaskSpec
 from coord.client.transport.errors import NotFoundError, UnavailableError
@@ -93,6 +94,12 @@ class _Group:
         yield self._client.answer(f"{self._group}.hold", arguments, options)
 
     lead = member = hold
+
+    def named(self, *arguments: Any) -> Any:
+        """A board, whose requests are answered as "board.read", "board.write" and so on."""
+        return Board(cast("Any", _Group(self._client, "board")))
+
+    of_workflow = named
 
     async def observe(self, *arguments: Any, **options: Any) -> AsyncIterator[Any]:
         for one in self._client.answer(f"{self._group}.observe", arguments, options):

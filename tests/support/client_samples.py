@@ -1,34 +1,37 @@
 """A sample call of every public method of the client, for `test_client_paths.py`."""
 
 from __future__ import annotations
-from collections.abc import Awaitable
-from collections.abc import Callable
-from coord.client import Charges
-from coord.client import Compare
-from coord.client import Get
-from coord.client import HeartbeatItem
-from coord.client import JournalState
-from coord.client import JournalWrite
-from coord.client import NewMessage
-from coord.client import NotFoundError
-from coord.client import OutputEnd
-from coord.client import Put
-from coord.client import Rate
-from coord.client import SessionExpiredError
-from coord.client import TaskFilter
-from coord.client import TaskSpec
-from coord.client import TaskState
-from coord.client.sync import client as sync
-from coord.node.node import Node
-from dataclasses import dataclass
-from typing import Any
+
 import asyncio
 import inspect
 import io
 import itertools
-import pytest
 import tempfile
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any
 
+import pytest
+
+from coord.client import (
+    Charges,
+    Compare,
+    Get,
+    HeartbeatItem,
+    JournalState,
+    JournalWrite,
+    NewMessage,
+    NotFoundError,
+    OutputEnd,
+    Put,
+    Rate,
+    SessionExpiredError,
+    TaskFilter,
+    TaskSpec,
+    TaskState,
+)
+from coord.client.sync import client as sync
+from coord.node.node import Node
 
 _numbers = itertools.count(1)
 
@@ -564,6 +567,29 @@ async def _(face: Face, cluster: Cluster) -> None:
         else:
             assert (await anext(endless)).value == b"a"
             await endless.aclose()
+
+
+# ---- boards
+
+
+@sample("boards.named")
+@sample("boards.of_workflow")
+@sample("boards.list")
+async def _(face: Face, _: Cluster) -> None:
+    async def use(method: Any, *args: Any, **kwargs: Any) -> Any:
+        if face.blocking:
+            return await asyncio.to_thread(method, *args, **kwargs)
+        return await method(*args, **kwargs)
+
+    board = await face.call("boards.named", name := new("board") + "/")
+    waiting = asyncio.create_task(use(board.watch, "k", until=lambda n: n == 3))
+    assert await use(board.compare_and_set, "k", await use(board.set, "k", 1), 2)
+    assert await use(board.update, "k", lambda n: n + 1) == await use(board.get, "k") == 3
+    assert await use(board.list) == [await waiting] == [await use(board.entry, "k")]
+    assert [one.keys for one in await face.call("boards.list", name)] == [1]
+    assert (await use(board.delete, "k"), await use(board.clear)) == (True, False)
+    with pytest.raises(NotFoundError):
+        await use((await face.call("boards.of_workflow", name)).get, "k")
 
 
 # ---- blobs

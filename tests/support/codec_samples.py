@@ -20,12 +20,15 @@ from coord.core.base.request import RequestId
 from coord.core.base.values import ZSTD, Compressed
 from coord.core.batch import Command
 from coord.core.blobs.commands import DeleteBlob, WriteBlob
+from coord.core.boards.commands import WriteBoard
+from coord.core.boards.watches import WatchBoard
 from coord.core.bulk.commands import BulkTasks, BulkWorkflows
 from coord.core.cache.domain import ClearCache
 from coord.core.cluster.commands import RaiseLevel, ResumeCluster, SetDiskQuota, SetQuota
 from coord.core.deployments.commands import MoveRuns, SetDeployment
 from coord.core.fences import Fence, FencedTxn
 from coord.core.history.commands import ConfigureHistory, EraseRuns, SetQueueHistory
+from coord.core.journal.calls import JournalCall
 from coord.core.journal.commands import JournalItem, WriteJournal
 from coord.core.journal.forking import ForkTask
 from coord.core.kv.comparisons import CompareResult, CompareTarget, KvCompare
@@ -82,6 +85,7 @@ from coord.pb import (
     auth_pb2,
     backup_pb2,
     blob_pb2,
+    board_pb2,
     bulk_pb2,
     cluster_pb2,
     common_pb2,
@@ -535,6 +539,25 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
             header=HEADER, topic="t", subscription="s", offsets=[3], discard=True
         ),
         RedriveMessages("t", "s", (3,), discard=True),
+    ),
+    K.WRITE_BOARD: (
+        board_pb2.WriteBoardRequest(
+            header=HEADER, board="b", key="k", value=b"v", expected_version=0
+        ),
+        WriteBoard("b", "", "k", b"v", expected_version=0),
+    ),
+    K.WATCH_BOARD: (
+        board_pb2.WatchBoardRequest(
+            header=HEADER,
+            workflow_id="w",
+            key="k",
+            version=3,
+            task_id="t1",
+            fencing_token=2,
+            signal="$board:s",
+            cancel=True,
+        ),
+        WatchBoard("", "w", "k", 3, "t1", 2, "$board:s", True),
     ),
     K.WRITE_BLOB: (
         blob_pb2.WriteBlobRequest(
@@ -993,8 +1016,32 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
             blob_pb2.WriteBlobRequest(header=HEADER, last=True, **{target: "x"}),
             WriteBlob(0, 0, b"", True, **{target: "x"}),
         )
-        for target in ("queue", "definition", "topic", "task_id")
+        for target in ("queue", "definition", "topic", "board", "workflow_id", "task_id")
     ],
+    (
+        K.WRITE_BOARD,
+        board_pb2.WriteBoardRequest(
+            header=HEADER,
+            workflow_id="w",
+            key="k",
+            delete=True,
+            is_update=True,
+            call=journal_pb2.JournalCall(task_id="t1", fencing_token=2, key="c"),
+        ),
+        WriteBoard("", "w", "k", delete=True, call=JournalCall("t1", 2, "c"), is_update=True),
+    ),
+    (
+        K.WRITE_BOARD,
+        board_pb2.WriteBoardRequest(header=HEADER, board="b", clear=True),
+        WriteBoard("b", "", "", clear=True),
+    ),
+    (
+        K.WATCH_BOARD,
+        board_pb2.WatchBoardRequest(
+            header=HEADER, board="b", key="k", task_id="t1", signal="$board:"
+        ),
+        WatchBoard("b", "", "k", 0, "t1", 0, "$board:"),
+    ),
     (
         K.REDRIVE_MESSAGES,
         topic_pb2.RedriveMessagesRequest(

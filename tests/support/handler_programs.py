@@ -15,6 +15,7 @@ from agentnode import (
     TaskSuspended,
     WaitTimeoutError,
 )
+from tests.support.board_programs import call_board
 
 SIGNALS = ("a", "b")
 LIMIT = "tokens"
@@ -89,6 +90,7 @@ class World:
         self.tick = tick
         self.drawn = 0
         self.drawn_after = {}  # by value: how many attempts had failed when its run started
+        self.board_calls = {}  # by path: how many attempts had failed when it was first made
         self.effects = []
         self.children = {}
         self.charged_in_steps = 0
@@ -219,6 +221,18 @@ class Run:
             self._ctx.charge(LIMIT, 1_000)
             self._world.charged_outside.add((self._world.failed_attempts, path))
         return value
+
+    async def _board(self, path, call, timeout_ms):
+        world = self._world
+        began_after = world.board_calls.setdefault(path, self._failed_before)
+        board = self._ctx.board.named(self._ctx.task_id)
+
+        async def make():
+            value = await call_board(board, path, call, timeout_ms)
+            world.drawn_after[value] = began_after
+            return value
+
+        return await self._call(path, make())
 
     async def _child(self, path):
         return await self._call(path, self._ctx.call(self._child_task, path))

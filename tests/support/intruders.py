@@ -124,6 +124,7 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         await ask(admin, "Scheduling/SetLimit", name="each", slots=1, by="tenant")
         await ask(admin, "Tasks/Submit", tasks=[{"queue": "q", "payload": SECRET}] * 3)
         if node.node.server.state_machine.state.level >= 8:
+            await ask(admin, "Boards/Write", board="chat", key="k", value=SECRET)
             await ask(admin, "Blobs/Write", name="key", data=SECRET, last=True)
             await ask(admin, "Topics/Subscribe", topic="news", subscription="s")
             await ask(admin, "Topics/Publish", messages=[{"topic": "news", "value": SECRET}])
@@ -177,6 +178,11 @@ def holder_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Sessions/Close", {"session_id": k.session}),
         ("Tasks/Submit", {"tasks": [{"queue": "mine"}], "parent": {**held, "called": True}}),
         ("Workflows/Start", {"definition": "mine", "parent": held}),
+        ("Boards/Write", {"workflow_id": "run", "key": "k", "call": {**flow, "key": "set"}}),
+        ("Boards/Get", {"workflow_id": "run", "key": "k", **flow}),
+        ("Boards/Wait", {"workflow_id": "run", "key": "k", **flow}),
+        ("Boards/ListEntries", {"workflow_id": "run", **flow}),
+        ("Boards/Watch", {"workflow_id": "run", "key": "k", "signal": "$board:", **flow}),
         ("Tasks/Heartbeat", {"items": [{**held, "checkpoint": b"x"}]}),
         ("Tasks/Complete", {"items": [{**held, "charges": {"money": 500}}]}),
         ("Tasks/Complete", {"items": [{**flow, "commit": {"facts": {}}}]}),
@@ -280,6 +286,19 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Blobs/Write", {"topic": "news", "last": True}),
         ("Blobs/Read", {"name": "x", "topic": "news", "offset": 1}),
         ("Blobs/Read", {"name": "x", **_SUBSCRIPTION, "offset": 1, "fencing_token": 1}),
+        *[
+            (method, {**scope, **fields})
+            for scope in ({"board": "chat"}, {"workflow_id": "run"})
+            for method, fields in (
+                ("Boards/Write", {"key": "k"}),
+                ("Boards/Get", {"key": "k"}),
+                ("Boards/Wait", {"key": "k"}),
+                ("Boards/ReadChunk", {"key": "k"}),
+                ("Boards/ListEntries", {}),
+                ("Blobs/Write", {"last": True}),
+            )
+        ],
+        ("Boards/List", {}),
         ("Blobs/Write", {"name": "key", "last": True}),
         ("Blobs/Write", {"queue": "q", "last": True}),
         ("Blobs/Write", {"definition": "pay", "last": True}),

@@ -17,6 +17,7 @@ import structlog
 from agentnode import Agent, Context, Retry
 from coord.client import Budget, TaskFailedError
 from coord.testing import LocalCluster
+from tests.support.board_programs import applied_updates, with_board, write_meanwhile
 from tests.support.handler_programs import LIMIT, SIGNALS, Run, World, draw
 
 INTERRUPTIONS = ("crash", "drain", "retry")
@@ -198,6 +199,9 @@ class Bench:
         helpers = [asyncio.create_task(self._replace_workers())]
         if "'wait'" in repr(program):
             helpers.append(asyncio.create_task(self._send_signals(handle, random.Random(seed))))
+        board = self.cluster.client.boards.named(handle.task_id)
+        if uses_board := "'board'" in repr(program):
+            helpers.append(asyncio.create_task(write_meanwhile(board, random.Random(seed))))
         try:
             ending = await handle.result(timeout_ms=600_000)
         except TaskFailedError as error:
@@ -208,6 +212,8 @@ class Bench:
         await asyncio.gather(*self._leaving)
         self._leaving.clear()
         await self.cluster.advance(1.5)  # branches that were left behind end, and report charges
+        if uses_board:
+            trial.world.effects += await applied_updates(board)
         trial.verify(ending, (await self.cluster.client.limits.get(LIMIT)).spent - before)
         return trial
 
@@ -220,10 +226,11 @@ class Bench:
         for path in dict.fromkeys(one.path for run in plain.runs for one in run.seen):
             await self.run(program, seed, sleep_after=path)
 
-    async def interrupt_at_random(self, seed):
+    async def interrupt_at_random(self, seed, *, board=False):
         """Run the program of a seed once, with a few interruptions."""
         rng = random.Random(seed)
         program = draw(rng, rng.choice([4, 8, 12]))
+        program = with_board(program, rng) if board else program
         plan = {rng.randrange(30): rng.choice(INTERRUPTIONS) for _ in range(4)}
         await self.run(("sequence", program, ("sleep", 100)), seed, plan)
 
@@ -242,6 +249,7 @@ async def _main(seeds):
             for seed in range(first, min(first + 50, seeds.stop)):
                 try:
                     await one.interrupt_at_random(seed)
+                    await one.interrupt_at_random(seed, board=True)
                 except Exception as error:
                     failed += 1
                     print(f"seed {seed}: {type(error).__name__}: {error}\n", flush=True)

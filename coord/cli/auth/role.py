@@ -60,7 +60,8 @@ async def set_role(
     """Make a role, or replace all that it allows.
 
     Verbs are read, submit, work, write, manage, start (for workflows) and use (for limits). Things
-    are queue, key, lock, limit, worker, session, workflow, topic, cluster, security and backup.
+    are queue, key, lock, limit, worker, session, workflow, topic, board, cluster, security and
+    backup.
     Names are one
     name, a prefix (a-*), or a range that excludes its end (a..b). A rule without names covers
     all."""

@@ -9,10 +9,10 @@ The client is thread-safe. It runs the async client's event loop in one backgrou
 
 from typing import TYPE_CHECKING
 
-from coord.client.sync.client import Client, HeldLease, LockGrant, LostSignal, Watch
+from coord.client.sync.client import Board, Client, HeldLease, LockGrant, LostSignal, Watch
 from coord.moved import former_names
 
-__all__ = ["Client", "HeldLease", "LockGrant", "LostSignal", "Watch"]
+__all__ = ["Board", "Client", "HeldLease", "LockGrant", "LostSignal", "Watch"]
 
 if not TYPE_CHECKING:  # type checkers would accept every name
     __getattr__ = former_names(__name__)

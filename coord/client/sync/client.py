@@ -12,7 +12,9 @@ from coord.client.sync.auth import Auth
 from coord.client.sync.backups import Backups
 from coord.client.sync.barriers import Barriers
 from coord.client.sync.blobs import Blobs
+from coord.client.sync.boards import Boards
 from coord.client.sync.bulk import Bulk
+from coord.client.sync.by_hand.boards import Board
 from coord.client.sync.by_hand.client import BlockingClient
 from coord.client.sync.by_hand.kv import Watch
 from coord.client.sync.by_hand.leases import HeldLease
@@ -37,7 +39,7 @@ from coord.client.sync.workers import Workers
 from coord.client.sync.workflows import Workflows
 from coord.security.credentials import Given
 
-__all__ = ["Client", "HeldLease", "LockGrant", "LockSet", "LostSignal", "Watch"]
+__all__ = ["Board", "Client", "HeldLease", "LockGrant", "LockSet", "LostSignal", "Watch"]
 
 
 class Client(BlockingClient):
@@ -126,6 +128,7 @@ class Client(BlockingClient):
         self.kv = Kv(self._loop, self._inner.kv)
         self.leases = Leases(self._loop, self._inner.leases)
         self.blobs = Blobs(self._loop, self._inner.blobs)
+        self.boards = Boards(self._loop, self._inner.boards)
         self.sessions = Sessions(self._loop, self._inner.sessions)
         self.cluster = Cluster(self._loop, self._inner.cluster)
         self.backups = Backups(self._loop, self._inner.backups)

@@ -91,6 +91,7 @@ _OBJECTS: Final = {
     "lock": "this lock",
     "topic": "this topic",
     "limit": "this limit",
+    "board": "this board",
     "worker": "this worker",
     "schedule": "this schedule",
     "session": "this session",
@@ -100,7 +101,7 @@ _OBJECTS: Final = {
     "backup": "backups",
 }
 _IN_NAMESPACES: Final = frozenset(
-    {"queue", "topic", "lock", "limit", "schedule", "worker", "session"}
+    {"queue", "topic", "board", "lock", "limit", "schedule", "worker", "session"}
 )
 _PREPOSITIONS: Final = {"submit": "submit to", "work": "work on"}
 

@@ -47,6 +47,7 @@ BUILT_IN: Final[Mapping[str, tuple[Rule, ...]]] = {
     "reader": _READ,
     "worker": (
         *_READ,
+        *_all((Verb.WRITE, Thing.BOARD)),
         *_all((Verb.WORK, Thing.QUEUE), (Verb.WRITE, Thing.KEY), (Verb.WRITE, Thing.LOCK)),
         *_all((Verb.SUBMIT, Thing.TOPIC), (Verb.WORK, Thing.TOPIC)),
     ),

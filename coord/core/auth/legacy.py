@@ -49,6 +49,7 @@ def rule_terms(level: int) -> tuple[tuple[Verb, ...], tuple[Thing, ...]]:
     things = [one for one in Thing if one is not Thing.WORKFLOW or level >= _WORKFLOW_LEVEL]
     things.remove(Thing.TOPIC)
     things.remove(Thing.SCHEDULE)
+    things.remove(Thing.BOARD)
     things.remove(Thing.BACKUP)
     return FIRST_VERBS, tuple(things)
 

@@ -41,6 +41,7 @@ class Thing(StrEnum):
     KEY = "key"
     LOCK = "lock"
     LIMIT = "limit"
+    BOARD = "board"  # named ones; from level 8 on
     WORKER = "worker"
     WORKFLOW = "workflow"  # by the names of their definitions; from level 6 on
     TOPIC = "topic"  # with its subscriptions; from level 8 on

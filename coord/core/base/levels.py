@@ -49,6 +49,7 @@ new level. The level never goes down.
               schedules;
               leases on keys;
               topics and subscriptions, and rules that name them;
+              boards, and rules for them;
               the state holds references in place of large values;
               the byte limit of a journal counts references, and another limit its plain size;
               shared locks, semaphores, elections, groups, barriers and fenced transactions;
@@ -59,8 +60,8 @@ in the domain's `legacy` module, because old logs are replayed with it.
 """
 
 from __future__ import annotations
-from typing import Final
 
+from typing import Final
 
 HIGHEST_LEVEL: Final = 8
 """The highest level that this build supports."""

@@ -88,6 +88,8 @@ class Limits:
     max_decisions: int = 100  # quorum of an approval
     max_schedules: int = 500_000  # (level 8)
     max_schedule_payload_bytes: int = 65_536  # the task payload or workflow input of a schedule
+    max_board_keys: int = 10_000  # per board, because a fork copies them in one entry (level 8)
+    max_board_watches: int = 1_000  # that one task waits for concurrently (level 8)
     upload_ttl_ms: int = 600_000  # after the latest chunk of a blob (level 8)
     max_history_erasures: int = 100_000  # that are kept for nodes that catch up (level 8)
     # ---- topics (level 8)

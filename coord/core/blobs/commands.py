@@ -51,6 +51,8 @@ class WriteBlob:
     definition: str = ""
     task_id: str = ""
     topic: str = ""
+    board: str = ""
+    workflow_id: str = ""
 
 
 class BlobWritten(NamedTuple):
@@ -67,11 +69,13 @@ def _validate_write(command: WriteBlob, level: int) -> Rejected | None:
         ("queue", command.queue),
         ("definition", command.definition),
         ("topic", command.topic),
+        ("board", command.board),
+        ("workflow_id", command.workflow_id),
         ("task_id", command.task_id),
     )
     given = [target for target in targets if target[1]]
     if len(given) != 1:
-        return invalid("name", "set exactly one of name, queue, definition, topic and task_id")
+        return invalid("name", f"set exactly one of {', '.join([name for name, _ in targets])}")
     size = command.offset + size_of(command.data)
     limit = MAX_BLOB_BYTES if command.name else MAX_VALUE_BYTES
     if size > limit:
@@ -164,6 +168,10 @@ def _definition(state: State, namespace: str, command: WriteBlob) -> Iterable[Sp
     return (only(command.definition),) if command.definition else ()
 
 
+def _board(state: State, namespace: str, command: WriteBlob) -> Iterable[Span]:
+    return (only(command.board),) if command.board else ()
+
+
 def owning_topic(state: State, namespace: str, request: Any) -> Iterable[Span]:
     """Return the topic that a request names, if any."""
     return (only(request.topic),) if request.topic else ()
@@ -187,7 +195,8 @@ def owning_key(state: State, namespace: str, request: Any) -> Iterable[Span]:
 
 
 def _write_subject(command: WriteBlob) -> str:
-    return command.name or command.queue or command.definition or command.topic or command.task_id
+    named = command.name or command.queue or command.definition or command.topic or command.board
+    return named or command.workflow_id or command.task_id
 
 
 WRITE: Final = CommandSpec(
@@ -200,6 +209,8 @@ WRITE: Final = CommandSpec(
             Need(Verb.SUBMIT, Thing.QUEUE, _queue),
             Need(Verb.START, Thing.WORKFLOW, _definition),
             Need(Verb.SUBMIT, Thing.TOPIC, owning_topic),
+            Need(Verb.WRITE, Thing.BOARD, _board),
+            Need(Verb.START, Thing.WORKFLOW, owning_workflow),
             Need(Verb.WORK, Thing.QUEUE, owning_queue),
         ),
         _write_subject,

@@ -13,6 +13,7 @@ from coord.core.base.sorted_keys import SortedKeys
 from coord.core.base.table import Table
 from coord.core.base.timers import Timers
 from coord.core.blobs.store import BlobStore
+from coord.core.boards.store import BoardStore
 from coord.core.cache.state import ResultCache
 from coord.core.history.state import HistoryTables
 from coord.core.scheduling.needs import Needs
@@ -55,6 +56,7 @@ class TaskTables:
     __slots__ = (
         "_shared",
         "blobs",
+        "boards",
         "cache",
         "compact_after",
         "elsewhere",
@@ -132,6 +134,7 @@ class TaskTables:
         self.left_journals_size = 0  # bytes
         # What to call when the run with a serial ends. It may change only derived data.
         self.end_watchers: dict[int, Callable[[], None]] = {}
+        self.boards = BoardStore(self.blobs, self.other_bytes)  # `coord.core.boards` lists these
         self._shared: dict[Any, Any] = {}
         # What evaluates workflows. It registers itself, and no task needs it before that.
         self.flows: Flows

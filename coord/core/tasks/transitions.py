@@ -176,6 +176,8 @@ def enter_finished(
         tables.end_watchers.pop(task.serial)()
     if len(tables.family.links):
         _tell_family(tables.family, task)
+    if tables.boards.watching:
+        tables.boards.task_ended(task.serial)
     ctx.emit(_TASK_FINISHED, task_id_of(task.serial))
     while not ctx.level and len(tables.finished) > ctx.limits.max_finished_tasks:
         forget(ctx, tables, next(iter(tables.finished)))
@@ -236,6 +238,7 @@ def revive(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
         del tables.finished[task.serial]
     else:
         tables.flows.retried(ctx, task)
+    tables.boards.keep_watches(task.serial)
     task.attempt = 0
     if ctx.level >= 1:
         task.lost_leases = 0

@@ -20,7 +20,7 @@ from coord.runtime.state_quota import Usage, is_limited, remedy
 
 _PATH = "/coord.v1.Cluster/"
 _SHOWN_AS = {"kv": "keys", "auth": "access control", "children": "tasks", "journal": "tasks"}
-_WITH_VALUES = ("tasks", "workflows", "topics", "blobs")
+_WITH_VALUES = ("tasks", "workflows", "topics", "boards", "blobs")
 
 
 class QuotaMethods:

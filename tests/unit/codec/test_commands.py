@@ -162,6 +162,8 @@ def test_numbers_are_for_ever() -> None:
         "FETCH_MESSAGES": 365,
         "ACKNOWLEDGE": 366,
         "REDRIVE_MESSAGES": 367,
+        "WRITE_BOARD": 400,
+        "WATCH_BOARD": 401,
         "WRITE_BLOB": 235,
         "DELETE_BLOB": 236,
         "REDRIVE_WORKFLOW": 170,

@@ -18,6 +18,8 @@ from coord.core.base.refusal import Reason, Rejected
 from coord.core.base.request import RequestId
 from coord.core.batch import Batch, Command, Request
 from coord.core.blobs.commands import WriteBlob
+from coord.core.boards.commands import WriteBoard
+from coord.core.boards.watches import WatchBoard
 from coord.core.cluster.commands import RaiseLevel, SetQuota
 from coord.core.domains import validate
 from coord.core.history.commands import EraseRuns
@@ -392,6 +394,21 @@ def referenced_bytes() -> None:
     assert [new.ref.size for new in applied.values] == [size]
 
 
+def board_keys() -> None:
+    """A key that exists can still be set."""
+    writes = [WriteBoard("b", "", f"{number}") for number in (*range(SMALL + 1), 0)]
+    replies = World("max_board_keys").do(*writes)
+    assert [is_full(reply) for reply in replies] == [False] * SMALL + [True, False]
+
+
+def board_watches() -> None:
+    world = World("max_board_watches")
+    world.do(SubmitTasks([SPEC]))
+    ((task_id, token, _, _),) = world.do(CLAIM)[0].tasks
+    asked = [WatchBoard("b", "", "k", 0, task_id, token, f"$board:{n}") for n in range(SMALL + 1)]
+    assert [is_full(reply) for reply in world.do(*asked)] == [False] * SMALL + [True]
+
+
 def abandoned_upload() -> None:
     world = World("upload_ttl_ms", 1_000)
     world.do(WriteBlob(0, 0, bytes(CHUNK_BYTES), last=False, name="blob"))
@@ -503,6 +520,8 @@ STATES: dict[str, Callable[[], None]] = {
     "max_leases": leases,
     "max_reply_bytes_per_session": reply_bytes,
     "min_referenced_bytes": referenced_bytes,
+    "max_board_keys": board_keys,
+    "max_board_watches": board_watches,
     "upload_ttl_ms": abandoned_upload,
     "min_quota_bytes": smallest_quota,
     "max_sessions": sessions,

@@ -22,6 +22,7 @@ from coord.core.base.values import Ref
 from coord.core.batch import Batch, Reply, Request
 from coord.core.cluster.commands import RaiseLevel
 from coord.core.domains import REGISTRY
+from coord.core.journal.calls import JournalCall
 from coord.core.journal.forking import ForkTask
 from coord.core.kv.transactions import KvTxn
 from coord.core.kv.writes import KvPut, KvPutReply
@@ -51,6 +52,8 @@ GIVEN: dict[str, Any] = {
     "workflow": ScheduledWorkflow("d"),
     "catch_up_ms": 1_000,
     "expected_revision": 7,
+    "expected_version": 7,
+    "call": JournalCall("t1", 2, "c"),
     "charge": 1,
     "retries_per_minute": 0,
     "checkpoint": b"",

@@ -40,6 +40,7 @@ GROWTH = {
     CommandKind.PUBLISH,
     CommandKind.SUBSCRIBE,
     CommandKind.WRITE_BLOB,
+    CommandKind.WRITE_BOARD,
     CommandKind.KV_PUT,
     CommandKind.KV_TXN,
     CommandKind.GRANT_LEASE,

@@ -8,6 +8,7 @@ from coord.core.auth.grants import Grants
 from coord.core.base.names import DEFAULT_NAMESPACE
 from coord.core.base.refusal import Rejected
 from coord.core.base.sentences import counted, duration_text
+from coord.core.boards.queries import WAITING_FOR, awaited_key
 from coord.core.children.queries import Relatives, held_by_ancestors, relatives_of
 from coord.core.scheduling.blockers import BEHIND, NO_WORKERS, PARKED, Blocker, no_workers
 from coord.core.scheduling.versions import version_in
@@ -73,8 +74,12 @@ def explain_task(
     queue = state.queues[task.queue]
     workers = workers_of(state, queue.name)
     ahead, blockers = 0, []
+    watched: list[Blocker] = []
     if task.state is TaskState.SUSPENDED and not task.parked:
-        blockers = _awaited(info)
+        keys = [(name, awaited_key(state, task_id, name)) for name in info.waits_for]
+        watched = [blocker for _, blocker in keys if blocker is not None]
+        info = info._replace(waits_for=tuple([name for name, blocker in keys if blocker is None]))
+        blockers = _awaited(info) + watched
     elif task.state is TaskState.READY:
         ahead = _ahead_of(state.task_tables, queue, task)
         blockers = blockers_of(state, queue, task, workers, now_ms, ahead, caller)
@@ -84,7 +89,7 @@ def explain_task(
     elif task.state is TaskState.CLAIMED:
         found = [_running(info, attempts_allowed(state.level, task))]
     elif task.state is TaskState.SUSPENDED:
-        found = [_parked(info) if task.parked else _suspended(info)]
+        found = [_parked(info) if task.parked else _suspended(info, watched)]
     else:
         found = _waiting(state, queue, task, info, ahead, blockers)
         if not workers:
@@ -211,11 +216,12 @@ def _parked(info: TaskInfo) -> tuple[str, str]:
     return "WORKFLOW_PAUSED", f"workflow {paused} or one of its parents is paused"
 
 
-def _suspended(info: TaskInfo) -> tuple[str, str]:
+def _suspended(info: TaskInfo, watched: list[Blocker]) -> tuple[str, str]:
     children = [child for name in info.waits_for if (child := child_in_signal(name))]
     names = " or ".join(ascii(name) for name in info.waits_for if not child_in_signal(name))
     awaited = [f"its child {' or '.join(children)}"] if children else []
     awaited += [f"the signal {names}"] if names else []
+    awaited += [one.why.removeprefix(WAITING_FOR) for one in watched]
     if not awaited:
         return "SLEEPING", f"its handler is sleeping for another {duration_text(info.ready_in_ms)}"
     most = f" (times out in {duration_text(info.ready_in_ms)})" if info.ready_in_ms else ""

@@ -3,6 +3,7 @@
 from coord.web.dashboard.pages import (
     approvals,
     audit,
+    boards,
     bulk,
     find,
     keys,
@@ -21,6 +22,7 @@ from coord.web.dashboard.pages import (
 MODULES = (
     approvals,
     audit,
+    boards,
     bulk,
     find,
     keys,

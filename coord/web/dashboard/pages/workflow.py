@@ -11,6 +11,7 @@ from starlette.responses import Response
 
 from coord.client import NodeState, NotFoundError, Workflow, WorkflowEvent, WorkflowNode
 from coord.web.dashboard import explain, formats, graph, timeline
+from coord.web.dashboard.pages.boards import entries as board_entries
 from coord.web.dashboard.recorded import if_recorded
 from coord.web.dashboard.rendering import download
 from coord.web.dashboard.section import Section
@@ -22,7 +23,7 @@ ROWS_PER_PAGE: Final = 100
 MAX_BOXES: Final = 200
 _UNFOLDED_NODES: Final = 60  # in a larger workflow, the nodes that a task added are collapsed
 _TIMELINE_EVENTS: Final = 1_000
-_TABS: Final = ("timeline", "nodes", "history", "data")
+_TABS: Final = ("timeline", "nodes", "history", "board", "data")
 _FINISHED_REFRESH_MS: Final = 10_000
 _MAX_FORK_ID_BYTES: Final = 128  # leaves space for the IDs of child workflows
 
@@ -66,6 +67,11 @@ async def workflow_page(visit: Visit) -> dict[str, object]:
             _box(node, idle) for node in [*nodes.values()][after : after + ROWS_PER_PAGE]
         ]
         page["next_after"] = after + ROWS_PER_PAGE if len(nodes) > after + ROWS_PER_PAGE else 0
+    elif tab == "board" and is_live:
+        run_id = workflow.workflow_id
+        page = await board_entries(
+            visit, {"workflow": run_id}, "workflow", {"id": run_id, "tab": tab}
+        )
     refresh_ms = _FINISHED_REFRESH_MS if workflow.cleaned_up else 2_000
     return page | {
         "title": workflow.name,

@@ -8,6 +8,7 @@ from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
     backups,
     blobs,
+    boards,
     bulk,
     calls,
     capacity,
@@ -60,6 +61,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *identity.MUTANTS,
     *replication.MUTANTS,
     *blobs.MUTANTS,
+    *boards.MUTANTS,
     *bulk.MUTANTS,
     *restore.MUTANTS,
     *calls.MUTANTS,

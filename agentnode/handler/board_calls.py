@@ -1,0 +1,304 @@
+"""The durable calls behind `ctx.board`.
+
+- A read is a step.
+- A write is a command that carries its journal entry. An update reads and tries again within that
+  one call, so only the try that succeeds is recorded.
+- A watch alternates between a step that looks at the key and a wait for the signal of a change.
+  Only the first look needs an identity: the other calls have keys.
+
+Threads run the same code, with calls that block and never yield."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import itertools
+import json
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from dataclasses import asdict, replace
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from agentnode.base.ports import CoordError, JournalEntry, JournalState
+from agentnode.errors import NotConnectedError, PermanentError, WaitTimeoutError
+from agentnode.replay.branches import Origin
+from agentnode.replay.calls import Call, Kind, step_of, wait_of
+from agentnode.replay.commands import command_of
+from agentnode.replay.coroutines import DurableCall
+from agentnode.replay.events import WaitOptions
+from agentnode.replay.hints import digest
+from agentnode.replay.journal import insist
+from agentnode.replay.run import Run, Send
+from agentnode.replay.scope import current_step
+from agentnode.replay.threads import BlockingCall, OnLoop
+from coord.client import BoardAuthor, BoardEntry
+from coord.client.boards.requests import BoardRequests, Write, Written, written_in
+from coord.client.boards.values import Condition, Update, decoded, encode
+from coord.client.journal_types import JournalCall
+
+T = TypeVar("T")
+
+_BOARDS_LEVEL: Final = 8
+_CALLED_DIRECTLY: Final = "local"  # the task id that `agentnode.sdk.local` makes up
+_SHOWN_CHARS: Final = 40  # of a key, in the names of journal entries and signals
+
+
+class BoardCalls:
+    """The calls of one run about one board: that with a `name`, that of the workflow with an id, or
+    without either that of the task's workflow. `on_loop` is given in threads."""
+
+    def __init__(
+        self, run: Run, on_loop: OnLoop | None = None, name: str = "", workflow_id: str = ""
+    ) -> None:
+        self.origin = run.origin
+        self._run, self._on_loop = run, on_loop
+        self._name, self._workflow_id = name, workflow_id
+
+    def other(self, *, name: str = "", workflow_id: str = "") -> BoardCalls:
+        """Return the calls about another board."""
+        given = name or workflow_id
+        if not isinstance(given, str) or not given:
+            raise ValueError(f"a board's name or workflow id must be non-empty text, not {given!r}")
+        return BoardCalls(self._run, self._on_loop, name, workflow_id)
+
+    # ---- reads
+
+    async def get(self, origin: Origin, key: str, default: Any, returns: Any) -> Any:
+        entry = await self.entry(origin, key, returns)
+        return entry.value if entry.version else default
+
+    async def entry(self, origin: Origin, key: str, returns: Any) -> BoardEntry:
+        read = partial(self._requests().read, key)
+        call = self._call("get", key, [], origin)
+        outcome = await self._step(call, origin, read, lambda one: _packed([one], returns))
+        return _unpacked(outcome, returns)[0]
+
+    async def entries(
+        self, origin: Origin, prefix: str, returns: Any, after: str, limit: int | None, omit: bool
+    ) -> list[BoardEntry]:
+        read = partial(self._requests().list, prefix, after, limit, omit_values=omit)
+        call = self._call("list", prefix, [after, limit, omit], origin)
+        outcome = await self._step(call, origin, read, lambda found: _packed(found, returns))
+        return _unpacked(outcome, returns)
+
+    # ---- writes
+
+    async def set(self, origin: Origin, key: str, value: Any) -> int:
+        return (await self._store(origin, "set", key, value, None)).version
+
+    async def compare_and_set(self, origin: Origin, key: str, version: int, value: Any) -> bool:
+        return (await self._store(origin, "compare_and_set", key, value, version)).applied
+
+    async def delete(self, origin: Origin, key: str, version: int | None) -> bool:
+        call = self._call("delete", key, [version], origin)
+        written = await self._write(call, origin, Write(key, b"", version, delete=True))
+        return written.applied and written.existed
+
+    async def clear(self, origin: Origin) -> bool:
+        call = self._call("clear", "", [], origin)
+        return (await self._write(call, origin, Write("", clear=True))).existed
+
+    async def update(
+        self, origin: Origin, key: str, change: Callable[[Any], T], default: Any, returns: Any
+    ) -> T:
+        requests, update = self._requests(), Update(key, change, default, returns)
+        write = Write(key)
+
+        async def read() -> BoardEntry:
+            await asyncio.sleep(update.pause_s())
+            return await requests.read(key)
+
+        def compute(old: BoardEntry) -> None:
+            nonlocal write
+            write = Write(key, update.apply(old), old.version, is_update=True)
+
+        def send(call: JournalCall) -> Awaitable[JournalEntry | None]:
+            return requests.record(write, call)
+
+        call = self._call("update", key, [_identity_of(change)], origin)._replace(function=change)
+        entry = await self._command(call, origin, send, self._then(read, compute))
+        value: T = update.result(entry.outcome)
+        return value
+
+    async def _store(
+        self, origin: Origin, what: str, key: str, value: Any, version: int | None
+    ) -> Written:
+        data = encode(key, value)
+        call = None
+        if not isinstance(value, bytes):  # the JSON of a set differs from one process to the next
+            with contextlib.suppress(PermanentError):
+                call = self._call(what, key, [version, value], origin)
+        call = call or self._call(
+            what, key, [version, "", hashlib.sha256(data).hexdigest()], origin
+        )
+        return await self._write(call, origin, Write(key, data, version))
+
+    async def _write(self, call: Call, origin: Origin, write: Write) -> Written:
+        return written_in(
+            await self._command(call, origin, partial(self._requests().record, write))
+        )
+
+    # ---- watches
+
+    async def watch(
+        self, origin: Origin, key: str, condition: Condition, timeout_ms: int | None
+    ) -> BoardEntry:
+        if origin.scope is not None and origin.scope.running:
+            raise RuntimeError(
+                f"{origin.scope.call} is still running, and a watch inside it would cut it off:"
+                " watch the board in the handler, outside the step"
+            )
+        run, requests = self._run, self._requests()
+        call, timed_out = self._call("watch", key, [condition.after], origin), False
+        state: dict[str, Any] = {}
+
+        async def read() -> tuple[BoardEntry, int]:
+            return await requests.read(key), int(run.waits.now_ms())
+
+        def look(seen: tuple[BoardEntry, int]) -> bytes | dict[str, Any]:
+            """Return the entry that ends the watch, or what the next wait needs."""
+            entry, now_ms = seen
+            if condition.is_met(entry):
+                return _packed([entry], condition.returns)
+            step = current_step()
+            assert step is not None
+            own = None if timeout_ms is None else now_ms + timeout_ms
+            kept = state or {"token": digest(step.slot.key, 12), "deadline_ms": own}
+            is_late = kept["deadline_ms"] is not None and kept["deadline_ms"] <= now_ms
+            return {**kept, "version": entry.version, "is_late": is_late}
+
+        for count in itertools.count(1):
+            outcome = await self._step(call, origin, read, look)
+            if isinstance(outcome, bytes):
+                break
+            if timed_out or outcome["is_late"]:
+                raise WaitTimeoutError(f"timed out waiting for board key {key!r}")
+            state, name = outcome, f"board.watch {key[:_SHOWN_CHARS]!r} {outcome['token']}"
+            waiting = self._wait(run.origin(), f"{name} wait {count}", key, state)
+            timed_out = await waiting if self._on_loop is None else self._on_loop(waiting)
+            origin = run.origin()
+            call = Call(Kind.STEP, f"{name} look {count}", True, internal=True)
+        return _unpacked(outcome, condition.returns)[0]
+
+    async def _wait(self, origin: Origin, name: str, key: str, state: dict[str, Any]) -> bool:
+        """Wait for a key to change, and return whether the deadline came first. Each run that does
+        not replay the wait asks for the signal again, as a retry or a fork of the task must."""
+        run, signal = self._run, f"$board:{key[:_SHOWN_CHARS]}:{state['token']}"
+        ask, is_asked = partial(self._requests().watch, key, state["version"], signal), False
+
+        async def prepare() -> None:
+            nonlocal is_asked
+            if not run.history.signals.get(signal):
+                is_asked = True
+                await insist(run.held, ask)
+
+        async def withdraw() -> None:
+            with contextlib.suppress(CoordError):  # the end of the task removes the watch too
+                await ask(cancel=True)
+
+        options: WaitOptions = {}
+        if state["deadline_ms"] is not None:
+            options["timeout_ms"] = state["deadline_ms"] - int(run.waits.now_ms())
+        wait, is_signalled = DurableCall(run, wait_of([], name), origin), False
+        try:
+            entry = await wait.wait([signal], options, prepare)
+            is_signalled = entry.state is JournalState.WAITED
+            return not is_signalled
+        finally:
+            if is_asked and not is_signalled and run.is_recording:
+                run.journal.keep(withdraw())
+
+    # ---- durable calls
+
+    def _requests(self) -> BoardRequests:
+        held = self._run.held
+        if held.claim.task_id == _CALLED_DIRECTLY:
+            raise NotConnectedError(
+                "ctx.board needs a worker, but this function was called directly: submit it as a"
+                " task (coord.testing.LocalCluster runs tasks in tests)"
+            )
+        if held.claim.feature_level < _BOARDS_LEVEL:
+            raise PermanentError(
+                f"ctx.board needs feature level {_BOARDS_LEVEL}, and the cluster is below it:"
+                " upgrade every node, then run `coord cluster level raise`"
+            )
+        boards = self._run.services.client().boards
+        workflow_id = self._workflow_id or held.workflow_id
+        if self._name:
+            board = boards.named(self._name)
+        elif workflow_id:
+            board = boards.of_workflow(workflow_id)
+        else:
+            raise PermanentError(
+                f"task {held.claim.task_id} is not part of a workflow, so it has no board of its"
+                " own: use ctx.board.named(NAME) or ctx.board.of_workflow(ID)"
+            )
+        task_id, fencing_token = held.key
+        return replace(board.requests, task_id=task_id, fencing_token=fencing_token)
+
+    def _call(self, what: str, key: str, arguments: Sequence[Any], origin: Origin) -> Call:
+        """Return a call whose journal entry shows the key."""
+        if not isinstance(key, str):
+            raise TypeError(f"a board key must be text, not {type(key).__name__}")
+        scope = [self._name, self._workflow_id]
+        call = command_of(f"board.{what}", [*scope, key, *arguments], None, origin)
+        name, _, hashed = call.identity.rpartition(":")
+        return call._replace(identity=f"{name} {key[:_SHOWN_CHARS]!r}:{hashed}") if key else call
+
+    def _then(
+        self, read: Callable[[], Awaitable[T]], then: Callable[[T], Any]
+    ) -> Callable[[], Any]:
+        """Return a function that reads on the event loop, and continues where the handler runs."""
+        on_loop = self._on_loop
+        reading: Callable[[], Coroutine[Any, Any, T]] = partial(insist, self._run.held, read)
+
+        async def board() -> Any:
+            return then(await reading())
+
+        return board if on_loop is None else lambda: then(on_loop(reading()))
+
+    async def _step(
+        self, call: Call, origin: Origin, read: Callable[[], Awaitable[T]], then: Callable[[T], Any]
+    ) -> Any:
+        function = self._then(read, then)
+        function.__name__ = getattr(call.function, "__name__", "board.watch")  # for traces
+        call = call._replace(function=function, args=())
+        if self._on_loop is None:
+            return await DurableCall(self._run, call, origin).step()
+        return BlockingCall(self._run, call, origin, self._on_loop).step()
+
+    async def _command(
+        self, call: Call, origin: Origin, send: Send, prepare: Callable[[], Any] | None = None
+    ) -> JournalEntry:
+        call = call._replace(args=())
+        if self._on_loop is None:
+            return await DurableCall(self._run, call, origin).command(send, prepare)
+        return BlockingCall(self._run, call, origin, self._on_loop).command(send, prepare)
+
+
+def _identity_of(change: Callable[[Any], Any]) -> str:
+    """Return the name of a function, with the arguments of a partial if they are plain data."""
+    try:
+        return step_of(change, key=None).identity
+    except PermanentError:
+        return ""
+
+
+def _packed(entries: Sequence[BoardEntry], returns: Any) -> bytes:
+    """Return stored entries as one outcome: a line of JSON, and then their values. A value of the
+    wrong type fails the step, so that a retry reads the key again."""
+    for one in entries:
+        decoded(one, returns)
+    heads = [asdict(replace(one, value=one.value is not None)) for one in entries]
+    values = [one.value for one in entries if one.value is not None]
+    return b"".join([json.dumps(heads, separators=(",", ":")).encode(), b"\n", *values])
+
+
+def _unpacked(outcome: bytes, returns: Any) -> list[BoardEntry]:
+    at, found = outcome.index(b"\n") + 1, []
+    for head in json.loads(outcome[:at]):
+        value = outcome[at : (at := at + head["size"])] if head["value"] else None
+        author = head["author"] and BoardAuthor(**head["author"])
+        found.append(decoded(BoardEntry(**{**head, "value": value, "author": author}), returns))
+    return found

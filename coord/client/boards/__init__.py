@@ -1,0 +1,1 @@
+"""Boards: state that tasks and clients share."""

@@ -1,0 +1,133 @@
+"""The values of boards, and the parts of an update or a watch that run the caller's functions.
+
+As in signals, bytes are stored unchanged and anything else as JSON, and the reader names the type.
+The serializer is imported on first use, because the command line does not need it."""
+
+from __future__ import annotations
+
+import copy
+import functools
+import inspect
+import json
+import random
+import typing
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any, Final
+
+from coord.client.boards.types import BoardEntry
+
+_PAUSE_S: Final = (0.002, 0.25)
+
+
+def encode(key: str, value: object, returns: Any = Any) -> bytes:
+    """Return a value as it is stored. Raises ValueError if it would not be read back equal."""
+    if isinstance(value, bytes) and returns in (Any, bytes):
+        return memoryview(value).tobytes()
+    from coord.client.serializer import typed
+
+    try:
+        if returns is Any:
+            return typed.write_by_class(value)
+        return typed.ValueType(returns, strict=False).write(value)
+    except (ValueError, TypeError) as error:
+        raise ValueError(f"the value for board key {key!r} cannot be stored: {error}") from None
+
+
+def decode(key: str, data: bytes, returns: Any) -> Any:
+    """Return a stored value as the requested type. Raises ValueError if it does not fit."""
+    if returns is bytes:
+        return data
+    if returns is Any:
+        try:
+            return json.loads(data.decode())
+        except ValueError:
+            raise ValueError(f"board key {key!r} does not hold JSON: pass returns=bytes") from None
+    from coord.client.serializer import typed
+
+    try:
+        return typed.ValueType(returns, strict=False).receive(data)
+    except ValueError as error:
+        raise ValueError(f"board key {key!r} does not hold the expected type: {error}") from None
+
+
+def decoded(entry: BoardEntry, returns: Any) -> BoardEntry:
+    """Return an entry with its stored value as the requested type."""
+    if entry.value is None:
+        return entry
+    return replace(entry, value=decode(entry.key, entry.value, returns))
+
+
+class Update:
+    """A function that computes the new value of a key from the old one."""
+
+    def __init__(self, key: str, change: Callable[[Any], Any], default: Any, returns: Any) -> None:
+        _check_plain(change, "the function of an update")
+        self._key, self._change, self._default = key, change, default
+        self._returns = _return_type(change) if returns is Any else returns
+        self._tries = 0
+
+    def pause_s(self) -> float:
+        """Return how long to wait before the next try. Writers that have collided spread out."""
+        least_s, most_s = _PAUSE_S
+        self._tries += 1
+        if self._tries == 1:
+            return 0
+        return random.uniform(0, min(least_s * 2 ** min(self._tries, 10), most_s))
+
+    def apply(self, old: BoardEntry) -> bytes:
+        """Return the value to store in place of a stored entry."""
+        value = self.result(old.value) if old.version else copy.deepcopy(self._default)
+        data = encode(self._key, self._change(value), self._returns)
+        self.result(data)  # the caller must get no error once the value is written
+        return data
+
+    def result(self, data: bytes) -> Any:
+        """Return a stored value as the caller gets it."""
+        return decode(self._key, data, self._returns)
+
+
+class Condition:
+    """What a watch waits for."""
+
+    def __init__(self, after: int, until: Callable[[Any], object] | None, returns: Any) -> None:
+        check_version("after", after)
+        if until is not None:
+            _check_plain(until, "until")
+        self.after, self._until, self.returns = after, until, returns
+
+    def is_met(self, stored: BoardEntry) -> bool:
+        """Return whether a stored entry ends the watch."""
+        if stored.version == self.after:
+            return False
+        if self._until is None:
+            return True
+        return stored.version > 0 and bool(self._until(decoded(stored, self.returns).value))
+
+
+def check_version(name: str, version: object) -> int:
+    """Return a version. Raises TypeError for anything else, such as the expected value or None."""
+    if type(version) is not int or version < 0:
+        raise TypeError(
+            f"{name} must be the version of an entry, or 0 for a key without a value, not"
+            f" {version!r:.60}"
+        )
+    return version
+
+
+def _check_plain(function: object, what: str) -> None:
+    if not callable(function) or inspect.iscoroutinefunction(function):
+        raise TypeError(f"{what} must be a plain function of the value, not {function!r:.60}")
+
+
+def _return_type(function: Any) -> Any:
+    while isinstance(function, functools.partial):
+        function = function.func
+    if not inspect.isroutine(function) or "return" not in getattr(function, "__annotations__", ()):
+        return Any
+    try:
+        return typing.get_type_hints(function)["return"]
+    except NameError as error:
+        raise TypeError(
+            f"the annotations of {function.__name__} cannot be resolved ({error}): pass returns="
+        ) from None

@@ -1,0 +1,93 @@
+"""Named boards. The page of a workflow shows its board with the same table."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from starlette.responses import Response
+
+from coord.client import Board, BoardEntry, NotFoundError
+from coord.web.dashboard.reading import PAGE_ROWS, optional
+from coord.web.dashboard.rendering import download
+from coord.web.dashboard.section import Section
+from coord.web.dashboard.visit import BadInput, Done, Visit
+
+section = Section()
+
+_PREVIEW_BYTES: Final = 16_384  # larger values are only offered for download
+
+
+@section.page("boards", title="Boards")
+async def boards(visit: Visit) -> dict[str, object]:
+    prefix, start = visit.text("prefix"), visit.text("start")
+    found = await optional(visit.client.boards.list(prefix, after=start, limit=PAGE_ROWS + 1))
+    rows = (found or [])[:PAGE_ROWS]
+    more = found is not None and len(found) > PAGE_ROWS
+    return {
+        "prefix": prefix,
+        "rows": rows,
+        "denied": found is None,
+        "next_url": visit.url("boards", prefix=prefix, start=rows[-1].name) if more else "",
+        "first_url": visit.url("boards", prefix=prefix) if start else "",
+    }
+
+
+@section.page("board", title="Board", nav="boards")
+async def board(visit: Visit) -> dict[str, object]:
+    name = visit.required("name")
+    return {"title": name} | await entries(visit, {"name": name}, "board", {"name": name})
+
+
+async def entries(
+    visit: Visit, scope: dict[str, str], page: str, query: dict[str, str]
+) -> dict[str, object]:
+    """Return the context of `board_entries.html`. `scope` has the `name` or the `workflow` of a
+    board, and `query` the fields of the page that shows it."""
+    one, start = _board(visit, scope), visit.text("start")
+    found = await one.list(after=start, limit=PAGE_ROWS + 1, omit_values=True)
+
+    async def with_value(entry: BoardEntry) -> BoardEntry:
+        return entry if entry.size > _PREVIEW_BYTES else await one.entry(entry.key, returns=bytes)
+
+    rows = await asyncio.gather(*map(with_value, found[:PAGE_ROWS]))
+    more = len(found) > PAGE_ROWS
+    return {
+        "scope": scope,
+        "entries": [row for row in rows if row.version],
+        "next_url": visit.url(page, **query, start=rows[-1].key) if more else "",
+        "first_url": visit.url(page, **query) if start else "",
+    }
+
+
+@section.page("board/value")
+async def value(visit: Visit) -> Response:
+    """Download a value."""
+    entry = await _board(visit, _scope(visit)).entry(visit.required("key"), returns=bytes)
+    if not entry.version:
+        raise NotFoundError("The key has no value. It may have been deleted.", "NOT_FOUND")
+    return download("board-value", entry.value)
+
+
+@section.action("board/delete")
+async def delete(visit: Visit) -> str:
+    key, seen = visit.required("key"), visit.number("seen") or 0
+    if not await _board(visit, _scope(visit)).delete(key, version=seen):
+        raise BadInput("The key was changed after you loaded this page, so it was not deleted.")
+    return f"Deleted {key}."
+
+
+@section.action("board/clear")
+async def clear(visit: Visit) -> Done:
+    await visit.client.boards.named(name := visit.required("name")).clear()
+    return Done(f"Cleared board {name}.", goto=visit.url("boards"))
+
+
+def _scope(visit: Visit) -> dict[str, str]:
+    field = "workflow" if visit.text("workflow") else "name"
+    return {field: visit.required(field)}
+
+
+def _board(visit: Visit, scope: dict[str, str]) -> Board:
+    known = visit.client.boards
+    return known.named(scope["name"]) if "name" in scope else known.of_workflow(scope["workflow"])
