@@ -34,7 +34,7 @@ FLAKY_SHARE = 0.05
 OUTAGE_S = (1.0, 2.5)  # after the first call
 ASKED_EACH = 3  # times, on average
 SLOTS = 32
-RETRY = Retry(5, backoff_initial_ms=100)
+RETRY = Retry(5, backoff_initial_ms=100, backoff_max_ms=1_000)
 RATE = Rate(CALLS_PER_SECOND * 95 // 100, burst=BURST // 2)
 BREAKER = Breaker(500, 10, open_ms=300, window_ms=500)
 
