@@ -28,7 +28,7 @@ Weights = list[float]
 
 
 class Report(BaseModel):
-    weights: list[Weights]  # of each agent
+    weights: list[list[float]]  # of each agent
     accuracy: float  # on data that no agent has seen
 
 
