@@ -40,6 +40,7 @@ nav:
           - guides/side-effects.md
           - guides/waits.md
           - guides/children.md
+          - guides/mailboxes.md
           - guides/streaming.md
           - guides/caching.md
           - guides/web-app.md
@@ -76,6 +77,7 @@ nav:
           - guides/examples/placement.md
           - guides/examples/training.md
           - guides/examples/saga.md
+          - guides/examples/handover.md
           - guides/examples/try_confirm_cancel.md
   - Operations:
       - operations/install.md

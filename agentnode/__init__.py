@@ -8,6 +8,7 @@ import agentnode.command  # noqa: F401
 from agentnode.base.durations import days, hours, minutes, permille, seconds
 from agentnode.config import WorkerConfig
 from agentnode.errors import (
+    InvalidMessageError,
     NotConnectedError,
     Overloaded,
     PermanentError,
@@ -26,6 +27,7 @@ from agentnode.handler.board import BlockingTaskBoard, TaskBoard
 from agentnode.handler.child_handles import BlockingChildHandle, ChildHandle
 from agentnode.handler.context import AsyncTaskContext, TaskContext
 from agentnode.handler.current import current_context
+from agentnode.handler.messages import Message
 from agentnode.handler.registry import Registry
 from agentnode.handler.results import Item, Result, Results
 from agentnode.replay.events import Event
@@ -61,7 +63,9 @@ __all__ = [
     "ExecRunner",
     "FunctionOptions",
     "Handle",
+    "InvalidMessageError",
     "Item",
+    "Message",
     "Node",
     "NotConnectedError",
     "Overloaded",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from agentnode.base.durations import Duration, to_ms
@@ -24,6 +25,11 @@ class PermanentError(Exception):
 
 class PayloadMismatchError(PermanentError):
     """A payload that does not fit the parameters of its handler, which has therefore not run."""
+
+
+class InvalidMessageError(PermanentError):
+    """A message or reply does not match the type that the handler expects. The message is consumed,
+    so a handler that catches this error can continue with the next one."""
 
 
 class RetryLater(Exception):  # noqa: N818 - reads as the instruction it is
@@ -117,8 +123,16 @@ class TaskSuspended(BaseException):
     coroutine, it is also an `asyncio.CancelledError`."""
 
 
+class TaskRestarting(BaseException):
+    """Unwinds a handler that has called `ctx.restart` with these arguments."""
+
+    def __init__(self, by_position: Sequence[object], by_name: Mapping[str, object]) -> None:
+        super().__init__("the handler restarts")
+        self.by_position, self.by_name = by_position, by_name
+
+
 class WaitTimeoutError(TimeoutError):
-    """A wait timed out before a signal arrived."""
+    """A wait timed out before a signal, a message or a reply arrived."""
 
 
 class SideEffectNotDoneError(Exception):

@@ -11,6 +11,7 @@ from coord.localcluster import LocalClusterError
 
 NAMES = (
     "evaluation",
+    "handover",
     "placement",
     "planner",
     "recommender",

@@ -82,7 +82,15 @@ class Suspended:
     waits_for: str
 
 
-Outcome = Done | Failed | Stopped | Unhandled | Suspended
+@dataclass(frozen=True, slots=True)
+class Restarted:
+    """The end of a handler that is to start afresh with this input. `form` is a `PayloadForm`."""
+
+    state: bytes
+    form: int
+
+
+Outcome = Done | Failed | Stopped | Unhandled | Suspended | Restarted
 
 CLUSTER_FULL = Unhandled("the cluster is full: see `coord status`")
 

@@ -31,6 +31,7 @@ from coord.client import (
     NewToken,
     Rate,
 )
+from coord.pb.task_pb2 import Restart
 from coord.pb.workflow_pb2 import Commit, WorkflowDefinition
 
 __all__ = [
@@ -112,7 +113,13 @@ class HeldTasksApi(Protocol):
     ) -> object: ...
 
     async def release(
-        self, task: ClaimedTask, *, delay_ms: int = 0, reason: str = "", rejected_by: str = ""
+        self,
+        task: ClaimedTask,
+        *,
+        delay_ms: int = 0,
+        reason: str = "",
+        rejected_by: str = "",
+        restart: Restart | None = None,
     ) -> object: ...
 
 

@@ -23,6 +23,7 @@ _OUTCOMES: Final = {
     "task committed": "completed",
     "task failed": "failed",
     "task waits": "suspended",
+    "task restarted": "restarted",
     "task given back": "released",
     "task passed on": "released",
     "task parked": "released",
@@ -99,6 +100,21 @@ def call_span(held: HeldTask, kind: str, name: str, key: str) -> Span | None:
     if key:
         attributes["coord.step.key"] = key
     return tracer.start(f"{kind} {name}", attributes, parent=parent)
+
+
+def message_headers(held: HeldTask) -> dict[str, str]:
+    """Return the header with which the messages of an attempt carry its trace."""
+    traceparent = claim_for_subprocess(held).traceparent
+    return {"traceparent": traceparent} if traceparent else {}
+
+
+def note_message(held: HeldTask, mailbox: str, headers: Mapping[str, str]) -> None:
+    """Record in the trace of a message's sender that this task has received it."""
+    tracer = active_tracer()
+    sender = None if tracer is None else tracer.remote(headers.get("traceparent", ""), "")
+    if tracer is not None and sender is not None:
+        attributes = {**messaging("receive", mailbox), "coord.task.id": held.claim.task_id}
+        tracer.start(f"receive {mailbox}", attributes, kind="CONSUMER", parent=sender).end()
 
 
 def claim_for_subprocess(held: HeldTask) -> ClaimedTask:

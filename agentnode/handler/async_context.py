@@ -23,13 +23,14 @@ from agentnode.handler.base_context import BaseContext
 from agentnode.handler.board import TaskBoard
 from agentnode.handler.board_calls import BoardCalls
 from agentnode.handler.child_handles import Callee, ChildHandle
+from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages, watched
 from agentnode.handler.shared_client import SharedClient
 from agentnode.replay import signals as waiting
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.coroutines import DurableCall, returns_coroutine
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
-from coord.client import Client
+from coord.client import Client, Published
 from coord.client.shielding import shielded
 
 _P = ParamSpec("_P")
@@ -149,6 +150,110 @@ class AsyncTaskContext(BaseContext):
         """Sleep durably, suspending the task as `wait` does. For delays of a few seconds or less,
         `asyncio.sleep` is cheaper. See `TaskContext.sleep`."""
         return waiting.sleep(self._run, self._run.origin(), {**options, "timeout_ms": duration_ms})
+
+    @returns_coroutine
+    def send(
+        self, mailbox: str, value: Any, *, message_id: str = "", key: str | None = None
+    ) -> Coroutine[Any, Any, Published]:
+        """Send a message to a mailbox, once. See `TaskContext.send`."""
+        return watched(self._run, Messages(self._run).send(mailbox, value, message_id, key))
+
+    @returns_coroutine
+    def broadcast(
+        self, group: str, value: Any, *, message_id: str = "", key: str | None = None
+    ) -> Coroutine[Any, Any, int]:
+        """Send a message to every mailbox of a group, once. See `TaskContext.broadcast`."""
+        return watched(self._run, Messages(self._run).broadcast(group, value, message_id, key))
+
+    @returns_coroutine
+    def publish(
+        self,
+        topic: str,
+        value: Any,
+        *,
+        message_key: str = "",
+        message_id: str = "",
+        headers: Mapping[str, str] | None = None,
+        expected_offset: int | None = None,
+        key: str | None = None,
+    ) -> Coroutine[Any, Any, Published]:
+        """Publish a message to a topic, once. See `TaskContext.publish`."""
+        return watched(
+            self._run,
+            Messages(self._run).publish(
+                topic, value, key, message_key, message_id, headers, expected_offset
+            ),
+        )
+
+    @overload
+    def receive(
+        self, mailbox: str | None = None, *, returns: type[_T], **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, _T]: ...
+    @overload
+    def receive(
+        self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, Any]: ...
+    @returns_coroutine
+    def receive(
+        self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, Any]:
+        """Wait for a message, and return its value. See `TaskContext.receive`."""
+        return Messages(self._run).receive(mailbox, returns, options)
+
+    @overload
+    def receive_message(
+        self, mailbox: str | None = None, *, returns: type[_T], **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, Message[_T]]: ...
+    @overload
+    def receive_message(
+        self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, Message[Any]]: ...
+    @returns_coroutine
+    def receive_message(
+        self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Coroutine[Any, Any, Message[Any]]:
+        """Wait for a message, and return all of it. See `TaskContext.receive_message`."""
+        return Messages(self._run).receive_message(mailbox, returns, options)
+
+    @overload
+    def request(
+        self,
+        mailbox: str,
+        value: Any,
+        *,
+        returns: type[_T],
+        timeout_ms: Duration = REQUEST_TIMEOUT_MS,
+        key: str | None = None,
+    ) -> Coroutine[Any, Any, _T]: ...
+    @overload
+    def request(
+        self,
+        mailbox: str,
+        value: Any,
+        *,
+        returns: Any = Any,
+        timeout_ms: Duration = REQUEST_TIMEOUT_MS,
+        key: str | None = None,
+    ) -> Coroutine[Any, Any, Any]: ...
+    @returns_coroutine
+    def request(
+        self,
+        mailbox: str,
+        value: Any,
+        *,
+        returns: Any = Any,
+        timeout_ms: Duration = REQUEST_TIMEOUT_MS,
+        key: str | None = None,
+    ) -> Coroutine[Any, Any, Any]:
+        """Send a message, and wait for the reply. See `TaskContext.request`."""
+        return watched(
+            self._run, Messages(self._run).request(mailbox, value, returns, timeout_ms, key)
+        )
+
+    @returns_coroutine
+    def reply(self, message: Message[Any], value: Any) -> Coroutine[Any, Any, bool]:
+        """Answer a request. See `TaskContext.reply`."""
+        return watched(self._run, Messages(self._run).reply(message, value))
 
     @returns_coroutine
     def call(

@@ -13,7 +13,7 @@ from collections.abc import (
 from contextlib import suppress
 from datetime import datetime
 from functools import cached_property
-from typing import Any
+from typing import Any, NoReturn
 
 import structlog
 
@@ -23,13 +23,14 @@ from agentnode.base.ports import Gang, Handover
 from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.services import ContextServices, confirm
 from agentnode.base.spending import knows_its_step
-from agentnode.errors import TaskCancelledError
+from agentnode.errors import TaskCancelledError, TaskRestarting
 from agentnode.handler.charging import warn_uncounted
 from agentnode.handler.children import Children
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
 from coord import clock
 from coord.client import Fence
+from coord.client.mailboxes.types import MAILBOX_LABEL
 from coord.client.schedules.types import SCHEDULE_LABEL, due_time_in
 from coord.pb.workflow_pb2 import Commit
 
@@ -151,6 +152,29 @@ class BaseContext:
         """
         self.check_cancelled()
         return self._children.spawn(function, args, kwargs)
+
+    @property
+    def mailbox(self) -> str:
+        """The mailbox whose message has started this task, such as "support/42", or ""."""
+        return self.labels.get(MAILBOX_LABEL, "")
+
+    def restart(self, *args: Any, **kwargs: Any) -> NoReturn:
+        """End this run, and start the handler afresh with these arguments: `ctx.restart(state)`.
+
+        In one atomic step, the task's journal is emptied and its attempts are reset. It keeps its
+        ID, its unconsumed signals and its place in every mailbox. A long-lived handler calls this
+        regularly, so that it neither replays its whole history nor fills its journal. Children
+        keep running, but the new run cannot wait for them.
+
+        The call does not return: it unwinds the handler with an exception that `except Exception`
+        does not catch. Raises RuntimeError inside a step.
+        """
+        step = current_step()
+        if step is not None and step.running:
+            raise RuntimeError(f"ctx.restart cannot be called inside {step.call}")
+        if self.task_id == "local":
+            raise RuntimeError("ctx.restart needs a worker, but this function was called directly")
+        raise TaskRestarting(args, kwargs)
 
     def committed(self, result: object) -> tuple[object, Commit | None]:
         """Split a handler's result into its value and the data for other tasks in the workflow."""

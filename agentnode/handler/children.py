@@ -81,8 +81,10 @@ class Children:
     def committed(self, result: object) -> tuple[object, Commit | None]:
         """Return the value of a result, and what goes to other tasks of the workflow."""
         given = result if isinstance(result, Result) else Result(result)
+        if self._place is None and given is not result:
+            return result, None
         if self._place is None:
-            given = Result(given.value)
+            given = replace(given, items=None, facts={}, signals={}, releases=())
         elif not self._speaks_for_node:
             given = replace(
                 given, items=given.items if self._place.items_wanted else None, facts={}
@@ -90,6 +92,6 @@ class Children:
         if self._place is not None and self._place.items_wanted and given.items is None:
             given = self._with_items(given, is_bare=given.value is result)
         more = given.facts or given.signals or given.releases or self._draft.nodes
-        if given.items is None and not more:
+        if given.items is None and not (more or given.publishes or given.sends or given.acks):
             return given.value, None
         return given.value, commit_of(given, self._draft.specs() if self._draft.nodes else ())

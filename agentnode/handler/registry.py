@@ -14,11 +14,12 @@ from functools import cached_property
 from typing import Any, Protocol, TypeVar
 
 from agentnode.base.durations import Duration, to_ms
+from agentnode.base.prerequisites import Prerequisites
 from agentnode.base.values import UNUSABLE, ValueType, annotated, encode, to_bytes
 from agentnode.errors import LoadError, PayloadMismatchError
 from agentnode.handler.results import value_type
 from agentnode.handler.workflow_input import Input, Part, Payload, composed
-from coord.client import AppVersion, Client
+from coord.client import AppVersion, Client, TaskSpec
 
 _F = TypeVar("_F", bound=Callable[..., Any])
 
@@ -42,6 +43,19 @@ class CallForm(Protocol):
 
     def result(self, value: object) -> bytes:
         """Return a result as it travels. Raises an exception that says why if it cannot."""
+
+    def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
+        """Return the arguments of `ctx.restart` as `arguments` takes them. Raises TypeError or
+        ValueError if the function does not take them."""
+
+
+@dataclass(frozen=True)
+class MailboxHandler:
+    """The task that a message to the mailbox `name` or `name/KEY` starts."""
+
+    name: str
+    spec: TaskSpec
+    prerequisites: Prerequisites
 
 
 @dataclass(frozen=True)
@@ -119,6 +133,13 @@ class RegistryForm:
     def result(self, value: object) -> bytes:
         return to_bytes(value) if isinstance(value, bytes) else self._result_type.write(value)
 
+    def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
+        if kwargs or len(args) > min(1, self._parameters):
+            raise TypeError("a registry's handler takes only its payload")
+        data = self._type.write(args[0]) if args else b""
+        self._type.read(data)
+        return Payload(data, 0)
+
     @cached_property
     def _result_type(self) -> ValueType:
         """No handle reads these results, so they need only be convertible to their annotation, and
@@ -151,6 +172,7 @@ class Registry:
         self.schedules: dict[str, PutSchedule] = {}  # by name; see `Agent.schedule`
         self._handlers: dict[str, Handler] = {}
         self._by_type: dict[str, Handler] = {}  # by names and aliases
+        self.mailboxes: dict[str, MailboxHandler] = {}
 
     def task(
         self,

@@ -23,7 +23,7 @@ from pydantic_core import CoreSchema, core_schema
 
 from agentnode.base.values import ValueType
 from agentnode.handler.workflow_input import Given
-from coord.client import LockGrant
+from coord.client import Delivery, LockGrant, NewMessage
 from coord.client.serializer.schemas import VIEW
 from coord.workflow.arguments import json_list
 
@@ -54,7 +54,9 @@ class Result(Generic[T]):
     value if it is a list. Facts are strings, numbers or booleans.
 
     `signals` maps signal names to values to send to the task's workflow, and `releases` lists locks
-    to release. Everything is committed atomically with the result.
+    to release. Any task, in a workflow or not, can list messages to topics in `publishes`, pairs of
+    a mailbox and a value in `sends`, and deliveries to acknowledge in `acks`. Everything is
+    committed atomically with the result.
     """
 
     value: T
@@ -62,6 +64,9 @@ class Result(Generic[T]):
     facts: Mapping[str, str | int | float | bool] = field(default_factory=dict)
     signals: Mapping[str, Any] = field(default_factory=dict)
     releases: Sequence[LockGrant | BlockingGrant] = ()
+    publishes: Sequence[NewMessage] = ()
+    sends: Sequence[tuple[str, Any]] = ()
+    acks: Sequence[Delivery] = ()
 
 
 class Results(Generic[T]):

@@ -9,6 +9,7 @@ from collections.abc import (
     Coroutine,
     Iterable,
     Iterator,
+    Mapping,
     Sequence,
 )
 from contextlib import contextmanager
@@ -22,12 +23,14 @@ from agentnode.handler import child_handles
 from agentnode.handler.base_context import BaseContext
 from agentnode.handler.board import BlockingTaskBoard
 from agentnode.handler.board_calls import BoardCalls
-from agentnode.handler.child_handles import BlockingChildHandle, Callee
+from agentnode.handler.child_handles import BlockingChildHandle, Callee, blocking
+from agentnode.handler.messages import REQUEST_TIMEOUT_MS, Message, Messages
 from agentnode.handler.shared_client import SharedBlockingClient
 from agentnode.replay import signals as waiting
 from agentnode.replay.calls import effect_of, step_of
 from agentnode.replay.events import Event, SleepOptions, WaitOptions
 from agentnode.replay.threads import BlockingCall
+from coord.client import Published
 from coord.client.sync import Client as BlockingClient
 
 _P = ParamSpec("_P")
@@ -164,6 +167,121 @@ class TaskContext(BaseContext):
         a few seconds or less, `time.sleep` is cheaper."""
         all_options: WaitOptions = {**options, "timeout_ms": duration_ms}
         self._on_loop(waiting.sleep(self._run, self._run.origin(), all_options))
+
+    def send(
+        self, mailbox: str, value: Any, *, message_id: str = "", key: str | None = None
+    ) -> Published:
+        """Send a message to a mailbox, once however often the handler restarts. Bytes are sent
+        unchanged, and other values as JSON.
+
+        Like a step, the call is identified by its arguments and its occurrence number. Pass `key`
+        if the value differs between runs, for example because it contains the time. A `message_id`
+        that the mailbox has seen in the last ten minutes is not stored again, whoever sent it.
+        """
+        return blocking(self._messages().send(mailbox, value, message_id, key))
+
+    def broadcast(
+        self, group: str, value: Any, *, message_id: str = "", key: str | None = None
+    ) -> int:
+        """Send a message to every mailbox of a group, and return their number. See `send`."""
+        return blocking(self._messages().broadcast(group, value, message_id, key))
+
+    def publish(
+        self,
+        topic: str,
+        value: Any,
+        *,
+        message_key: str = "",
+        message_id: str = "",
+        headers: Mapping[str, str] | None = None,
+        expected_offset: int | None = None,
+        key: str | None = None,
+    ) -> Published:
+        """Publish a message to a topic, once however often the handler restarts. `key` identifies
+        the call, as in `send`. `message_key` is the message's own key, and the other options are
+        those of `client.topics.publish`."""
+        return blocking(
+            self._messages().publish(
+                topic, value, key, message_key, message_id, headers, expected_offset
+            )
+        )
+
+    @overload
+    def receive(
+        self, mailbox: str | None = None, *, returns: type[_T], **options: Unpack[WaitOptions]
+    ) -> _T: ...
+    @overload
+    def receive(
+        self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Any: ...
+    def receive(
+        self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Any:
+        """Remove the oldest message from a mailbox, by default the task's own, and return its
+        value. While the mailbox is empty, the task suspends as in `wait`, whose options this call
+        has. On replay, the call returns the same message.
+
+        Raises WaitTimeoutError after `timeout_ms`, and InvalidMessageError if the value does not
+        match `returns`.
+        """
+        return blocking(self._messages().receive(mailbox, returns, options))
+
+    @overload
+    def receive_message(
+        self, mailbox: str | None = None, *, returns: type[_T], **options: Unpack[WaitOptions]
+    ) -> Message[_T]: ...
+    @overload
+    def receive_message(
+        self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Message[Any]: ...
+    def receive_message(
+        self, mailbox: str | None = None, *, returns: Any = Any, **options: Unpack[WaitOptions]
+    ) -> Message[Any]:
+        """Do the same as `receive`, but return the whole message, for `reply`."""
+        return blocking(self._messages().receive_message(mailbox, returns, options))
+
+    @overload
+    def request(
+        self,
+        mailbox: str,
+        value: Any,
+        *,
+        returns: type[_T],
+        timeout_ms: Duration = REQUEST_TIMEOUT_MS,
+        key: str | None = None,
+    ) -> _T: ...
+    @overload
+    def request(
+        self,
+        mailbox: str,
+        value: Any,
+        *,
+        returns: Any = Any,
+        timeout_ms: Duration = REQUEST_TIMEOUT_MS,
+        key: str | None = None,
+    ) -> Any: ...
+    def request(
+        self,
+        mailbox: str,
+        value: Any,
+        *,
+        returns: Any = Any,
+        timeout_ms: Duration = REQUEST_TIMEOUT_MS,
+        key: str | None = None,
+    ) -> Any:
+        """Send a message to a mailbox, and return the value of the first reply. The task suspends
+        while it waits. Raises WaitTimeoutError after `timeout_ms`; the message stays in the mailbox
+        until it is received. See `send` and `receive`."""
+        return blocking(self._messages().request(mailbox, value, returns, timeout_ms, key))
+
+    def reply(self, message: Message[Any], value: Any) -> bool:
+        """Answer a request with at most 1 MiB. Returns False if the message is not a request, has
+        timed out, or was already answered."""
+        return blocking(self._messages().reply(message, value))
+
+    def _messages(self) -> Messages:
+        self._check_process()
+        return Messages(self._run, self._on_loop)
 
     def _wait(self, signals: Sequence[str], returns: Any, options: WaitOptions) -> Event:
         origin = self._run.origin()

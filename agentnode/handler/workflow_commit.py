@@ -1,4 +1,4 @@
-"""What the task of a workflow leaves to others, as it is committed with its result."""
+"""What a task leaves to others, as it is committed with its result."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from agentnode.base.outcome import text_of
 from agentnode.base.values import to_message
 from agentnode.errors import PermanentError
 from agentnode.handler.results import Item, Result
+from coord.client import NewMessage
+from coord.client.mailboxes.types import TOPIC_PREFIX, check_mailbox
 from coord.pb import workflow_pb2 as pb
 from coord.workflow.conditions import MAX_FACT_BYTES, fact_value
 from coord.workflow.problems import shown
@@ -34,7 +36,27 @@ def commit_of(result: Result[Any], children: Sequence[pb.NodeSpec] = ()) -> pb.C
         found.signals.add(name=name, value=_data(f"signal {name!r}", signal), id=uuid.uuid4().hex)
     for grant in result.releases:
         found.releases.add(name=grant.name, fencing_token=grant.fencing_token)
+    _add_messages(found, result)
     return found
+
+
+def _add_messages(commit: pb.Commit, result: Result[Any]) -> None:
+    pairs = result.sends.items() if isinstance(result.sends, Mapping) else result.sends
+    sends = [NewMessage(TOPIC_PREFIX + check_mailbox(name), value) for name, value in pairs]
+    for one in (*result.publishes, *sends):
+        commit.messages.add(
+            topic=one.topic,
+            value=_data(f"the message to {one.topic!r}", one.value),
+            key=one.key,
+            message_id=one.message_id,
+            headers=one.headers,
+            expected_offset=one.expected_offset,
+            must_exist=not one.create,
+        )
+    for got in result.acks:
+        commit.acks.add(
+            topic=got.topic, subscription=got.subscription, offset=got.offset, token=got.token
+        )
 
 
 def _data(what: str, value: Any) -> bytes:

@@ -15,6 +15,7 @@ from agentnode.replay.slots import Address, Note, Recorded, Slot, address_in
 from coord.client.journal_types import HINT_MARK, summary_of
 
 _DROP: Final = f"failures dropped{HINT_MARK}drop;"
+_RESTART: Final = f"restart{HINT_MARK}restart;"  # written by the cluster
 _OUTCOMES: Final = {
     JournalState.STEP: Kind.STEP,
     JournalState.EFFECT_DONE: Kind.EFFECT,
@@ -65,6 +66,8 @@ class History:
         self.unfinished_effects: set[str] = set()
         self.signals: dict[str, deque[JournalEntry]] = {}  # not taken yet, by name
         self.failures: dict[str, Slot] = {}  # those that count, by the key of their entry
+        self.restart: JournalEntry | None = None  # it holds the input from `ctx.restart`
+        self.returned: set[str] = set()  # the keys of messages that went back to their mailboxes
         self.has_plain_steps = False
         self.last_failed_attempt = 0  # the position at which an attempt last failed
         self.last_success = 0  # the position of the last step, effect or signal
@@ -96,6 +99,8 @@ class History:
             self.signals.setdefault(entry.signal, deque()).append(entry)
         elif state in _UNFINISHED:
             self.unfinished_effects.add(key)
+        elif key == _RESTART:
+            self.restart = entry
         elif key.startswith(_DROP):
             self._drop(entry.number, **json.loads(entry.outcome))
         elif state in _OUTCOMES:
@@ -143,7 +148,9 @@ class History:
             address = slot.address
             if address.kind is Kind.WAIT and not address.named and slot.key not in self._passed_on:
                 found = self.outcome(slot)
-                if found is not None and found.entry.state is JournalState.WAITED:
+                if found is None or found.entry.stored_key in self.returned:
+                    continue
+                if found.entry.state is JournalState.WAITED:
                     yield slot, found.entry.signal
 
     def reclaim_signal(self, slot: Slot) -> None:
@@ -179,6 +186,8 @@ class History:
             slot.deadline_ms = json.loads(entry.outcome)
         elif note is Note.ABSORBED:
             slot.absorbs = json.loads(entry.outcome)
+        elif note is Note.RETURNED:
+            self.returned.add(json.loads(entry.outcome))
         elif note is Note.ENDED:
             at = Kind.EFFECT, json.loads(entry.outcome)
             if at in self.outcomes:

@@ -75,6 +75,11 @@ class Order:
         """True if a new outcome need not wait for its turn."""
         return not self.is_open or (self._branches.alone and not self._turns)
 
+    @property
+    def is_busy(self) -> bool:
+        """True if several branches have yet to react to an outcome."""
+        return self.is_open and not self._branches.alone and (self._running or bool(self._turns))
+
     def add(self, turn: Turn, position: int) -> None:
         """Release the turn when it has the lowest position."""
         if turn.done:

@@ -26,7 +26,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from agentnode.base.held import LOST_REASONS, HeldTask
-from agentnode.base.outcome import Done, Failed, Outcome, from_exception, give_up_locks
+from agentnode.base.outcome import Done, Failed, Outcome, Restarted, from_exception, give_up_locks
 from agentnode.base.ports import (
     ClaimedTask,
     JournalEntry,
@@ -340,17 +340,18 @@ class DurableOutput:
 
     async def finish(self, outcome: Outcome) -> Outcome:
         """Store the rest. A result counts only together with its output."""
-        if self._held.lost or not isinstance(outcome, Done | Failed):
+        is_final = isinstance(outcome, Done | Restarted)
+        if self._held.lost or not (is_final or isinstance(outcome, Failed)):
             return outcome
         with self._lock:
             self._is_closed = True
             if isinstance(outcome, Failed):
                 self._draft.is_last = self._must_write = True
         try:
-            await (self.commit() if isinstance(outcome, Done) else self.store())
+            await (self.commit() if is_final else self.store())
         except Exception as error:
-            if isinstance(outcome, Done):
-                give_up_locks(outcome.locks)
+            if is_final:
+                give_up_locks(outcome.locks if isinstance(outcome, Done) else ())
                 return from_exception(error, ())
         return outcome
 

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import threading
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import cached_property, partial
 from typing import Any, Final, NamedTuple, NoReturn
 
@@ -90,6 +90,10 @@ class Run:
         self._escaped: BaseException | None = None
         self.has_ended = False
         self._has_warned = False
+        # ---- for `agentnode.handler.messages`
+        self.has_received = False
+        self.observed: set[str] = set()  # the keys of the messages that the handler has seen
+        self.unsent: list[Coroutine[Any, Any, Any]] = []  # calls that may never be awaited
 
     @cached_property
     def effects(self) -> Effects:
@@ -388,6 +392,9 @@ class Run:
     async def flush_output(self) -> None:
         if self.output is not None:
             await self.output.store()
+
+    def is_reacting(self) -> bool:
+        return self.order.is_busy
 
     def grace_left_s(self, pending: int) -> float | None:
         if self._open > pending:

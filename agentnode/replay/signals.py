@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
 
+from agentnode.base.ports import JournalEntry
 from agentnode.errors import PermanentError
 from agentnode.replay.branches import Origin
 from agentnode.replay.calls import Call, Kind, wait_of
@@ -12,6 +13,8 @@ from agentnode.replay.coroutines import DurableCall
 from agentnode.replay.events import Event, WaitOptions, event_of
 from agentnode.replay.run import Run
 from agentnode.replay.scope import current_step
+
+_T = TypeVar("_T")
 
 
 async def sleep(run: Run, origin: Origin, options: WaitOptions) -> None:
@@ -29,19 +32,32 @@ async def next_value(
 async def next_event(
     run: Run, origin: Origin, signals: Sequence[str], returns: Any, options: WaitOptions
 ) -> Event:
-    """Return the signal that ends a wait. One with a value of the wrong type raises PermanentError.
-    If that ends the task and an operator retries it, it waits for another signal instead."""
+    """Return the signal that ends a wait."""
+    return await next_outcome(run, origin, signals, options, lambda one: event_of(one, returns))
+
+
+async def next_outcome(
+    run: Run,
+    origin: Origin,
+    signals: Sequence[str],
+    options: WaitOptions,
+    read: Callable[[JournalEntry], _T],
+) -> _T:
+    """Return what `read` makes of the end of a wait. A value of the wrong type raises
+    PermanentError. If that ends the task and an operator retries it, it waits for another one."""
     key = options.get("key")
     while True:
         entry = await DurableCall(run, wait_of(signals, key), origin).wait(signals, options)
+        key = f"{entry.key}:again"
+        if entry.stored_key in run.history.returned:
+            continue
         try:
-            return event_of(entry, returns)
+            return read(entry)
         except PermanentError as error:
             refusal = Call(
                 Kind.STEP, f"{entry.key}:refused", True, Any, _refuse, [error], internal=True
             )
         await DurableCall(run, refusal, origin).step()
-        key = f"{entry.key}:again"
 
 
 def _refuse(error: PermanentError) -> str:

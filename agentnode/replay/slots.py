@@ -31,6 +31,7 @@ class Note(StrEnum):
     DEADLINE = "deadline"  # of a wait that overlaps other calls
     ENDED = "ended"  # marks the moment at which an effect ended, if it overlapped other calls
     SIGNAL = "signal"  # the wait received the signal that a cancelled wait had taken
+    RETURNED = "returned"  # the wait took a message that no call observed, and sent it back
 
 
 class Address(NamedTuple):

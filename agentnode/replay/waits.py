@@ -2,7 +2,10 @@
 
 A wait that is alone suspends the task under its own key, and the cluster ends it. Waits that
 overlap other calls are ended by the worker. It notes their deadlines in the journal and polls for
-signals while steps run. Then it suspends the task until any signal or the first deadline."""
+signals while steps run. Then it suspends the task until any signal or the first deadline.
+
+A wait for a mailbox is a wait for the signal `$mailbox:NAME`. A message only resumes its task, and
+the worker then moves the message into the journal, as the end of that wait."""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ import asyncio
 import contextlib
 import json
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple, Protocol
@@ -19,13 +22,16 @@ import structlog
 
 from agentnode.base.held import HeldTask
 from agentnode.base.ports import JournalEntry, JournalState, JournalWrite, WaitsApi
-from agentnode.base.services import ContextServices, confirm
+from agentnode.base.services import ContextServices, confirm, exposed
 from agentnode.replay.calls import Kind
 from agentnode.replay.history import History
 from agentnode.replay.journal import Journal, insist
 from agentnode.replay.matching import WAITS_LEVEL
 from agentnode.replay.slots import Note, Recorded, Slot
 from coord import clock
+from coord.client.journal_types import JournalCall
+from coord.client.mailboxes.calls import MessageCalls
+from coord.client.mailboxes.types import MAILBOX_SIGNAL
 
 _NO_SIGNAL: Final = ("agentnode.no-signal",)  # looking for it records a timeout
 _MAX_NAMES: Final = 16
@@ -84,6 +90,14 @@ class Pending:
     keep_concurrency: bool
     on_end: Callable[[Recorded | BaseException], None]
     has_timeout: Callable[[], bool]
+    has_mail: bool | None = None  # whether its mailbox has a message; None: unknown
+    has_yielded: bool = False  # to an outcome that might have cancelled it
+
+    @property
+    def mailbox(self) -> str:
+        """The mailbox that it waits for, or ""."""
+        is_one = len(self.signals) == 1 and self.signals[0].startswith(MAILBOX_SIGNAL)
+        return self.signals[0][len(MAILBOX_SIGNAL) :] if is_one else ""
 
 
 class Handler(Protocol):
@@ -94,6 +108,9 @@ class Handler(Protocol):
 
     async def flush_output(self) -> None:
         """Store its durable output."""
+
+    def is_reacting(self) -> bool:
+        """Return whether it has yet to react to an outcome."""
 
     def grace_left_s(self, pending: int) -> float | None:
         """Return the time until it may be suspended, or None while other calls are running."""
@@ -179,11 +196,14 @@ class Waits:
 
     async def _advance(self) -> None:
         due = None if self.cancelling else self._first_due()
+        may_receive = not self.cancelling and (due is None or due[1] is None)
+        if may_receive and await self._receive():
+            return
         if due is not None:
             await self._finish(*due)
             return
         grace_s = self._handler.grace_left_s(len(self._pending))
-        is_held_up = grace_s == 0 and self._has_timeout()
+        is_held_up = grace_s == 0 and (self._has_timeout() or len(self._mailboxes()) > _MAX_NAMES)
         lingers = bool(grace_s) and len(self._pending) > _FEW_WAITS
         self._lend_slot(is_held_up or lingers)
         if grace_s is None or is_held_up or lingers:
@@ -239,7 +259,8 @@ class Waits:
         if isinstance(signal, Slot):
             await self._pass_on(wait, signal)
             return
-        if signal is None and len(self._pending) > 1 and await self._poll():
+        may_be_stale = len(self._pending) > 1 or bool(wait.mailbox)
+        if signal is None and may_be_stale and await self._poll():
             return  # the new signal may have come first
         is_late = signal is None and any(self._history.signals.get(one) for one in wait.signals)
         names = _NO_SIGNAL if is_late or not wait.signals else wait.signals
@@ -256,18 +277,27 @@ class Waits:
 
         async def ask() -> JournalEntry | None:
             nonlocal is_suspended
-            if wait not in self._pending:
-                return None
             entry = await self._request(request)
             is_suspended = entry is None
             return entry
 
+        await self._end_by(wait, ask)
+        return is_suspended
+
+    async def _end_by(
+        self, wait: Pending, request: Callable[[], Awaitable[JournalEntry | None]]
+    ) -> None:
+        """Make a request that may write the end of a wait, unless that is withdrawn first."""
+
+        async def unless_withdrawn() -> JournalEntry | None:
+            return await request() if wait in self._pending else None
+
         try:
             await self._flush()
-            ended = await self._journal.in_order(ask)
+            ended = await self._journal.in_order(unless_withdrawn)
         except Exception as error:
             self._end(wait, error)
-            return False
+            return
         if ended is not None:
             at = Kind.WAIT, wait.slot.key
             unread = self._history.signals.get(ended.entry.signal)
@@ -276,7 +306,6 @@ class Waits:
             self._history.outcomes[at] = ended
             for one in [one for one in self._pending if one.slot.key == wait.slot.key]:
                 self._end(one, ended)
-        return is_suspended
 
     async def _flush(self) -> None:
         await self._handler.flush_output()
@@ -285,6 +314,45 @@ class Waits:
 
     async def _request(self, request: Suspension) -> JournalEntry | None:
         return await insist(self._held, partial(suspend, self._held, self._services.waits, request))
+
+    # ---- mailboxes
+
+    def _mailboxes(self) -> list[str]:
+        return list(dict.fromkeys(wait.mailbox for wait in self._pending if wait.mailbox))
+
+    async def _receive(self) -> bool:
+        """Try to end the first wait whose mailbox may have a message. Return False without one."""
+        waits = [wait for wait in self._pending if wait.has_mail is not False and wait.mailbox]
+        if len({wait.mailbox for wait in waits if wait.has_mail is None}) > 1:
+            await self._read_mailboxes()
+        elif waits:
+            await self._end_by(waits[0], partial(self._take, waits[0]))
+        return bool(waits)
+
+    async def _take(self, wait: Pending) -> JournalEntry | None:
+        if self._handler.is_reacting() and not wait.has_yielded:
+            wait.has_yielded = True  # a message that a cancelled call takes has to be returned
+            return None
+        wait.has_yielded = False
+        call, mailbox = JournalCall(*self._held.key, wait.slot.key), wait.mailbox
+        receive = partial(MessageCalls(self._services.client()).receive, call, mailbox)
+        what = f"the receipt from mailbox {mailbox!r}"
+        entry = await insist(self._held, partial(exposed, self._services, what, receive))
+        if entry is None:
+            for one in self._pending:
+                one.has_mail = False if one.mailbox == mailbox else one.has_mail
+        return entry
+
+    async def _read_mailboxes(self) -> bool:
+        """Find out which mailboxes have a message. Return whether any has."""
+        waits = [wait for wait in self._pending if wait.mailbox]
+        if not waits:
+            return False
+        calls = MessageCalls(self._services.client())
+        ready = await insist(self._held, partial(calls.ready, self._mailboxes()))
+        for wait in waits:
+            wait.has_mail = wait.mailbox in ready
+        return bool(ready)
 
     # ---- while the task cannot suspend
 
@@ -322,11 +390,12 @@ class Waits:
             await self._nap(poll_in_s)
 
     async def _poll(self) -> bool:
-        """Read the signals that have arrived. Return whether there are any."""
+        """Look for signals and messages that have arrived. Return whether there are any."""
         self._polled_s = clock.now_s()
-        if not any(wait.signals for wait in self._pending):
-            return False
-        return await self._read_signals()
+        has_mail = await self._read_mailboxes()
+        if not any(wait.signals and not wait.mailbox for wait in self._pending):
+            return has_mail
+        return await self._read_signals() or has_mail
 
     async def _read_signals(self) -> bool:
         signals = await self._journal.new_signals()
@@ -360,6 +429,7 @@ class Waits:
         waits_for = None
         try:
             names = list(dict.fromkeys(name for wait in waits for name in wait.signals))
+            names.sort(key=lambda name: not name.startswith(MAILBOX_SIGNAL))  # these must all fit
             left_ms, keeps = self._left_ms(), any(wait.keep_concurrency for wait in waits)
             if is_shared:
                 length = self._journal.length_read

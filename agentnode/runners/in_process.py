@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import contextvars
 import functools
+import json
 import os
 import threading
 from collections.abc import Callable, Coroutine, Mapping, Sequence
@@ -22,19 +23,23 @@ from agentnode.base.outcome import (
     Done,
     Failed,
     Outcome,
+    Restarted,
     Stopped,
     Unhandled,
     bounded,
     from_exception,
     give_up_locks,
+    members_of,
+    text_of,
 )
-from agentnode.errors import PayloadMismatchError
+from agentnode.errors import PayloadMismatchError, TaskRestarting
 from agentnode.handler.context import AsyncTaskContext, BaseContext, ContextServices, TaskContext
 from agentnode.handler.current import set_current_context
+from agentnode.handler.messages import settle_messages
 from agentnode.handler.parenthood import as_parent
-from agentnode.handler.registry import Handler, PutSchedule, Registry
+from agentnode.handler.registry import Handler, MailboxHandler, PutSchedule, Registry
 from agentnode.handler.results import Result
-from agentnode.handler.workflow_input import Input, parts_of, payload_of
+from agentnode.handler.workflow_input import Input, Payload, parts_of, payload_of
 from agentnode.replay.branches import HANDLER_THREAD
 from agentnode.replay.run import Run
 from agentnode.runners.fingerprint import fingerprint_of
@@ -85,6 +90,11 @@ class RegistryRunner:
         """The schedules that a worker stores when it starts."""
         return self._registry.schedules
 
+    @property
+    def mailboxes(self) -> list[MailboxHandler]:
+        """The tasks that messages start."""
+        return list(self._registry.mailboxes.values())
+
     def timeout_ms(self, held: HeldTask) -> int:
         handler = self.handler_of(held)
         return handler.timeout_ms if handler is not None else 0
@@ -109,7 +119,19 @@ def _outcome_of(error: BaseException, handler: Handler, held: HeldTask) -> Outco
     claim = held.claim
     if type(error) is PayloadMismatchError and (claim.payload_form or claim.workflow is not None):
         return Unhandled(bounded(str(error)))
+    members = list(members_of(error))
+    if isinstance(members[0], TaskRestarting) and len(members) == 1:
+        return _restarted(members[0], handler)
     return from_exception(error, handler.permanent)
+
+
+def _restarted(request: TaskRestarting, handler: Handler) -> Outcome:
+    try:
+        state = handler.form.restarted(request.by_position, request.by_name)
+    except Exception as error:
+        text = f"ctx.restart takes the arguments of {handler.name!r}: {text_of(error)}"
+        return Failed(bounded(text), retryable=False)
+    return Restarted(state.data, int(state.form))
 
 
 async def in_task(attempt: Coroutine[Any, Any, Outcome]) -> Outcome:
@@ -127,9 +149,9 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
     outcome: Outcome
     try:
         context = AsyncTaskContext(held, services, run)
-        given = await _input(handler, held, services)
         await run.load(durable_output=handler.durable_output)
         set_current_context(context)
+        given = await _input(handler, run)
         with as_parent(held, services):
             work = handler.call(given, context)
             run.watch(work, own_task.cancel)
@@ -140,12 +162,20 @@ async def _run_coroutine(handler: Handler, held: HeldTask, services: ContextServ
         outcome = Stopped() if is_stopped else _outcome_of(error, handler, held)
     finally:
         _end_a_fork(process)
-    return await run.finish(outcome)
+    return await _finish(run, outcome)
 
 
-async def _input(handler: Handler, held: HeldTask, services: ContextServices) -> Input:
+async def _finish(run: Run, outcome: Outcome) -> Outcome:
+    outcome = await run.finish(outcome)
+    return await settle_messages(run, outcome) if run.has_received or run.unsent else outcome
+
+
+async def _input(handler: Handler, run: Run) -> Input:
     """Return what the handler works on."""
-    parts = parts_of(held.claim, services.flows)
+    held, restart = run.held, run.history.restart
+    if restart is not None:
+        return Payload(restart.outcome, json.loads(restart.detail)["form"])
+    parts = parts_of(held.claim, run.services.flows)
     return await handler.form.gathered(parts) if parts else payload_of(held.claim)
 
 
@@ -163,8 +193,8 @@ def _done(handler: Handler, context: BaseContext, result: object) -> Done:
 async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServices) -> Outcome:
     run = Run(held, services)
     try:
-        given = await _input(handler, held, services)
         await run.load(durable_output=handler.durable_output)
+        given = await _input(handler, run)
     except Exception as error:
         return from_exception(error, handler.permanent)
 
@@ -180,7 +210,7 @@ async def _run_in_thread(handler: Handler, held: HeldTask, services: ContextServ
             return _outcome_of(error, handler, held)
 
     name = f"{HANDLER_THREAD}{held.claim.task_id}"
-    return await run.finish(await _in_thread(attempt, name=name))
+    return await _finish(run, await _in_thread(attempt, name=name))
 
 
 async def _in_thread(work: Callable[[], Outcome], *, name: str) -> Outcome:

@@ -8,7 +8,7 @@ from typing import Any
 
 from google.protobuf.message import Message
 
-from agentnode.base.outcome import Done, Failed, Outcome, Stopped, Suspended, Unhandled
+from agentnode.base.outcome import Done, Failed, Outcome, Restarted, Stopped, Suspended, Unhandled
 from agentnode.base.ports import (
     ClaimedTask,
     CoordError,
@@ -135,6 +135,8 @@ def outcome_to_json(outcome: Outcome) -> dict[str, Any]:
             return {"unhandled": [reason, rejected_by]}
         case Suspended(waits_for):
             return {"suspended": waits_for}
+        case Restarted(state, form):
+            return {"restarted": bytes_to_json(state), "form": form}
         case Stopped():
             return {}
 
@@ -147,6 +149,8 @@ def outcome_from_json(fields: dict[str, Any]) -> Outcome:
         return Done(bytes_from_json(fields["done"]) or b"", known, prerequisites)
     if "failed" in fields:
         return Failed(*fields["failed"])
+    if "restarted" in fields:
+        return Restarted(bytes_from_json(fields["restarted"]) or b"", fields["form"])
     if "suspended" in fields:
         return Suspended(fields["suspended"])
     return Unhandled(*fields["unhandled"]) if "unhandled" in fields else Stopped()

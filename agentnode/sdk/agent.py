@@ -20,6 +20,7 @@ from agentnode.sdk.schedules import ScheduleDeclaration, ScheduleOptions
 from agentnode.sdk.signature import TaskSignature
 from agentnode.sdk.workflow import WorkflowFunction, WorkflowOptions, workflow_options
 from coord.client import Client, Credentials
+from coord.client.mailboxes.types import check_mailbox
 
 Context = AsyncTaskContext
 
@@ -109,6 +110,47 @@ class Agent:
                 options,
             )
         )
+
+    def mailbox(
+        self,
+        mailbox: str,
+        /,
+        *,
+        name: str = "",
+        aliases: Iterable[str] = (),
+        permanent: tuple[type[BaseException], ...] = (),
+        process: bool = False,
+        **options: Unpack[FunctionOptions],
+    ) -> Declaration:
+        """Declare a task that a message starts: `@agent.mailbox("support")`.
+
+        A message to `support` or `support/KEY` starts the task, unless that mailbox already has an
+        unfinished one. The task reads its mailbox with `ctx.receive()`. Its parameters need
+        defaults, and `ctx.restart` replaces them. The options are those of `task`.
+        """
+        if not isinstance(mailbox, str):
+            raise TypeError('write the decorator with a name: @agent.mailbox("support")')
+        if "/" in check_mailbox(mailbox):
+            raise ValueError(f"{mailbox!r} cannot name an agent: a slash starts the key")
+        if any(one.startswith("concurrency") for one in options):
+            raise TypeError(
+                "each mailbox has one task at a time, so an agent has no concurrency key: use"
+                " limits= to restrict how many run"
+            )
+        if options.get("cache_ms"):
+            raise TypeError("an agent cannot have cache_ms: a cached result would receive nothing")
+        task = self.task(
+            name=name, aliases=aliases, permanent=permanent, process=process, **options
+        )
+
+        def add(function: Callable[..., Any]) -> Any:
+            if mailbox in self.registry.mailboxes:
+                raise ValueError(f"two agents are declared for mailbox {mailbox!r}")
+            declared = task(function)
+            self.registry.mailboxes[mailbox] = declared.as_mailbox_handler(mailbox)
+            return declared
+
+        return Declaration(add)
 
     def workflow(
         self, _function: None = None, /, *, name: str = "", **options: Unpack[WorkflowOptions]

@@ -12,6 +12,7 @@ from agentnode.base.prerequisites import Prerequisites, limits_defined
 from agentnode.handler.child_kinds import ChildKind, ChildTask
 from agentnode.handler.draft import is_drawing
 from agentnode.handler.parenthood import in_handler, submit_as_child
+from agentnode.handler.registry import MailboxHandler
 from agentnode.handler.results import Result, Results
 from agentnode.sdk import local
 from agentnode.sdk.connections import Connections
@@ -20,7 +21,7 @@ from agentnode.sdk.large_arguments import submit_in_batches
 from agentnode.sdk.nodes import Node, map_node, node_options, task_node
 from agentnode.sdk.options import HEDGE, FunctionOptions, rates_of, resolved, spec_of
 from agentnode.sdk.signature import TaskSignature
-from coord.client import Client, Rate, SubmittedTask, TaskSpec
+from coord.client import Client, PayloadForm, Rate, SubmittedTask, TaskSpec
 from coord.client.tasks.convert import groups, spec_message
 from coord.client.transport.errors import NotFoundError
 from coord.pointers import MAX_INLINE_BYTES
@@ -201,6 +202,19 @@ class TaskFunction(Generic[P, R]):
                 " give it a fixed one with .options()"
             )
         return options, rates_of(self._options)
+
+    def as_mailbox_handler(self, name: str) -> MailboxHandler:
+        """Describe the task that a message starts. Raises TypeError if this function cannot be
+        one."""
+        try:
+            given = self._signature.given((), {})
+        except TypeError:
+            raise TypeError(
+                f"task {self.name!r}: a message starts it without arguments, so give each parameter"
+                " a default, which is the agent's first state"
+            ) from None
+        spec = spec_of({**self._options, "payload_form": PayloadForm.NONE}, b"", given)
+        return MailboxHandler(name, spec, Prerequisites(rates=rates_of(self._options)))
 
     def handle(self, task_id: str) -> Handle[R]:
         """Return a handle to an existing task, such as one submitted by another process."""

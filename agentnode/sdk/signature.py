@@ -228,6 +228,9 @@ class TaskSignature:
             raise TypeError("a function that returns bytes must be annotated with `-> bytes`")
         return self.result_type.write(value)
 
+    def restarted(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Payload:
+        return Payload(self.payload(self.given(args, kwargs)), self.payload_form)
+
     def with_context(self, context: object, args: Sequence[object]) -> Sequence[object]:
         """Return the arguments by position, with the context if the function takes it."""
         return (context, *args) if self._takes_context else args

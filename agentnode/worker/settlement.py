@@ -14,13 +14,14 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from agentnode.base.held import LOST_REASONS, CancelReason, HeldTask
 from agentnode.base.outcome import (
     Done,
     Failed,
     Outcome,
+    Restarted,
     Stopped,
     Suspended,
     Unhandled,
@@ -38,6 +39,7 @@ from agentnode.base.ports import (
 from agentnode.base.prerequisites import Client, with_prerequisites
 from agentnode.base.quota import is_cluster_full
 from agentnode.worker.heartbeat import Heartbeats
+from coord.pb.task_pb2 import Restart
 from coord.pointers import MAX_INLINE_BYTES
 
 _BACKOFF_FIRST_S = 0.05
@@ -46,6 +48,7 @@ _RETURN_FIRST_MS = 1_000
 _RETURN_MAX_MS = 30_000
 _MAX_RETURNS = 10_000
 _PARKING_LEVEL = 8
+_MAY_PASS = frozenset({"TOPIC_FULL", "OFFSET_MISMATCH", "DELIVERY_LOST"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +84,8 @@ class Settlement:
             return Ending("task dropped", logging.WARNING, {"reason": held.cancel_detail})
         if isinstance(outcome, Done):
             return await self._commit(held, outcome)
+        if isinstance(outcome, Restarted):
+            return await self._restart(held, outcome)
         if isinstance(outcome, Unhandled):
             parks = outcome.rejected_by and held.claim.feature_level >= _PARKING_LEVEL
             return await (self._park if parks else self._pass_on)(held, outcome)
@@ -122,16 +127,29 @@ class Settlement:
         level = logging.WARNING if self._returns.is_news(outcome.reason) else logging.DEBUG
         return _refused(refusal) or Ending("task parked", level, {"reason": outcome.reason})
 
+    async def _restart(self, held: HeldTask, outcome: Restarted) -> Ending:
+        async def restart() -> None:
+            state, form = outcome.state, cast("Any", outcome.form)
+            if len(state) > MAX_INLINE_BYTES:
+                state = await self._client.blobs.upload_value(state, task_id=held.claim.task_id)
+            await self._tasks.release(held.claim, restart=Restart(state=state, form=form))
+
+        await self._store_last_checkpoint(held)
+        refusal = await _deliver(held, restart)
+        if refusal is None or held.lost or refusal.reason in LOST_REASONS:
+            return _refused(refusal) or Ending("task restarted", logging.DEBUG)
+        failed = Failed(bounded(f"the restart was rejected: {refusal}"), retryable=False)
+        return await self._report_failure(held, failed)
+
     async def _commit(self, held: HeldTask, outcome: Done) -> Ending:
         complete = partial(self._complete, held, outcome)
         refusal = await _deliver_with(held, complete, charges=held.spending.with_outcome())
         if refusal is None or held.lost or refusal.reason in LOST_REASONS:
             return _refused(refusal) or Ending("task committed")
         # The result itself is refused, for example as too large. Another attempt would produce the
-        # same one.
-        return await self._report_failure(
-            held, Failed(bounded(f"the result was rejected: {refusal}"), retryable=False)
-        )
+        # same one, unless the refusal is about the messages in the commit.
+        text = bounded(f"the result was rejected: {refusal}")
+        return await self._report_failure(held, Failed(text, refusal.reason in _MAY_PASS))
 
     async def _complete(self, held: HeldTask, outcome: Done, **given: Any) -> None:
         if outcome.commit is not None:

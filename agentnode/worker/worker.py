@@ -48,6 +48,7 @@ from agentnode.handler.context import ContextServices
 from agentnode.runners.in_process import Runner
 from agentnode.worker.heartbeat import Heartbeats
 from agentnode.worker.lease_keeper_client import KeeperProcess
+from agentnode.worker.mailbox_agents import declare_agents
 from agentnode.worker.offer import Offer
 from agentnode.worker.schedules import store_schedules
 from agentnode.worker.settlement import Ending, Settlement
@@ -187,12 +188,18 @@ class Worker:
         offering = asyncio.create_task(self._offer.run())
         schedules = getattr(self._runner, "schedules", {})
         storing = asyncio.create_task(store_schedules(cast(Client, self._client), schedules))
+        agents = [
+            one
+            for one in getattr(self._runner, "mailboxes", ())
+            if one.spec.queue in self._config.queues
+        ]
+        declaring = asyncio.create_task(declare_agents(services.client(), agents))
         try:
             await self._first_offer(offering)
             await self._serve(self._charges.serving(services), offering)
         finally:
             self._charges.close()
-            await _end(offering, storing)
+            await _end(offering, storing, declaring)
 
     async def _first_offer(self, offering: asyncio.Task[None]) -> None:
         """Wait until the cluster knows what this worker offers, before it claims anything."""

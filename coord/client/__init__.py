@@ -76,6 +76,7 @@ from coord.client.keys.leases import HeldLease, KeyLease, LeaseInfo
 from coord.client.keys.watch import Watch, WatchEvent
 from coord.client.kv import Compare, Delete, Get, Put, Txn, prefix_end
 from coord.client.locks import LockExplanation, LockGrant, LockSet, WaitLink
+from coord.client.mailboxes.types import MailboxAgent, MailboxInfo, MailboxMessage
 from coord.client.output_types import OutputChunk, OutputEnd, OutputEvent, OutputGap, OutputReset
 from coord.client.primitives.barriers import BarrierPass
 from coord.client.primitives.fences import Fence
@@ -271,6 +272,9 @@ __all__ = [
     "LockSet",
     "LockWaiter",
     "LostTask",
+    "MailboxAgent",
+    "MailboxInfo",
+    "MailboxMessage",
     "Manifest",
     "Member",
     "MemberStatus",

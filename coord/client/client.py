@@ -23,6 +23,7 @@ from coord.client.keys.leases import Leases
 from coord.client.kv import Kv
 from coord.client.limits import Limits
 from coord.client.locks import Locks
+from coord.client.mailboxes.mailboxes import Mailboxes
 from coord.client.primitives.barriers import Barriers
 from coord.client.primitives.elections import Elections
 from coord.client.primitives.grants import Grants
@@ -132,6 +133,7 @@ class Client:
         self.barriers = Barriers(self._core, grants)
         self.elections = Elections(self._core, grants)
         self.groups = Groups(self._core, grants)
+        self.mailboxes = Mailboxes(self._core, self.topics)
         self.kv = Kv(self._core)
         self.leases = Leases(self._core)
         self.blobs = Blobs(self._core)

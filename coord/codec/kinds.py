@@ -27,6 +27,7 @@ from coord.codec.schedules import ROWS as SCHEDULE_ROWS
 from coord.codec.tasks import bulk, cache, history, journal, waits
 from coord.codec.tasks import commands as tasks
 from coord.codec.topics import commands as topics
+from coord.codec.topics import mailboxes
 from coord.codec.workflows import commands as workflows
 from coord.core.base.digests import DERIVED_LEVEL
 from coord.core.domain import Domain
@@ -43,6 +44,7 @@ DOMAIN_ROWS: Final = (
     history.ROWS,
     waits.ROWS,
     topics.ROWS,
+    mailboxes.ROWS,
     bulk.ROWS,
     cache.ROWS,
     auth.ROWS,

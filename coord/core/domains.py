@@ -27,6 +27,7 @@ from coord.core.history.commands import HISTORY
 from coord.core.journal.commands import JOURNAL
 from coord.core.kv.domain import KV
 from coord.core.locks.commands import LOCKS
+from coord.core.mailboxes.domain import MAILBOXES
 from coord.core.registry import Registry
 from coord.core.schedules.commands import SCHEDULES
 from coord.core.scheduling.commands import SCHEDULING
@@ -59,6 +60,7 @@ _WITH_COMMANDS: Final[tuple[Domain, ...]] = (
     BLOBS,
     FENCES,
     HISTORY,
+    MAILBOXES,  # last: see its module
 )
 
 DOMAINS: Final[tuple[Domain, ...]] = (*_WITH_COMMANDS, conversion_of(_WITH_COMMANDS))

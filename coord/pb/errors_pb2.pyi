@@ -46,6 +46,7 @@ class Reason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     REASON_OFFSET_OUT_OF_RANGE: _ClassVar[Reason]
     REASON_OFFSET_MISMATCH: _ClassVar[Reason]
     REASON_TOPIC_FULL: _ClassVar[Reason]
+    REASON_DELIVERY_LOST: _ClassVar[Reason]
     REASON_LIMIT_NOT_FOUND: _ClassVar[Reason]
     REASON_INFEASIBLE: _ClassVar[Reason]
     REASON_KEY_NOT_FOUND: _ClassVar[Reason]
@@ -130,6 +131,7 @@ REASON_SUBSCRIPTION_NOT_FOUND: Reason
 REASON_OFFSET_OUT_OF_RANGE: Reason
 REASON_OFFSET_MISMATCH: Reason
 REASON_TOPIC_FULL: Reason
+REASON_DELIVERY_LOST: Reason
 REASON_LIMIT_NOT_FOUND: Reason
 REASON_INFEASIBLE: Reason
 REASON_KEY_NOT_FOUND: Reason

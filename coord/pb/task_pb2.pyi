@@ -387,18 +387,28 @@ class FailResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_common_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[ItemResult, _Mapping]]] = ...) -> None: ...
 
 class ReleaseItem(_message.Message):
-    __slots__ = ("task_id", "fencing_token", "delay_ms", "reason", "rejected_by")
+    __slots__ = ("task_id", "fencing_token", "delay_ms", "reason", "rejected_by", "restart")
     TASK_ID_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     REJECTED_BY_FIELD_NUMBER: _ClassVar[int]
+    RESTART_FIELD_NUMBER: _ClassVar[int]
     task_id: str
     fencing_token: int
     delay_ms: int
     reason: str
     rejected_by: str
-    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., delay_ms: _Optional[int] = ..., reason: _Optional[str] = ..., rejected_by: _Optional[str] = ...) -> None: ...
+    restart: Restart
+    def __init__(self, task_id: _Optional[str] = ..., fencing_token: _Optional[int] = ..., delay_ms: _Optional[int] = ..., reason: _Optional[str] = ..., rejected_by: _Optional[str] = ..., restart: _Optional[_Union[Restart, _Mapping]] = ...) -> None: ...
+
+class Restart(_message.Message):
+    __slots__ = ("state", "form")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    FORM_FIELD_NUMBER: _ClassVar[int]
+    state: bytes
+    form: _task_spec_pb2.PayloadForm
+    def __init__(self, state: _Optional[bytes] = ..., form: _Optional[_Union[_task_spec_pb2.PayloadForm, str]] = ...) -> None: ...
 
 class ReleaseRequest(_message.Message):
     __slots__ = ("header", "items")

@@ -2,6 +2,7 @@ from coord.pb import common_pb2 as _common_pb2
 from coord.pb import scheduling_pb2 as _scheduling_pb2
 from coord.pb import deployment_pb2 as _deployment_pb2
 from coord.pb import task_spec_pb2 as _task_spec_pb2
+from coord.pb import topic_pb2 as _topic_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
@@ -389,7 +390,7 @@ class HeldLock(_message.Message):
     def __init__(self, name: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class Commit(_message.Message):
-    __slots__ = ("facts", "items", "children", "signals", "releases", "items_in_result")
+    __slots__ = ("facts", "items", "children", "signals", "releases", "items_in_result", "messages", "acks")
     class FactsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -403,13 +404,29 @@ class Commit(_message.Message):
     SIGNALS_FIELD_NUMBER: _ClassVar[int]
     RELEASES_FIELD_NUMBER: _ClassVar[int]
     ITEMS_IN_RESULT_FIELD_NUMBER: _ClassVar[int]
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    ACKS_FIELD_NUMBER: _ClassVar[int]
     facts: _containers.MessageMap[str, FactValue]
     items: _containers.RepeatedCompositeFieldContainer[MapItem]
     children: _containers.RepeatedCompositeFieldContainer[NodeSpec]
     signals: _containers.RepeatedCompositeFieldContainer[WorkflowSignal]
     releases: _containers.RepeatedCompositeFieldContainer[HeldLock]
     items_in_result: bool
-    def __init__(self, facts: _Optional[_Mapping[str, FactValue]] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., children: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., signals: _Optional[_Iterable[_Union[WorkflowSignal, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., items_in_result: bool = ...) -> None: ...
+    messages: _containers.RepeatedCompositeFieldContainer[_topic_pb2.NewMessage]
+    acks: _containers.RepeatedCompositeFieldContainer[CommittedAck]
+    def __init__(self, facts: _Optional[_Mapping[str, FactValue]] = ..., items: _Optional[_Iterable[_Union[MapItem, _Mapping]]] = ..., children: _Optional[_Iterable[_Union[NodeSpec, _Mapping]]] = ..., signals: _Optional[_Iterable[_Union[WorkflowSignal, _Mapping]]] = ..., releases: _Optional[_Iterable[_Union[HeldLock, _Mapping]]] = ..., items_in_result: bool = ..., messages: _Optional[_Iterable[_Union[_topic_pb2.NewMessage, _Mapping]]] = ..., acks: _Optional[_Iterable[_Union[CommittedAck, _Mapping]]] = ...) -> None: ...
+
+class CommittedAck(_message.Message):
+    __slots__ = ("topic", "subscription", "offset", "token")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    subscription: str
+    offset: int
+    token: int
+    def __init__(self, topic: _Optional[str] = ..., subscription: _Optional[str] = ..., offset: _Optional[int] = ..., token: _Optional[int] = ...) -> None: ...
 
 class NodeInput(_message.Message):
     __slots__ = ("node", "count", "results", "left_out", "is_list")

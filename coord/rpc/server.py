@@ -65,6 +65,7 @@ from coord.rpc.services.tasks.bulk import BulkService
 from coord.rpc.services.tasks.journal import JournalService
 from coord.rpc.services.tasks.output import OutputService
 from coord.rpc.services.tasks.service import TaskService
+from coord.rpc.services.topics.mailboxes import MailboxService
 from coord.rpc.services.topics.service import TopicService
 from coord.rpc.services.workflows.service import WorkflowService
 from coord.rpc.streams.backup import BackupStreams
@@ -99,6 +100,7 @@ SERVICES: Final[tuple[MakeService, ...]] = (
     LockService,
     JournalService,
     TopicService,
+    MailboxService,
     SchedulingService,
     WorkflowService,
     BulkService,

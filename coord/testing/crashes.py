@@ -34,6 +34,7 @@ _TOLD: Final[dict[str, Callable[..., str]]] = {
     "suspend": lambda task, key, *_: f"the wait {split_key(key)[0]!r}" if key else "the waits",
     "charge": lambda task, *_: f"the charges of {task.type or task.task_id}",
     "complete": lambda task, *_: f"the result of {task.type or task.task_id}",
+    "restart": lambda task, *_: f"the restart of {task.type or task.task_id}",
     "fail": lambda task, *_: f"the failure of {task.type or task.task_id}",
 }
 
@@ -70,11 +71,13 @@ class Exposed:
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._part, name)
-        told = _TOLD.get(name)
+        told = _TOLD.get("restart" if name == "release" else name)
         if told is None:
             return method
 
         async def call(*args: Any, **options: Any) -> Any:
+            if name == "release" and "restart" not in options:
+                return await method(*args, **options)
             what = told(*args)
             await self._pass_point(f"before the cluster recorded {what}")
             answer = await method(*args, **options)

@@ -7,7 +7,7 @@ import zlib
 from collections import Counter
 from dataclasses import dataclass, field
 
-from agentnode.base.outcome import Done, Failed, Outcome
+from agentnode.base.outcome import Done, Failed, Outcome, Restarted
 from agentnode.base.ports import ClaimedTask
 from agentnode.base.services import Observation
 from coord.client.journal_types import HINT_MARK
@@ -56,6 +56,8 @@ class Replays:
             for before, run in zip([runs[0], *runs], runs, strict=False):
                 if run.has_checkpoint:
                     expected = []  # the handler may skip what its checkpoint covers
+                elif isinstance(before.outcome, Restarted) and before is not run:
+                    expected = []
                 elif (
                     run.attempt != before.attempt
                     or run.follows_failure

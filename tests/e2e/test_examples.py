@@ -34,6 +34,7 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
         (["evaluation"], "twice"),
         (["training"], "the weights are equal"),
         (["saga"], "Sorry, Bob"),
+        (["handover"], "This is billing"),
         (["try_confirm_cancel"], "confirmed room"),
         (["placement"], "train    ran on gpu-machine"),
         (["planner"], "the definition's max_repeats guard allows at most 3"),

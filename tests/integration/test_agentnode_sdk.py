@@ -95,6 +95,15 @@ def spell(ctx: TaskContext, word: str) -> str:
     return word
 
 
+@agent.mailbox("tally", process=True)
+def tally(ctx: TaskContext, total: int = 0) -> int:
+    message = ctx.receive_message(returns=int)
+    ctx.reply(message, total + message.value)
+    if not total:
+        ctx.restart(message.value)
+    return total
+
+
 @agent.task(process=True)
 def leave_a_thread(ctx: TaskContext) -> int:
     def chatter() -> None:
@@ -188,6 +197,15 @@ async def test_a_handler_process_has_a_client_and_its_charges_outlive_it(
             await (await app.spend.submit("usd")).result()
         assert await client.kv.get("usd") is not None
         assert (await client.limits.get("usd")).spent == 111
+
+
+@pytest.mark.slow
+@pytest.mark.asyncio(loop_scope="module")
+async def test_an_agent_in_a_process_receives_replies_and_restarts(
+    served: Served, app: Any
+) -> None:
+    async with app.agent.connect(served.address) as client:
+        assert [(await client.mailboxes.request("tally", n)).json() for n in (2, 3)] == [2, 5]
 
 
 @pytest.mark.slow

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 from pathlib import Path
@@ -14,9 +15,10 @@ from coord.demo.stdlib_report import workflow as report
 from coord.demo.stdlib_report.corpus import library_folder, list_modules
 from coord.demo.stdlib_report.single_process import compute_report
 from coord.testing import LocalCluster
-from examples import evaluation, placement, planner, saga, training, try_confirm_cancel
+from examples import evaluation, handover, placement, planner, saga, training, try_confirm_cancel
 from examples.support import agents as service
 from examples.support.customers import PATIENCE_S, Report
+from tests.support.pages import Page
 
 pytestmark = pytest.mark.integration
 
@@ -29,6 +31,17 @@ async def test_the_report_is_that_of_a_single_process(tmp_path: Path) -> None:
     modules = list_modules(library_folder(), 40)
     assert (tmp_path / "report.md").read_text() == compute_report(library_folder(), modules)
     assert os.listdir(tmp_path) == ["report.md"]
+
+
+async def test_agents_hand_conversations_over_although_workers_crash() -> None:
+    shown = Page("guides/examples/handover.md").block("This is triage")
+    async with LocalCluster(seed=3, crash_permille=50) as cluster:
+        cluster.work(handover.agent, workers=2, lease_ttl_ms=1_000)
+        talks = [handover.converse(cluster.client, name) for name in ("ann", "bob")]
+        for answers in await asyncio.gather(*talks):
+            assert answers == [line.strip() for line in shown.splitlines()[1::2]]
+        cluster.check_replays()
+    assert cluster.crashes
 
 
 async def test_all_evaluations_are_in_the_ranking() -> None:

@@ -55,6 +55,13 @@ def test_programs_that_use_a_board():
     asyncio.run(run())
 
 
+@pytest.mark.slow
+async def test_programs_with_messages_interrupted_at_random_points():
+    async with bench() as one:
+        for seed in range(15):
+            await one.interrupt_messages_at_random(seed)
+
+
 def test_an_expired_timeout_is_not_blamed_for_cancellations_in_its_cleanup():
     step = ("step", "lambda", 0)
     cleanup = ("task_group", ("wait", "a", 0), step)

@@ -510,6 +510,39 @@ async def _(face: Face, cluster: Cluster) -> None:
     assert (await face.call("cluster.status")).backup.last_revision == info.manifest.revision
 
 
+# ---- mailboxes
+
+
+@sample("mailboxes.send")
+@sample("mailboxes.broadcast")
+@sample("mailboxes.receive")
+@sample("mailboxes.request")
+@sample("mailboxes.reply")
+@sample("mailboxes.join")
+@sample("mailboxes.leave")
+@sample("mailboxes.members")
+@sample("mailboxes.list")
+@sample("mailboxes.delete")
+@sample("mailboxes.set_agent")
+@sample("mailboxes.agents")
+async def _(face: Face, cluster: Cluster) -> None:
+    name = new("mailbox") + "."
+    assert await face.call("mailboxes.join", name, name)
+    assert await face.call("mailboxes.members", name) == [name]
+    assert await face.call("mailboxes.broadcast", name, 1) == 1
+    assert await face.call("mailboxes.leave", name, name)
+    assert (await face.call("mailboxes.receive", name)).json() == 1
+    asking = asyncio.ensure_future(face.call("mailboxes.request", name, 2))
+    assert await face.call("mailboxes.reply", await face.call("mailboxes.receive", name), 3)
+    assert (await asking).json() == 3
+    await face.call("mailboxes.set_agent", name, TaskSpec(name, b""))
+    assert name in [one.name for one in await face.call("mailboxes.agents")]
+    await face.call("mailboxes.set_agent", name, None)
+    assert await face.call("mailboxes.send", name, 4) == (3, False)
+    assert [one.unread for one in await face.call("mailboxes.list", name)] == [1]
+    assert await face.call("mailboxes.delete", name)
+
+
 # ---- topics
 
 
@@ -872,6 +905,9 @@ READS: dict[str, tuple[Any, ...]] = {
     "queues.stats": ("stale",),
     "queues.activity": (),
     "kv.history": ("stale",),
+    "mailboxes.list": (),
+    "mailboxes.members": ("stale",),
+    "mailboxes.agents": (),
     "limits.get": ("stale",),
     "limits.list": (),
     "limits.keys": ("stale",),

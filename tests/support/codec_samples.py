@@ -45,6 +45,9 @@ from coord.core.locks.commands import (
     ReleaseLock,
     SetLockValue,
 )
+from coord.core.mailboxes.receiving import OpenMailbox, ReceiveMessage, ReturnMessage
+from coord.core.mailboxes.sending import ReplyToRequest, SendMessage
+from coord.core.mailboxes.settings import SetAgent, SetMember
 from coord.core.scheduling.commands import DeleteLimit, DrainWorker, PauseLimit, SetLimit, SetWorker
 from coord.core.scheduling.needs import Demands, Needs, Op, Term
 from coord.core.scheduling.versions import AppVersion
@@ -72,6 +75,8 @@ from coord.core.tasks.commands.reports import (
 )
 from coord.core.tasks.commands.submit import CancelTask, RetryTask, SubmitTasks
 from coord.core.tasks.family import Parent
+from coord.core.tasks.flows import Commit, CommittedAck
+from coord.core.tasks.mail import Restart
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.commands import DeleteTopic, Publish, PutTopic
 from coord.core.topics.consuming import Acknowledge, Fetch, RedriveMessages, Subscribe, Unsubscribe
@@ -94,6 +99,7 @@ from coord.pb import (
     history_pb2,
     journal_pb2,
     lock_pb2,
+    mailbox_pb2,
     scheduling_pb2,
     session_pb2,
     task_pb2,
@@ -212,6 +218,8 @@ _TXN_VALUE = KvTxn(
     [_DELETE_VALUE, KvTxn([], [_PUT_VALUE], [])],
 )
 
+_MAIL_CALL = JournalCall("t1", 2, "k")
+_MAIL_COMMIT: Any = {"messages": [{"topic": "t"}], "acks": [CommittedAck("t", "s", 1, 2)._asdict()]}
 TOPIC_SETTINGS: Any = {
     "max_age_ms": 1,
     "max_messages": 2,
@@ -489,6 +497,44 @@ SAMPLES: dict[K, tuple[Message, Command]] = {
     K.PUT_TOPIC: (
         topic_pb2.PutTopicRequest(header=HEADER, topic="t", settings=TOPIC_SETTINGS),
         PutTopic("t", TOPIC_SETTINGS),
+    ),
+    K.SEND_MESSAGE: (
+        mailbox_pb2.SendMessageRequest(
+            header=HEADER,
+            mailbox="m",
+            value=b"v",
+            key="k",
+            headers={"a": "b"},
+            expected_offset=3,
+            reply_within_ms=4,
+            call=_MAIL_CALL._asdict(),
+        ),
+        SendMessage("m", "", "", b"v", "k", "", {"a": "b"}, 3, 4, _MAIL_CALL),
+    ),
+    K.OPEN_MAILBOX: (mailbox_pb2.OpenMailboxRequest(header=HEADER, mailbox="m"), OpenMailbox("m")),
+    K.RECEIVE_MESSAGE: (
+        mailbox_pb2.ReceiveMessageRequest(header=HEADER, mailbox="m", call=_MAIL_CALL._asdict()),
+        ReceiveMessage("m", _MAIL_CALL),
+    ),
+    K.RETURN_MESSAGE: (
+        mailbox_pb2.ReturnMessageRequest(
+            header=HEADER, mailbox="m", received_as="r", call=_MAIL_CALL._asdict()
+        ),
+        ReturnMessage("m", "r", _MAIL_CALL),
+    ),
+    K.REPLY_TO_REQUEST: (
+        mailbox_pb2.ReplyMessageRequest(
+            header=HEADER, mailbox="m", request_id=3, value=b"v", call=_MAIL_CALL._asdict()
+        ),
+        ReplyToRequest("m", 3, b"v", _MAIL_CALL),
+    ),
+    K.SET_GROUP_MEMBER: (
+        mailbox_pb2.SetGroupMemberRequest(header=HEADER, group="g", mailbox="m"),
+        SetMember("g", "m"),
+    ),
+    K.SET_MAILBOX_AGENT: (
+        mailbox_pb2.SetMailboxAgentRequest(header=HEADER, name="a", task={"queue": "q"}),
+        SetAgent("a", TaskSpec("q", b"")),
     ),
     K.DELETE_TOPIC: (topic_pb2.DeleteTopicRequest(header=HEADER, topic="t"), DeleteTopic("t")),
     K.PUBLISH: (
@@ -1041,6 +1087,54 @@ LATER_FIELDS_8: list[tuple[K, Message, Command]] = [
             header=HEADER, board="b", key="k", task_id="t1", signal="$board:"
         ),
         WatchBoard("b", "", "k", 0, "t1", 0, "$board:"),
+    ),
+    (
+        K.SEND_MESSAGE,
+        mailbox_pb2.SendMessageRequest(header=HEADER, group="g", message_id="i"),
+        SendMessage("", "g", "", b"", message_id="i"),
+    ),
+    (
+        K.SEND_MESSAGE,
+        mailbox_pb2.SendMessageRequest(header=HEADER, topic="t"),
+        SendMessage("", "", "t", b""),
+    ),
+    (
+        K.SET_GROUP_MEMBER,
+        mailbox_pb2.SetGroupMemberRequest(header=HEADER, group="g", mailbox="m", leave=True),
+        SetMember("g", "m", True),
+    ),
+    (
+        K.RELEASE_TASKS,
+        task_pb2.ReleaseRequest(
+            header=HEADER,
+            items=[
+                task_pb2.ReleaseItem(
+                    task_id="t1",
+                    fencing_token=2,
+                    restart=task_pb2.Restart(state=b"s", form="PAYLOAD_FORM_SINGLE"),
+                )
+            ],
+        ),
+        ReleaseTasks([ReleaseItem("t1", 2, restart=Restart(b"s", 1))]),
+    ),
+    (
+        K.COMPLETE_TASKS,
+        task_pb2.CompleteRequest(
+            header=HEADER,
+            items=[task_pb2.CompleteItem(task_id="t1", fencing_token=2, commit=_MAIL_COMMIT)],
+        ),
+        CompleteTasks(
+            [
+                CompleteItem(
+                    "t1",
+                    2,
+                    b"",
+                    commit=Commit(
+                        messages=(NewMessage("t", b""),), acks=(CommittedAck("t", "s", 1, 2),)
+                    ),
+                )
+            ]
+        ),
     ),
     (
         K.REDRIVE_MESSAGES,

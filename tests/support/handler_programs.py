@@ -16,6 +16,7 @@ from agentnode import (
     WaitTimeoutError,
 )
 from tests.support.board_programs import call_board
+from tests.support.message_programs import call_about_message
 
 SIGNALS = ("a", "b")
 LIMIT = "tokens"
@@ -93,6 +94,8 @@ class World:
         self.board_calls = {}  # by path: how many attempts had failed when it was first made
         self.effects = []
         self.children = {}
+        self.message_calls = {}  # by path: how many attempts had failed when it was first made
+        self.received = []  # what the calls about messages have returned
         self.charged_in_steps = 0
         self.charged_late = 0  # by steps that had outlived their handler or its lease
         self.latest_run = None
@@ -236,6 +239,19 @@ class Run:
 
     async def _child(self, path):
         return await self._call(path, self._ctx.call(self._child_task, path))
+
+    async def _message(self, path, *details):
+        world = self._world
+        began_after = world.message_calls.setdefault(path, self._failed_before)
+
+        async def make():
+            value = await call_about_message(self._ctx, path, *details)
+            world.received.append(value)
+            if value.startswith(path):
+                world.drawn_after[value] = began_after
+            return value
+
+        return await self._call(path, make())
 
     # ---- control flow
 

@@ -19,6 +19,7 @@ from coord.client import Budget, TaskFailedError
 from coord.testing import LocalCluster
 from tests.support.board_programs import applied_updates, with_board, write_meanwhile
 from tests.support.handler_programs import LIMIT, SIGNALS, Run, World, draw
+from tests.support.message_programs import Correspondent, with_messages
 
 INTERRUPTIONS = ("crash", "drain", "retry")
 
@@ -197,6 +198,9 @@ class Bench:
         handle = await self._program.submit()
         trial.task_id = handle.task_id
         helpers = [asyncio.create_task(self._replace_workers())]
+        post = Correspondent(self.cluster.client, handle.task_id, random.Random(seed))
+        if uses_messages := "'message'" in repr(program):
+            helpers += [asyncio.create_task(post.write()), asyncio.create_task(post.answer())]
         if "'wait'" in repr(program):
             helpers.append(asyncio.create_task(self._send_signals(handle, random.Random(seed))))
         board = self.cluster.client.boards.named(handle.task_id)
@@ -211,6 +215,8 @@ class Bench:
                 one.cancel()
         await asyncio.gather(*self._leaving)
         self._leaving.clear()
+        if uses_messages:
+            trial.world.effects += await post.check(trial)
         await self.cluster.advance(1.5)  # branches that were left behind end, and report charges
         if uses_board:
             trial.world.effects += await applied_updates(board)
@@ -234,6 +240,13 @@ class Bench:
         plan = {rng.randrange(30): rng.choice(INTERRUPTIONS) for _ in range(4)}
         await self.run(("sequence", program, ("sleep", 100)), seed, plan)
 
+    async def interrupt_messages_at_random(self, seed):
+        """Do the same with a program that sends and receives."""
+        rng = random.Random(seed)
+        program = with_messages(draw(rng, rng.choice([4, 8, 12])), rng)
+        plan = {rng.randrange(30): rng.choice(INTERRUPTIONS) for _ in range(4)}
+        await self.run(("sequence", program, ("sleep", 100)), seed, plan)
+
 
 @contextlib.asynccontextmanager
 async def bench():
@@ -248,6 +261,7 @@ async def _main(seeds):
         async with bench() as one:
             for seed in range(first, min(first + 50, seeds.stop)):
                 try:
+                    await one.interrupt_messages_at_random(seed)
                     await one.interrupt_at_random(seed)
                     await one.interrupt_at_random(seed, board=True)
                 except Exception as error:

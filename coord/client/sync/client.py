@@ -29,6 +29,7 @@ from coord.client.sync.kv import Kv
 from coord.client.sync.leases import Leases
 from coord.client.sync.limits import Limits
 from coord.client.sync.locks import Locks
+from coord.client.sync.mailboxes import Mailboxes
 from coord.client.sync.queues import Queues
 from coord.client.sync.schedules import Schedules
 from coord.client.sync.semaphores import Semaphores
@@ -125,6 +126,7 @@ class Client(BlockingClient):
         self.barriers = Barriers(self._loop, self._inner.barriers)
         self.elections = Elections(self._loop, self._inner.elections)
         self.groups = Groups(self._loop, self._inner.groups)
+        self.mailboxes = Mailboxes(self._loop, self._inner.mailboxes)
         self.kv = Kv(self._loop, self._inner.kv)
         self.leases = Leases(self._loop, self._inner.leases)
         self.blobs = Blobs(self._loop, self._inner.blobs)

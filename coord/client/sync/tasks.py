@@ -29,6 +29,7 @@ from coord.client.types import (
     TaskState,
     takes_task_options,
 )
+from coord.pb import task_pb2 as pb
 from coord.pb.workflow_pb2 import Commit
 
 __all__ = ["Tasks"]
@@ -153,19 +154,22 @@ class Tasks:
         delay_ms: int = 0,
         reason: str = "",
         rejected_by: str = "",
+        restart: pb.Restart | None = None,
         timeout_ms: int | None = None,
     ) -> ItemResult:
         """Return a task to its queue without counting the attempt. `explain` shows `reason` until
         the task is claimed again.
 
         To park a task whose payload the worker cannot accept, set `rejected_by` to a fingerprint of
-        the worker's code. The task then waits for a worker with different code."""
+        the worker's code. The task then waits for a worker with different code. `restart` empties
+        the task's journal and gives its handler a new input, as in `ctx.restart`."""
         return self._loop.run(
             self._inner.release(
                 task,
                 delay_ms=delay_ms,
                 reason=reason,
                 rejected_by=rejected_by,
+                restart=restart,
                 timeout_ms=timeout_ms,
             )
         )

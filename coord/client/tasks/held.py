@@ -179,13 +179,15 @@ class HeldTasks:
         delay_ms: int = 0,
         reason: str = "",
         rejected_by: str = "",
+        restart: pb.Restart | None = None,
         timeout_ms: int | None = None,
     ) -> ItemResult:
         """Return a task to its queue without counting the attempt. `explain` shows `reason` until
         the task is claimed again.
 
         To park a task whose payload the worker cannot accept, set `rejected_by` to a fingerprint of
-        the worker's code. The task then waits for a worker with different code.
+        the worker's code. The task then waits for a worker with different code. `restart` empties
+        the task's journal and gives its handler a new input, as in `ctx.restart`.
         """
         message = pb.ReleaseItem(
             task_id=task.task_id,
@@ -193,6 +195,7 @@ class HeldTasks:
             delay_ms=delay_ms,
             reason=reason,
             rejected_by=rejected_by,
+            restart=restart,
         )
         return checked(await self._ask_item(self._releases, message, timeout_ms))
 

@@ -58,6 +58,7 @@ from coord.core.tasks.commands.submit import (
     TaskChanged,
 )
 from coord.core.tasks.legacy import PLACEMENT_LEVEL
+from coord.core.tasks.mail import Restart
 from coord.core.tasks.queries import namespace_use
 from coord.core.tasks.records import Task, task_id_of
 from coord.core.workflows.queries.views import grace_of
@@ -181,7 +182,16 @@ def _release(m: task_pb2.ReleaseRequest) -> ReleaseTasks:
     item_of = ReleaseItem
     return ReleaseTasks(
         [
-            item_of(item.task_id, item.fencing_token, item.delay_ms, item.reason, item.rejected_by)
+            item_of(
+                item.task_id,
+                item.fencing_token,
+                item.delay_ms,
+                item.reason,
+                item.rejected_by,
+                Restart(item.restart.state, item.restart.form)
+                if item.HasField("restart")
+                else None,
+            )
             for item in m.items
         ]
     )

@@ -9,8 +9,9 @@ from google.protobuf.message import Message
 
 from coord.codec.errors import DecodeError
 from coord.codec.tasks.specs import spec_in
+from coord.codec.topics.commands import new_message
 from coord.core.base.values import Read
-from coord.core.tasks.flows import Commit, CommittedItem, CommittedSignal
+from coord.core.tasks.flows import Commit, CommittedAck, CommittedItem, CommittedSignal
 from coord.core.workflows.definitions.model import (
     Approval,
     Argument,
@@ -255,4 +256,6 @@ def commit_in(m: pb.Commit) -> Commit:
         tuple([CommittedSignal(one.name, one.value, one.id) for one in m.signals]),
         tuple([(one.name, one.fencing_token) for one in m.releases]),
         items_in_result=m.items_in_result,
+        messages=tuple([new_message(one) for one in m.messages]),
+        acks=tuple([CommittedAck(a.topic, a.subscription, a.offset, a.token) for a in m.acks]),
     )

@@ -50,6 +50,7 @@ new level. The level never goes down.
               leases on keys;
               topics and subscriptions, and rules that name them;
               boards, and rules for them;
+              mailboxes, commands that carry a journal entry, restarts, messages in commits;
               the state holds references in place of large values;
               the byte limit of a journal counts references, and another limit its plain size;
               shared locks, semaphores, elections, groups, barriers and fenced transactions;

@@ -34,6 +34,7 @@ class Reason(StrEnum):
     OFFSET_OUT_OF_RANGE = "OFFSET_OUT_OF_RANGE"  # metadata: first_offset, last_offset
     OFFSET_MISMATCH = "OFFSET_MISMATCH"  # metadata: expected, last_offset
     TOPIC_FULL = "TOPIC_FULL"
+    DELIVERY_LOST = "DELIVERY_LOST"  # that a commit acknowledges
     LOCK_NOT_FOUND = "LOCK_NOT_FOUND"
     LIMIT_NOT_FOUND = "LIMIT_NOT_FOUND"  # a named limit
     VERSION_NOT_FOUND = "VERSION_NOT_FOUND"  # of an application

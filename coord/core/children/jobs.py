@@ -12,6 +12,7 @@ from itertools import islice
 from typing import Final
 
 from coord.core.base.context import Context
+from coord.core.base.values import Value
 from coord.core.children.state import ChildTables, check, make_tables, tables_size
 from coord.core.domain import Chore, Domain, Follow
 from coord.core.journal.state import Entry, EntryState, JournalTables, add_entry
@@ -109,7 +110,9 @@ def _release(ctx: Context, tables: ChildTables, serial: int) -> None:
         arm(ctx, task)
 
 
-def signal_parent(ctx: Context, tables: JournalTables, serial: int, name: str) -> None:
+def signal_parent(
+    ctx: Context, tables: JournalTables, serial: int, name: str, value: Value = b""
+) -> None:
     """Add the signal to the journal of a parent, and resume the parent if it waits for it. A dead
     or cancelled parent gets the signal too, because it can be retried.
 
@@ -130,7 +133,7 @@ def signal_parent(ctx: Context, tables: JournalTables, serial: int, name: str) -
     revision = ctx.next_revision()
     if not parent.finished:  # finished tasks are ordered by the revision of their end
         parent.mod_revision = revision
-    entry = Entry(f"{name}@{revision}", int(EntryState.SIGNAL), b"", 0, 0, "", ctx.wall_ms, name)
+    entry = Entry(f"{name}@{revision}", int(EntryState.SIGNAL), value, 0, 0, "", ctx.wall_ms, name)
     add_entry(ctx, tables, parent, entry)
 
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 from coord.core.base.invariants import invariant
 from coord.core.base.limits import Limits
 from coord.core.base.table import Table
+from coord.core.journal.state import RESTART_KEY
 from coord.core.state import State
 from coord.core.tasks.family import CHILDREN_LEVEL, Family, JobKind, Link
 from coord.core.tasks.states import CANCELLED, COMPLETED
@@ -75,7 +76,9 @@ def _check_link(tables: ChildTables, child: int, link: Link) -> None:
         runs = not tables.tasks.tasks[child].finished
     parent = tables.tasks.tasks.get(link.parent)
     if parent is not None and parent.state is not COMPLETED:
-        invariant(link.kept, "a child is kept while its parent can run", where)
+        first = tables.flows.journals.entries.get((link.parent, 1))
+        has_restarted = first is not None and first.key == RESTART_KEY
+        invariant(link.kept or has_restarted, "a child is kept while its parent can run", where)
     elif link.kept:
         due = _is_due(tables, JobKind.RELEASE, link.parent, child)
         invariant(due, "a child is released when its parent cannot run", where)

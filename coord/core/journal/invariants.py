@@ -8,6 +8,7 @@ from zlib import crc32
 from coord.core.base.invariants import invariant
 from coord.core.base.values import Ref, crc_of
 from coord.core.journal.state import (
+    RESTART_KEY,
     Entry,
     EntryId,
     EntryState,
@@ -68,15 +69,25 @@ _OUTCOMES: Final = frozenset(
     {EntryState.STEP, EntryState.DONE, EntryState.WAITED, EntryState.TIMED_OUT}
 )
 
-Marks = dict[EntryId, tuple[int, str, int]]
-"""The state, the key and the outcome of each entry."""
+Marks = dict[EntryId, tuple[int, str, int, int]]
+"""The state, the key and the outcome of each entry, and the token of its task's last restart."""
 
 
 def mark(state: State) -> Marks:
     """Return the marks of a state."""
     tables: JournalTables = state.parts["journal"]
+    restarts = {
+        at[0]: one.token
+        for at, one in tables.entries.items()
+        if at[1] == 1 and one.key == RESTART_KEY
+    }
     return {
-        at: (one.state, one.key, crc_of(one.outcome, crc32(one.signal.encode())))
+        at: (
+            one.state,
+            one.key,
+            crc_of(one.outcome, crc32(one.signal.encode())),
+            restarts.get(at[0], 0),
+        )
         for at, one in tables.entries.items()
     }
 
@@ -84,5 +95,5 @@ def mark(state: State) -> Marks:
 def check_step(before: Marks, after: Marks) -> None:
     """Raise InvariantViolation if something that was recorded has changed."""
     for at, was in before.items():
-        if at in after and was[0] in _OUTCOMES:
+        if at in after and was[0] in _OUTCOMES and after[at][3] == was[3]:
             invariant(after[at] == was, "a recorded outcome stays", (at, was, after[at]))

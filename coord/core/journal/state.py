@@ -21,6 +21,7 @@ from coord.core.tasks.tables import TaskTables
 
 ENTRY_US: Final = 17  # the cost of writing or copying an entry
 ENTRY_BYTES: Final = 500
+RESTART_KEY: Final = "restart\x1frestart;"  # of the first entry after a restart
 _ROWS_FOR_A_STEP: Final = 8  # of a journal that is removed
 
 
@@ -241,6 +242,20 @@ def set_outcome(ctx: Context, tables: JournalTables, task: Task, entry: Entry, n
     _count(task, old, -1)
     _count(task, entry.outcome, 1)
     grow_journal(tables.tasks, task, size_of(new) - size_of(old))
+
+
+def remove_journal(ctx: Context, tables: JournalTables, task: Task) -> list[Entry]:
+    """Empty the journal of a task, and return its entries. They may be added again."""
+    journal = tables.journals.get(task.serial)
+    if journal is None:
+        return []
+    entries = [tables.entries.remove((task.serial, at)) for at in range(1, journal.last + 1)]
+    for entry in entries:
+        ctx.refs.drop(task.queue[0], entry.outcome)
+    tables.journals.discard(task.serial)
+    task.journal_refs = (0, 0)
+    grow_journal(tables.tasks, task, -task.journal_size)
+    return entries
 
 
 def _count(task: Task, outcome: Value, times: int) -> None:

@@ -1,7 +1,7 @@
 """The links between tasks and the tasks or workflows that their handlers have submitted.
 
 A parent can restart at any time and look for its children again. So a child is *kept*: its
-retention does not purge it until the parent has completed or is purged.
+retention does not purge it until the parent has completed, restarted or is purged.
 
 The methods here change only these tables, so they can be called in the middle of a transition. What
 follows from an end is stored as a job, which `coord.core.children` carries out."""

@@ -33,6 +33,15 @@ class CommittedSignal(NamedTuple):
     id: str
 
 
+class CommittedAck(NamedTuple):
+    """A delivery to acknowledge: see coord.v1.CommittedAck."""
+
+    topic: str
+    subscription: str
+    offset: int
+    token: int
+
+
 @dataclass(slots=True)
 class Commit:
     """What the task of a workflow commits with its result: see coord.v1.Commit.
@@ -47,6 +56,20 @@ class Commit:
     signals: tuple[CommittedSignal, ...] = ()
     releases: tuple[tuple[str, int], ...] = ()
     items_in_result: bool = False  # maps take the result; otherwise empty `items` mean none
+    # ---- of any task, from level 8 on
+    messages: tuple[Any, ...] = ()  # `coord.core.topics.records.NewMessage`
+    acks: tuple[CommittedAck, ...] = ()
+
+    @property
+    def has_mail(self) -> bool:
+        """Whether it publishes or acknowledges anything."""
+        return bool(self.messages or self.acks)
+
+    @property
+    def is_only_mail(self) -> bool:
+        """Whether a task outside workflows may have it."""
+        others = self.facts or self.items or self.children or self.signals or self.releases
+        return self.has_mail and not others
 
 
 class Halt(IntEnum):

@@ -21,6 +21,7 @@ from coord.core.scheduling.state import SchedulingTables
 from coord.core.sessions.state import SessionTables
 from coord.core.tasks.family import Family
 from coord.core.tasks.flows import Flows
+from coord.core.tasks.mail import Mail
 from coord.core.tasks.queues.records import (
     NamespaceQuota,
     NamespaceUse,
@@ -67,6 +68,7 @@ class TaskTables:
         "history",
         "left_journals",
         "left_journals_size",
+        "mail",
         "namespace_quotas",
         "other_bytes",
         "queues",
@@ -124,6 +126,7 @@ class TaskTables:
         self.uses: dict[str, NamespaceUse] = {}  # without the default namespace
         self.elsewhere = NamespaceUse()  # of all of them together
         self.other_bytes: dict[str, int] = {}  # that other domains hold in each namespace
+        self.mail = Mail()
         self.tasks_size = 0  # bytes of all tasks and tombstones: coord.core.tasks.accounting
         # Revision after which completed tasks are kept compactly, once it is known and asked for.
         self.compact_after: int | None = None

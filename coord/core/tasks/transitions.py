@@ -158,6 +158,7 @@ def enter_finished(
         tables.recorder.task_finished(task)
     if task.needs is not None and is_ordered(task) and not blocks_key(task):
         leave_line(ctx, tables, queue, task)
+        tables.mail.left_line(task.queue[0], task.needs.concurrency_key)
     enter(ctx, tables, queue, task)
     if task.flow is not None:
         keep_for_flow(ctx, tables, queue, task)
@@ -295,6 +296,8 @@ def leave(ctx: Context, tables: TaskTables, queue: Queue, task: Task) -> None:
             _look_behind_gang(ctx, queue, task.type, task.needs)
     else:
         sorted_index(queue, now_in).remove(task.serial)
+        if now_in is SUSPENDED:
+            tables.mail.resumed(task)
         if task.needs is not None and not task.finished:
             keeps = keeps_key(task)
             queue.keyed.leave(task.type, task.needs, task.serial, runs=keeps)

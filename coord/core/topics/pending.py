@@ -17,6 +17,7 @@ from coord.core.topics.records import (
     IN_FLIGHT,
     PENDING_TIMER,
     READY,
+    Message,
     Pending,
     Progress,
     Subscription,
@@ -108,6 +109,21 @@ def revive(ctx: Context, tables: TopicTables, subscription: Subscription, offset
     pending.attempts = pending.token = 0
     _set_timer(ctx, key, pending, 0)
     _enter(progress_of(subscription), offset, pending)
+
+
+def put_back(
+    ctx: Context, tables: TopicTables, subscription: Subscription, offset: int, message: Message
+) -> None:
+    """Make a message that was acknowledged ready again, unless it still is."""
+    key, namespace = (subscription.id, offset), subscription.topic.name[0]
+    if key in tables.pending:
+        return
+    copy = message._replace(value=ctx.refs.hold(namespace, message.value))
+    tables.count_message(namespace, copy, 1)
+    pending = Pending(READY, copy=copy, subscription=subscription)
+    tables.pending.insert(key, pending)
+    _enter(progress_of(subscription), offset, pending)
+    wake(ctx, tables, subscription)
 
 
 def finish(ctx: Context, tables: TopicTables, subscription: Subscription, offset: int) -> None:

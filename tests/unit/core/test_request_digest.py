@@ -39,6 +39,7 @@ from coord.core.tasks.commands.submit import SubmitTasks
 from coord.core.tasks.family import Parent
 from coord.core.tasks.flows import Commit, CommittedItem
 from coord.core.tasks.legacy import spec_digest
+from coord.core.tasks.mail import Restart
 from coord.core.tasks.spec import TaskSpec
 from coord.core.topics.consuming import Fetch
 from coord.core.workflows.operations.definitions import PutDefinition
@@ -78,6 +79,8 @@ GIVEN: dict[str, Any] = {
     "version": AppVersion("2"),
     "input": b"",
     "payload": b"",
+    "restart": Restart(b"", 0),
+    "expected_offset": 0,
     "commit": Commit((("a", 1),)),
 }
 # Fields that may be empty, and something that can be in them.

@@ -38,6 +38,9 @@ GROWTH = {
     CommandKind.SUBMIT_TASKS,
     CommandKind.PUT_TOPIC,
     CommandKind.PUBLISH,
+    CommandKind.OPEN_MAILBOX,
+    CommandKind.SET_GROUP_MEMBER,
+    CommandKind.SET_MAILBOX_AGENT,
     CommandKind.SUBSCRIBE,
     CommandKind.WRITE_BLOB,
     CommandKind.WRITE_BOARD,
@@ -53,6 +56,9 @@ GROWTH = {
     CommandKind.FORK_TASK,
 }
 UNDER_WAY = {
+    CommandKind.SEND_MESSAGE,
+    CommandKind.RETURN_MESSAGE,
+    CommandKind.REPLY_TO_REQUEST,
     CommandKind.ACQUIRE_LOCK,
     CommandKind.JOIN_LOCK,
     CommandKind.SET_LOCK_VALUE,

@@ -36,6 +36,7 @@ def suspend(ctx: Context, tables: TaskTables, task: Task, lease: Lease, wait: Wa
     task.since_ms = ctx.now_ms
     task.mod_revision = ctx.next_revision()
     task.state = SUSPENDED
+    tables.mail.suspended(task)
     enter(ctx, tables, queue, task)
     arm(ctx, task)
     resize(tables, queue, task, task_size(task, compact=False))

@@ -4,7 +4,7 @@ The items of a batch are independent: each is checked and applied before the nex
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import IntEnum
 from typing import Final, NamedTuple
 
@@ -24,7 +24,7 @@ from coord.core.base.refusal import Rejected
 from coord.core.base.values import Value, size_of
 from coord.core.blobs.attaching import RESULT, check_marks, check_upload, take_upload
 from coord.core.cache.entries import keep_result
-from coord.core.domain import CommandSpec, compression_trim
+from coord.core.domain import CommandSpec, Trim, compression_trim
 from coord.core.scheduling.limits.breakers import Result
 from coord.core.scheduling.needs import check_charges
 from coord.core.state import State
@@ -37,7 +37,8 @@ from coord.core.tasks.causes import note_error
 from coord.core.tasks.commands.shared import HOLDS, ITEM_US, validate_lease
 from coord.core.tasks.errors import not_in_workflow
 from coord.core.tasks.flows import MAP_ITEM_US, Commit
-from coord.core.tasks.records import Task, serial_of
+from coord.core.tasks.mail import MAILBOXES_LEVEL, Restart
+from coord.core.tasks.records import Lease, Task, serial_of
 from coord.core.tasks.states import COMPLETED
 from coord.core.tasks.tables import TaskTables
 from coord.core.tasks.transitions import arm, finish, requeue
@@ -46,7 +47,8 @@ from coord.core.workflows.definitions.validation import check_commit
 from coord.pointers import POINTER_BYTES
 
 _MAX_REASON: Final = 1_024
-_NODE_US: Final = 50  # that a commit adds
+_NODE_US: Final = 50  # that a commit adds, or one of its messages
+_ENTRY_US: Final = 5  # that a restart removes from a journal
 
 
 class ItemOutcomes(NamedTuple):
@@ -166,7 +168,8 @@ def _complete_cost(state: State, namespace: str, command: CompleteTasks) -> int:
     commits = [item.commit for item in command.items if item.commit is not None]
     items = sum([len(commit.items) for commit in commits])
     nodes = sum([len(commit.children) for commit in commits])
-    return _items_cost(state, namespace, command) + items * MAP_ITEM_US + nodes * _NODE_US
+    mail = sum([len(commit.messages) + len(commit.acks) for commit in commits])
+    return _items_cost(state, namespace, command) + items * MAP_ITEM_US + (nodes + mail) * _NODE_US
 
 
 def _complete(ctx: Context, tables: TaskTables, command: CompleteTasks) -> ItemOutcomes:
@@ -181,15 +184,10 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     may_point = isinstance(item.result, bytes) and len(item.result) == POINTER_BYTES
     if may_point and (missing := check_upload(ctx, tables.blobs, item.result)):
         return ItemOutcome(int(task.state), task.mod_revision, missing)
-    if task.flow is not None:
-        refused = check_marks(ctx, item.result, item.commit) or (
-            item.commit and tables.flows.check_commit(ctx, task, item.commit)
-        )
-        if refused:
+    if task.flow is not None or item.commit is not None:
+        refused = _commit(ctx, tables, task, lease, item)
+        if refused is not None:
             return ItemOutcome(int(task.state), task.mod_revision, refused)
-        tables.flows.commit(ctx, task, lease, item.commit)
-    elif item.commit is not None:
-        return ItemOutcome(int(task.state), task.mod_revision, not_in_workflow(task))
     task.result = ctx.refs.hold(task.queue[0], item.result)
     if may_point:
         owner = task.serial if task.flow is None else task.flow.workflow
@@ -201,6 +199,32 @@ def _complete_item(ctx: Context, tables: TaskTables, item: CompleteItem) -> Item
     return _done(task)
 
 
+def _commit(
+    ctx: Context, tables: TaskTables, task: Task, lease: Lease, item: CompleteItem
+) -> Rejected | None:
+    """Carry out all that a task leaves to its workflow and to topics, or nothing."""
+    commit = item.commit
+    if task.flow is None:
+        refused = None if commit is not None and commit.is_only_mail else not_in_workflow(task)
+    else:
+        refused = check_marks(ctx, item.result, commit)
+        if refused is None and commit is not None:
+            refused = tables.flows.check_commit(ctx, task, commit)
+    if refused is None and commit is not None and commit.has_mail:
+        refused = tables.mail.hooks.check_commit(ctx, commit)
+        if refused is None:
+            tables.mail.hooks.commit(ctx, commit)
+    if refused is None and task.flow is not None:
+        tables.flows.commit(ctx, task, lease, commit)
+    return refused
+
+
+def _without_mail(command: CompleteTasks) -> None:
+    for item in command.items:
+        if item.commit is not None and item.commit.has_mail:
+            item.commit = replace(item.commit, messages=(), acks=())
+
+
 COMPLETE: Final = CommandSpec(
     CompleteTasks,
     _complete,
@@ -209,7 +233,11 @@ COMPLETE: Final = CommandSpec(
     settle=_settle_items,
     cost=_complete_cost,
     legacy_digest=legacy.complete_digest,
-    trims=(*legacy.COMPLETE_TRIMS, compression_trim("items", "result")),
+    trims=(
+        *legacy.COMPLETE_TRIMS,
+        Trim(MAILBOXES_LEVEL, _without_mail),
+        compression_trim("items", "result"),
+    ),
 )
 
 
@@ -304,6 +332,7 @@ class ReleaseItem:
     delay_ms: int = 0
     reason: str = ""
     rejected_by: str = ""  # see `coord.core.tasks.versioning`; from level 8 on
+    restart: Restart | None = None  # from level 8 on
 
 
 @dataclass(slots=True)
@@ -334,6 +363,9 @@ def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOu
     if isinstance(held, ItemOutcome):
         return held
     task, lease = held
+    if item.restart is not None:
+        refused = tables.mail.hooks.restart(ctx, task, lease, item.restart)
+        return ItemOutcome(int(task.state), task.mod_revision, refused)
     task.attempt -= 1
     lease.result = Result.RETURNED
     if item.reason and ctx.level >= 1:
@@ -347,15 +379,27 @@ def _release_item(ctx: Context, tables: TaskTables, item: ReleaseItem) -> ItemOu
     return _done(task)
 
 
+def _release_cost(state: State, namespace: str, command: ReleaseTasks) -> int:
+    journals = state.parts["journal"].journals
+    found = [journals.get(serial_of(one.task_id)) for one in command.items if one.restart]
+    entries: int = sum([journal.last for journal in found if journal is not None])
+    return _items_cost(state, namespace, command) + entries * _ENTRY_US
+
+
+def _without_restarts(command: ReleaseTasks) -> None:
+    for item in command.items:
+        item.restart = None
+
+
 RELEASE: Final = CommandSpec(
     ReleaseTasks,
     _release,
     access=Access("coord.v1.Tasks/Release", HOLDS),
     validate=_validate_release,
     settle=_settle_items,
-    cost=_items_cost,
+    cost=_release_cost,
     legacy_digest=legacy.release_digest,
-    trims=legacy.RELEASE_TRIMS,
+    trims=(*legacy.RELEASE_TRIMS, Trim(MAILBOXES_LEVEL, _without_restarts)),
 )
 
 _Report = HeartbeatTasks | CompleteTasks | FailTasks | ReleaseTasks

@@ -19,6 +19,7 @@ from coord.core.tasks.causes import error_text, is_start_timeout, is_total_timeo
 from coord.core.tasks.errors import task_not_found
 from coord.core.tasks.explain.blockers import ON_HOLD, behind, blockers_of, sees, workers_of
 from coord.core.tasks.family import child_in_signal
+from coord.core.tasks.mail import REPLY, mailbox_in
 from coord.core.tasks.queries import TaskInfo, get_task
 from coord.core.tasks.queues.ranks import rank_of
 from coord.core.tasks.queues.records import Queue
@@ -195,20 +196,19 @@ def _running(info: TaskInfo, most: int) -> tuple[str, str]:
 
 def _awaited(info: TaskInfo) -> list[Blocker]:
     """Return the signals that end the wait of a suspended task."""
-    why = "its handler is waiting for this signal"
-    when = f"the signal is sent: coord task signal {info.task_id}"
-    return [
-        Blocker(
-            "dependency",
-            child,
-            "WAITING",
-            "its handler is waiting for this child",
-            "the child finishes",
-        )
-        if (child := child_in_signal(name))
-        else Blocker("dependency", name, "WAITING", why, f"{when} {name}")
-        for name in info.waits_for
-    ]
+    return [_blocker_of(info.task_id, name) for name in info.waits_for]
+
+
+def _blocker_of(task_id: str, name: str) -> Blocker:
+    what, when = "this signal", f"the signal is sent: coord task signal {task_id} {name}"
+    if child := child_in_signal(name):
+        name, what, when = child, "this child", "the child finishes"
+    elif mailbox := mailbox_in(name):
+        name, what = mailbox, "a message in this mailbox"
+        when = f"a message is sent: coord mailbox send {mailbox} VALUE"
+    elif name.startswith(REPLY):
+        name, what, when = f"request {name[len(REPLY) :]}", "a reply", "its receiver replies"
+    return Blocker("dependency", name, "WAITING", f"its handler is waiting for {what}", when)
 
 
 def _parked(info: TaskInfo) -> tuple[str, str]:
@@ -218,8 +218,13 @@ def _parked(info: TaskInfo) -> tuple[str, str]:
 
 def _suspended(info: TaskInfo, watched: list[Blocker]) -> tuple[str, str]:
     children = [child for name in info.waits_for if (child := child_in_signal(name))]
-    names = " or ".join(ascii(name) for name in info.waits_for if not child_in_signal(name))
+    mailboxes = [ascii(mailbox) for name in info.waits_for if (mailbox := mailbox_in(name))]
+    requests = [name[len(REPLY) :] for name in info.waits_for if name.startswith(REPLY)]
+    others = [name for name in info.waits_for if not (child_in_signal(name) or mailbox_in(name))]
+    names = " or ".join([ascii(name) for name in others if not name.startswith(REPLY)])
     awaited = [f"its child {' or '.join(children)}"] if children else []
+    awaited += [f"a message in mailbox {' or '.join(mailboxes)}"] if mailboxes else []
+    awaited += [f"the reply to request {' or '.join(requests)}"] if requests else []
     awaited += [f"the signal {names}"] if names else []
     awaited += [one.why.removeprefix(WAITING_FOR) for one in watched]
     if not awaited:

@@ -59,7 +59,7 @@ _LEVEL_6_FIELDS: Final = _SPEC_FIELDS.index("size") + 1  # later ones are stored
 _LEVEL_6_MAP_FIELDS: Final = 4
 
 
-def _spec_row(spec: TaskSpec) -> Row:
+def spec_row(spec: TaskSpec) -> Row:
     """Return what a task is to do as a row."""
     row = []
     for name in _SPEC_FIELDS:
@@ -74,7 +74,7 @@ def _spec_row(spec: TaskSpec) -> Row:
     return tuple(row)
 
 
-def _spec_in_row(row: GivenRow) -> TaskSpec:
+def spec_in_row(row: GivenRow) -> TaskSpec:
     """Return what a task is to do. Fields that came later have their defaults."""
     values: dict[str, Any] = dict(zip(_SPEC_FIELDS, row, strict=False))
     values["labels"] = dict(labels_in_row(values["labels"]))
@@ -94,7 +94,7 @@ def _condition_in(row: GivenRow) -> Condition:
 
 def _work_row(work: Work) -> Row:
     if isinstance(work, TaskSpec):
-        return (_TASK, _spec_row(work))
+        return (_TASK, spec_row(work))
     if isinstance(work, Approval):
         return (_APPROVAL, tuple(work))
     return (_WAIT if isinstance(work, Wait) else _CHILD, tuple(work))
@@ -103,7 +103,7 @@ def _work_row(work: Work) -> Row:
 def _work_in(row: GivenRow) -> Work:
     kind, values = row
     if kind == _TASK:
-        return _spec_in_row(values)
+        return spec_in_row(values)
     if kind == _CHILD:
         digest, abandon, limits = values
         return Child(digest, abandon, tuple([(name, cost) for name, cost in limits]))
@@ -119,12 +119,12 @@ def _map_row(over: MapOver) -> Row:
 
 def _cleanup_row(one: Cleanup) -> Row:
     on_failure, on_exit, keep_children = one
-    return (on_failure and _spec_row(on_failure), on_exit and _spec_row(on_exit), keep_children)
+    return (on_failure and spec_row(on_failure), on_exit and spec_row(on_exit), keep_children)
 
 
 def _cleanup_in(row: GivenRow) -> Cleanup:
     on_failure, on_exit, keep = row
-    return Cleanup(on_failure and _spec_in_row(on_failure), on_exit and _spec_in_row(on_exit), keep)
+    return Cleanup(on_failure and spec_in_row(on_failure), on_exit and spec_in_row(on_exit), keep)
 
 
 def _map_in(row: GivenRow) -> MapOver:
@@ -146,7 +146,7 @@ def node_row(node: Node) -> Row:
         node.args,
         node.map and _map_row(node.map),
         loop and (_condition_row(loop.until), loop.max_iterations),
-        node.compensate and _spec_row(node.compensate),
+        node.compensate and spec_row(node.compensate),
         _arguments_row(node.input),
     )
     return (*row, _arguments_row(node.computed)) if node.computed else row
@@ -172,7 +172,7 @@ def _node_in_row(row: GivenRow) -> Node:
         args,
         over and _map_in(over),
         loop and Loop(_condition_in(loop[0]), loop[1]),
-        compensate and _spec_in_row(compensate),
+        compensate and spec_in_row(compensate),
         _arguments_in(parts),
         _arguments_in(row[10]) if len(row) > 10 else (),
     )

@@ -1,0 +1,1 @@
+"""Mailboxes: messages to agents by name."""

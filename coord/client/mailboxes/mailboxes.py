@@ -1,0 +1,252 @@
+"""Mailboxes: send to an agent by name, broadcast to a group, and request a reply."""
+
+from __future__ import annotations
+
+import builtins
+import math
+from typing import Any
+
+from coord import clock
+from coord.client.blobs.large_values import upload_value
+from coord.client.context import ClientContext
+from coord.client.durations import Duration, to_ms
+from coord.client.mailboxes.calls import REPLY, SEND, SERVICE, write
+from coord.client.mailboxes.types import (
+    SENDER,
+    SUBSCRIPTION,
+    TOPIC_PREFIX,
+    MailboxAgent,
+    MailboxInfo,
+    MailboxMessage,
+    check_mailbox,
+    request_id_in,
+)
+from coord.client.task_spec import TaskSpec
+from coord.client.tasks.convert import spec_message
+from coord.client.topics.topics import Topics
+from coord.client.topics.types import Published
+from coord.client.transport.channel import ClientMethod
+from coord.client.transport.errors import DeadlineError, NotFoundError, StaleFencingTokenError
+from coord.client.transport.stale import Stale
+from coord.client.values import data_of
+from coord.pb import mailbox_pb2 as pb
+
+OPEN = ClientMethod(SERVICE + "Open", pb.OpenMailboxRequest, pb.OpenMailboxResponse)
+GET_REPLY = ClientMethod(SERVICE + "GetReply", pb.GetReplyRequest, pb.GetReplyResponse)
+LIST = ClientMethod(SERVICE + "List", pb.ListMailboxesRequest, pb.ListMailboxesResponse, alone=True)
+SET_MEMBER = ClientMethod(
+    SERVICE + "SetMember", pb.SetGroupMemberRequest, pb.SetGroupMemberResponse
+)
+LIST_MEMBERS = ClientMethod(
+    SERVICE + "ListMembers", pb.ListGroupMembersRequest, pb.ListGroupMembersResponse
+)
+SET_AGENT = ClientMethod(
+    SERVICE + "SetAgent", pb.SetMailboxAgentRequest, pb.SetMailboxAgentResponse
+)
+LIST_AGENTS = ClientMethod(
+    SERVICE + "ListAgents", pb.ListMailboxAgentsRequest, pb.ListMailboxAgentsResponse, alone=True
+)
+_PAGE = 1_000
+
+
+class Mailboxes:
+    """Send messages to agents by name, and receive them. A mailbox is created on first use, and
+    keeps its messages in order until they are received. Bytes are sent unchanged, and other values
+    as JSON.
+
+    The mailbox NAME is the topic `mailbox/NAME` with the subscription `mailbox`. In a handler, use
+    `ctx.send` and `ctx.receive`, which are not repeated when the handler restarts.
+    """
+
+    def __init__(self, core: ClientContext, topics: Topics) -> None:
+        self._core = core
+        self._topics = topics
+
+    async def send(
+        self,
+        mailbox: str,
+        value: object,
+        *,
+        message_id: str = "",
+        sender: str = "",
+        timeout_ms: int | None = None,
+    ) -> Published:
+        """Store a message, which starts the mailbox's agent if it has one that is not running. A
+        `message_id` that the mailbox has seen in the last ten minutes is not stored again. Fails
+        with TOPIC_FULL if the mailbox is full."""
+        reply = await self._send(
+            value, sender, timeout_ms, mailbox=check_mailbox(mailbox), message_id=message_id
+        )
+        return Published(reply.offset, reply.duplicate)
+
+    async def broadcast(
+        self,
+        group: str,
+        value: object,
+        *,
+        message_id: str = "",
+        sender: str = "",
+        timeout_ms: int | None = None,
+    ) -> int:
+        """Store a message in every mailbox of a group, or in none if one is full. Returns the
+        number of mailboxes."""
+        reply = await self._send(value, sender, timeout_ms, group=group, message_id=message_id)
+        return reply.recipients
+
+    async def receive(
+        self, mailbox: str, *, wait_ms: Duration | None = None, timeout_ms: int | None = None
+    ) -> MailboxMessage | None:
+        """Remove the oldest message and return it. Waits for one indefinitely, or returns None
+        after `wait_ms`.
+
+        The message is gone even if the caller then crashes. To acknowledge it after processing, use
+        `topics.consume(f"mailbox/{mailbox}", "mailbox")`.
+        """
+        topic, left_ms = TOPIC_PREFIX + check_mailbox(mailbox), to_ms(wait_ms)
+        ends_s = clock.now_s() + (left_ms or 0) / 1_000
+        while True:
+            try:
+                found = await self._topics.fetch(
+                    topic, SUBSCRIPTION, 1, wait_ms=left_ms, timeout_ms=timeout_ms
+                )
+                if not found:
+                    return None
+                (one,) = found
+                await self._topics.ack(one, timeout_ms=timeout_ms)
+                sender, request_id = one.headers.get(SENDER, ""), request_id_in(one.headers)
+                return MailboxMessage(
+                    mailbox,
+                    one.value,
+                    one.offset,
+                    sender,
+                    one.message_id,
+                    request_id,
+                    one.published_unix_ms,
+                )
+            except NotFoundError as error:
+                if error.reason not in {"TOPIC_NOT_FOUND", "SUBSCRIPTION_NOT_FOUND"}:
+                    raise
+                await write(self._core, OPEN, timeout_ms, mailbox=mailbox)
+            except StaleFencingTokenError:
+                pass  # the acknowledgement was late, and another receiver has the message
+            left_ms = None if left_ms is None else _ms_until(ends_s)
+
+    async def request(
+        self,
+        mailbox: str,
+        value: object,
+        *,
+        wait_ms: Duration = 30_000,
+        sender: str = "",
+        timeout_ms: int | None = None,
+    ) -> MailboxMessage:
+        """Send a message, and return the first reply to it. Raises DeadlineError if there is none
+        within `wait_ms`; the message stays in the mailbox until it is received."""
+        within_ms = to_ms(wait_ms)
+        if within_ms <= 0:
+            raise ValueError(f"wait_ms must be more than 0, not {within_ms}")
+        sent = await self._send(
+            value, sender, timeout_ms, mailbox=check_mailbox(mailbox), reply_within_ms=within_ms
+        )
+        ends_s = clock.now_s() + within_ms / 1_000
+        while True:
+            poll_ms = min(clock.poll_ms(), _ms_until(ends_s))
+            ask = pb.GetReplyRequest(mailbox=mailbox, request_id=sent.request_id, wait_ms=poll_ms)
+            reply = await self._core.read(GET_REPLY, ask, timeout_ms, wait_ms=poll_ms)
+            if reply.HasField("value"):
+                return MailboxMessage("", reply.value, sender=mailbox)
+            if not _ms_until(ends_s):
+                text = f"mailbox {mailbox!r} did not reply within {within_ms} ms"
+                raise DeadlineError(text, "DEADLINE_EXCEEDED")
+
+    async def reply(
+        self, message: MailboxMessage, value: object, *, timeout_ms: int | None = None
+    ) -> bool:
+        """Answer a request with at most 1 MiB. Returns False if the message is not a request, has
+        timed out, or was already answered."""
+        fields = {"mailbox": message.mailbox, "request_id": message.request_id}
+        reply = await write(self._core, REPLY, timeout_ms, value=data_of(value), **fields)
+        return bool(reply.delivered)
+
+    async def join(self, group: str, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+        """Add a mailbox to a group until it leaves. Returns False if it is already a member."""
+        reply = await write(self._core, SET_MEMBER, timeout_ms, group=group, mailbox=mailbox)
+        return bool(reply.changed)
+
+    async def leave(self, group: str, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+        """Remove a mailbox from a group. Returns False if it is not a member."""
+        fields = {"group": group, "mailbox": mailbox, "leave": True}
+        return bool((await write(self._core, SET_MEMBER, timeout_ms, **fields)).changed)
+
+    async def members(
+        self, group: str, *, stale: Stale | None = None, timeout_ms: int | None = None
+    ) -> builtins.list[str]:
+        """Return the mailboxes of a group, sorted by name."""
+        request = pb.ListGroupMembersRequest(group=group)
+        return [*(await self._core.read(LIST_MEMBERS, request, timeout_ms, stale=stale)).mailboxes]
+
+    async def list(
+        self,
+        prefix: str = "",
+        *,
+        limit: int | None = None,
+        after: str = "",
+        stale: Stale | None = None,
+        timeout_ms: int | None = None,
+    ) -> builtins.list[MailboxInfo]:
+        """Return the mailboxes whose names start with `prefix` and come after `after`,
+        sorted by name."""
+        found: builtins.list[MailboxInfo] = []
+        while limit is None or len(found) < limit:
+            request = pb.ListMailboxesRequest(
+                prefix=prefix,
+                limit=_PAGE if limit is None else min(_PAGE, limit - len(found)),
+                after_name=found[-1].name if found else after,
+            )
+            page = await self._core.read(LIST, request, timeout_ms, stale=stale)
+            found += [
+                MailboxInfo(one.name, one.unread, one.oldest_ms, one.waiting, one.task_id)
+                for one in page.mailboxes
+            ]
+            if not page.more:
+                break
+        return found
+
+    async def delete(self, mailbox: str, *, timeout_ms: int | None = None) -> bool:
+        """Delete a mailbox with its unread messages. Returns False if it does not exist. Its agent
+        keeps running, and it stays in its groups."""
+        topic = TOPIC_PREFIX + check_mailbox(mailbox)
+        return await self._topics.delete(topic, timeout_ms=timeout_ms)
+
+    async def set_agent(
+        self, name: str, spec: TaskSpec | None, *, timeout_ms: int | None = None
+    ) -> None:
+        """Declare the task that a message to the mailbox `name` or `name/KEY` starts, unless that
+        mailbox already has one. None removes the declaration, and leaves running tasks alone.
+        Workers call this for each `@agent.mailbox`."""
+        task = None if spec is None else spec_message(spec)
+        await write(self._core, SET_AGENT, timeout_ms, name=name, task=task)
+
+    async def agents(
+        self, *, stale: Stale | None = None, timeout_ms: int | None = None
+    ) -> builtins.list[MailboxAgent]:
+        """Return the declared agents, sorted by name."""
+        request = pb.ListMailboxAgentsRequest()
+        reply = await self._core.read(LIST_AGENTS, request, timeout_ms, stale=stale)
+        return [MailboxAgent(one.name, one.queue, one.type) for one in reply.agents]
+
+    async def _send(
+        self, value: object, sender: str, timeout_ms: int | None, **fields: Any
+    ) -> pb.SendMessageResponse:
+        group = fields.get("group")
+        topic = TOPIC_PREFIX + fields["mailbox"] if group is None else f"group/{group}"
+        data = await upload_value(self._core, data_of(value), timeout_ms, topic=topic)
+        headers = {SENDER: sender} if sender else None
+        reply: pb.SendMessageResponse = await write(
+            self._core, SEND, timeout_ms, value=data, headers=headers, **fields
+        )
+        return reply
+
+
+def _ms_until(ends_s: float) -> int:
+    return max(0, math.ceil((ends_s - clock.now_s()) * 1_000))

@@ -1,0 +1,77 @@
+"""Types for mailboxes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+TOPIC_PREFIX: Final = "mailbox/"
+SUBSCRIPTION: Final = "mailbox"
+"""A mailbox is a topic with this prefix, and this subscription of it."""
+
+MAILBOX_LABEL: Final = "mailbox"
+"""The label that names the mailbox of a task which a message has started."""
+
+MAILBOX_SIGNAL: Final = "$mailbox:"
+REPLY_SIGNAL: Final = "$reply:"
+"""Followed by a mailbox or the ID of a request, these name what a suspended task waits for."""
+
+SENDER: Final = "sender"
+REQUEST_ID: Final = "request-id"
+MAX_NAME_BYTES: Final = 200
+
+
+@dataclass(frozen=True, slots=True)
+class MailboxMessage:
+    """A message from a mailbox, or the reply to a request. `sender` is the name that its sender
+    gave. `request_id` is 0 unless the sender waits for a reply."""
+
+    mailbox: str
+    value: bytes
+    offset: int = 0
+    sender: str = ""
+    message_id: str = ""
+    request_id: int = 0
+    sent_unix_ms: int = 0
+
+    def json(self) -> Any:
+        """Return the value decoded from JSON."""
+        return json.loads(self.value)
+
+
+@dataclass(frozen=True, slots=True)
+class MailboxInfo:
+    """A mailbox: its `unread` messages and the age of the oldest, the number of suspended tasks
+    `waiting` for it, and the unfinished task that a message has started, or ""."""
+
+    name: str
+    unread: int
+    oldest_ms: int
+    waiting: int
+    task_id: str
+
+
+@dataclass(frozen=True, slots=True)
+class MailboxAgent:
+    """The task that a message to the mailbox `name` or `name/KEY` starts."""
+
+    name: str
+    queue: str
+    type: str
+
+
+def request_id_in(headers: Mapping[str, str]) -> int:
+    """Return the ID of the request that a message makes, or 0."""
+    text = headers.get(REQUEST_ID, "")
+    return int(text) if text.isascii() and text.isdigit() and len(text) < 20 else 0
+
+
+def check_mailbox(name: object) -> str:
+    """Return the name of a mailbox. Raises TypeError or ValueError if it cannot be one."""
+    if not isinstance(name, str):
+        raise TypeError(f"the name of a mailbox must be a string, not {type(name).__name__}")
+    if not 0 < len(name.encode()) <= MAX_NAME_BYTES:
+        raise ValueError(f"the name of a mailbox must have 1 to {MAX_NAME_BYTES} bytes")
+    return name

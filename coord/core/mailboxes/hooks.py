@@ -1,0 +1,77 @@
+"""What tasks call: the messages in their commits, and their restarts."""
+
+from __future__ import annotations
+
+from coord.core.base.access import Thing, Verb
+from coord.core.base.bounds import check_items, validate_name
+from coord.core.base.context import Context
+from coord.core.base.refusal import Reason, Rejected, denied, refuse
+from coord.core.base.sentences import Values
+from coord.core.mailboxes.restart import restart_task
+from coord.core.mailboxes.state import MailboxTables
+from coord.core.mailboxes.storing import check_messages, store_messages
+from coord.core.tasks.flows import Commit, CommittedAck
+from coord.core.tasks.mail import Restart
+from coord.core.tasks.records import Lease, Task
+from coord.core.topics.delivery import Ack, settle
+from coord.core.topics.publishing import validate_message
+
+
+class Hooks:
+    """The implementation of `coord.core.tasks.mail.MailHooks`."""
+
+    def __init__(self, tables: MailboxTables) -> None:
+        self._tables = tables
+
+    def check_commit(self, ctx: Context, commit: Commit) -> Rejected | None:
+        messages, acks = commit.messages, commit.acks
+        refused = check_items("commit.messages", messages, validate_message) if messages else None
+        refused = refused or (check_items("commit.acks", acks, _validate_ack) if acks else None)
+        for message in messages:
+            refused = refused or _check_right(ctx, Verb.SUBMIT, message.topic)
+        for ack in acks:
+            refused = refused or _check_right(ctx, Verb.WORK, ack.topic) or self._lost(ctx, ack)
+        return refused or check_messages(ctx, self._tables, messages)
+
+    def _lost(self, ctx: Context, ack: CommittedAck) -> Rejected | None:
+        """Unlike a plain acknowledgement, this one fails if the message is no longer pending:
+        another consumer has then committed its own result."""
+        topics = self._tables.topics
+        subscription = topics.find(ctx.name(ack.topic), ack.subscription)
+        pending = (
+            None if subscription is None else topics.pending.get((subscription.id, ack.offset))
+        )
+        if pending is not None and 0 < pending.token == ack.token:
+            return None
+        return refuse(Reason.DELIVERY_LOST, ("offset", str(ack.offset)), ("topic", ack.topic))
+
+    def commit(self, ctx: Context, commit: Commit) -> None:
+        topics = self._tables.topics
+        for ack in commit.acks:
+            subscription = topics.find(ctx.name(ack.topic), ack.subscription)
+            assert subscription is not None
+            settle(ctx, topics, subscription, [Ack(ack.offset, ack.token)])
+        store_messages(ctx, self._tables, commit.messages)
+
+    def restart(self, ctx: Context, task: Task, lease: Lease, restart: Restart) -> Rejected | None:
+        return restart_task(ctx, self._tables.journals, task, lease, restart)
+
+
+def _validate_ack(ack: CommittedAck) -> Rejected | None:
+    return validate_name("topic", ack.topic) or validate_name("subscription", ack.subscription)
+
+
+def _check_right(ctx: Context, verb: Verb, topic: str) -> Rejected | None:
+    caller = ctx.caller
+    if caller is None or caller.may(verb, Thing.TOPIC, ctx.name(topic)):
+        return None
+    return denied(caller.user, verb, Thing.TOPIC, ctx.namespace)
+
+
+def delivery_lost(values: Values) -> str:
+    """Return the text of DELIVERY_LOST."""
+    return (
+        f"message {values['offset']} of topic {values['topic']!a} was acknowledged or delivered "
+        "again, so nothing was committed: raise the subscription's ack_wait_ms, or extend the "
+        "delivery while you process it"
+    )

@@ -1,0 +1,66 @@
+"""Invariants of mailboxes."""
+
+from __future__ import annotations
+
+from coord.core.base.invariants import invariant
+from coord.core.base.names import Name
+from coord.core.mailboxes.state import (
+    MAILBOX_TIMER,
+    MEMBER_BYTES,
+    REQUEST_TIMER,
+    SUBSCRIPTION,
+    SWEEP_TIMER,
+    TOPIC_PREFIX,
+    MailboxTables,
+    agent_size,
+    mailbox_tables,
+    request_size,
+)
+from coord.core.mailboxes.waking import agent_of, has_instance, instance_of
+from coord.core.state import State
+from coord.core.tasks.mail import awaited_mailboxes
+from coord.core.tasks.states import SUSPENDED
+from coord.core.topics.pending import available
+
+
+def check(state: State) -> None:
+    """Check the invariants. Raises InvariantViolation."""
+    tables, timers = mailbox_tables(state), state.ctx.timers
+    mail = tables.tasks.mail
+    invariant(not mail.news, "every mailbox with news was looked at", mail.news)
+    waiting: dict[Name, list[int]] = {}
+    for task in state.tasks.values():
+        for name in awaited_mailboxes(task) if task.state is SUSPENDED else []:
+            waiting.setdefault(name, []).append(task.serial)
+    indexed = {name: list(serials) for name, serials in mail.waiting.items()}
+    invariant(indexed == waiting, "index of the tasks that wait for mailboxes", indexed)
+    for name, mailbox in tables.mailboxes.items():
+        due_ms = timers.deadline_of(MAILBOX_TIMER, name) or 0
+        invariant(due_ms == mailbox.check_at_ms, "timer of a mailbox", name)
+        invariant(bool(due_ms or instance_of(tables, name)), "an idle mailbox has no row", name)
+    size = len(tables.members) * MEMBER_BYTES
+    for name, agent in tables.agents.items():
+        size += agent_size(agent)
+        due_ms = timers.deadline_of(SWEEP_TIMER, name) or 0
+        invariant(due_ms == agent.sweep_at_ms, "timer of an agent", name)
+    for number, request in tables.requests.items():
+        size += request_size(request)
+        is_armed = timers.deadline_of(REQUEST_TIMER, number) == request.expires_at_ms
+        invariant(is_armed, "timer of a request", number)
+    invariant(size == tables.size, "size of the mailboxes", (size, tables.size))
+    _check_receivers(state, tables)
+
+
+def _check_receivers(state: State, tables: MailboxTables) -> None:
+    for one in tables.topics.subscriptions.values():
+        namespace, topic = one.topic.name
+        name = (namespace, topic[len(TOPIC_PREFIX) :])
+        mailbox = tables.mailboxes.get(name)
+        if one.name != SUBSCRIPTION or not topic.startswith(TOPIC_PREFIX):
+            continue
+        if not available(state.ctx, one) or (mailbox is not None and mailbox.check_at_ms):
+            continue
+        invariant(name not in tables.tasks.mail.waiting, "a message resumes its receivers", name)
+        agent = agent_of(tables, name)
+        if agent is not None and not agent.sweep_at_ms:
+            invariant(has_instance(tables, name, agent), "a message starts its agent", name)

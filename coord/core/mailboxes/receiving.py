@@ -1,0 +1,191 @@
+"""The commands of receivers. A task moves a message from its mailbox into its journal in one step,
+so the message is in exactly one of the two."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Final
+
+from coord.core.base.access import Access
+from coord.core.base.bounds import check_utf8_size, invalid
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
+from coord.core.base.request import Done, labels_of
+from coord.core.blobs.attaching import OUTCOME, names_in
+from coord.core.blobs.store import DELETED, Blob
+from coord.core.domain import CommandSpec, always, under_way
+from coord.core.journal.calls import JournalCall, Recorded, open_call, record_call, validate_call
+from coord.core.journal.state import Entry, EntryState, check_room
+from coord.core.mailboxes.sending import RECEIVES, check_not_hedged, fixed_cost, mailbox_in, settle
+from coord.core.mailboxes.state import MailboxTables, topic_of
+from coord.core.mailboxes.storing import check_subscription, open_mailbox, validate_mailbox
+from coord.core.tasks.mail import MAILBOX
+from coord.core.tasks.queues import quota
+from coord.core.tasks.records import Task
+from coord.core.topics.delivery import consume, peek
+from coord.core.topics.lifecycle import check_new_topics
+from coord.core.topics.pending import put_back
+from coord.core.topics.records import SUBSCRIPTION_BYTES, TOPIC_BYTES, Message
+from coord.pointers import is_pointer
+
+_WAITED: Final = int(EntryState.WAITED)
+
+
+@dataclass(slots=True)
+class OpenMailbox:
+    """Create a mailbox unless it exists."""
+
+    mailbox: str
+
+
+def _validate_open(command: OpenMailbox, level: int) -> Rejected | None:
+    return validate_mailbox("mailbox", command.mailbox)
+
+
+def _open(ctx: Context, tables: MailboxTables, command: OpenMailbox) -> Rejected | Done:
+    topic = topic_of(ctx.name(command.mailbox))
+    refused = check_subscription(ctx, tables, topic)
+    if refused is None and topic not in tables.topics.topics:
+        size = TOPIC_BYTES + SUBSCRIPTION_BYTES
+        refused = check_new_topics(ctx, tables.topics, 1)
+        refused = refused or quota.check_room(ctx, tables.tasks, 0, size)
+    if refused is not None:
+        return refused
+    open_mailbox(ctx, tables, topic)
+    return Done(ctx.revision)
+
+
+OPEN: Final = CommandSpec(
+    OpenMailbox,
+    _open,
+    access=Access("coord.v1.Mailboxes/Open", RECEIVES, mailbox_in),
+    validate=_validate_open,
+    grows=always,
+)
+
+
+@dataclass(slots=True)
+class ReceiveMessage:
+    """End a task's wait with the oldest message of a mailbox. If there is none, nothing changes,
+    and the reply has the number 0."""
+
+    mailbox: str
+    call: JournalCall | None
+
+
+def _validate_receive(command: ReceiveMessage | ReturnMessage, level: int) -> Rejected | None:
+    if command.call is None:
+        return invalid("call", "call is required: clients receive with Topics.Fetch")
+    return validate_mailbox("mailbox", command.mailbox) or validate_call(command.call)
+
+
+def _receive(ctx: Context, tables: MailboxTables, command: ReceiveMessage) -> Rejected | Recorded:
+    call, name, journals = command.call, ctx.name(command.mailbox), tables.journals
+    assert call is not None
+    task = open_call(ctx, journals, call, state=_WAITED)
+    if not isinstance(task, Task):
+        return task
+    refused, subscription = check_not_hedged(tables, task), tables.subscription(name)
+    found = None if subscription is None else peek(ctx, tables.topics, subscription)
+    if refused is not None or subscription is None or found is None:
+        return refused or Recorded(0)
+    offset, message = found
+    value, signal = message.value, MAILBOX + command.mailbox
+    detail = _detail_of(subscription.id, offset, message)
+    refused = check_room(ctx, journals, task, call.key + detail, value, signal)
+    if refused is not None:
+        return refused
+    for blob in names_in(value) if message.content else []:
+        owned = Blob(message.content, ctx.wall_ms, OUTCOME)
+        tables.tasks.blobs.put_owned((task.serial, blob), owned)
+    task.wait = None
+    recorded = record_call(ctx, journals, task, call, value, detail, _WAITED, signal)
+    consume(ctx, tables.topics, subscription, offset)
+    mailbox = tables.mailboxes.get(name)
+    if mailbox is not None and mailbox.misses:
+        tables.mailboxes.edit(name).misses = 0
+    return recorded
+
+
+def _detail_of(subscription: int, offset: int, message: Message) -> str:
+    about: dict[str, object] = {
+        "offset": offset,
+        "sent_unix_ms": message.wall_ms,
+        "subscription": subscription,
+        "key": message.key,
+        "message_id": message.message_id,
+        "headers": dict(message.headers),
+    }
+    return json.dumps({name: one for name, one in about.items() if one}, separators=(",", ":"))
+
+
+RECEIVE: Final = CommandSpec(
+    ReceiveMessage,
+    _receive,
+    access=Access("coord.v1.Mailboxes/Receive", RECEIVES, mailbox_in),
+    validate=_validate_receive,
+    settle=settle,
+    cost=fixed_cost,
+)
+
+
+@dataclass(slots=True)
+class ReturnMessage:
+    """Put a message that a task has received under the key `received_as` back in its place. It is
+    dropped if its mailbox has been deleted since."""
+
+    mailbox: str
+    received_as: str
+    call: JournalCall | None
+
+
+def _validate_return(command: ReturnMessage, level: int) -> Rejected | None:
+    return _validate_receive(command, level) or check_utf8_size(
+        "received_as", command.received_as, LIMITS.max_journal_key_bytes
+    )
+
+
+def _return(ctx: Context, tables: MailboxTables, command: ReturnMessage) -> Rejected | Recorded:
+    call, journals = command.call, tables.journals
+    assert call is not None
+    outcome = json.dumps(command.received_as).encode()
+    task = open_call(ctx, journals, call, outcome)
+    if not isinstance(task, Task):
+        return task
+    journal = journals.journals.get(task.serial)
+    number = 0 if journal is None else journal.waits.get(command.received_as, 0)
+    entry = journals.entries.get((task.serial, number))
+    if entry is None or not entry.detail or entry.signal != MAILBOX + command.mailbox:
+        return invalid("received_as", "the task has not received such a message")
+    about, subscription = json.loads(entry.detail), tables.subscription(ctx.name(command.mailbox))
+    message = _message_in(ctx, tables, task, entry)
+    if subscription is not None and subscription.id == about["subscription"] and message:
+        put_back(ctx, tables.topics, subscription, about["offset"], message)
+    return record_call(ctx, journals, task, call, outcome)
+
+
+def _message_in(ctx: Context, tables: MailboxTables, task: Task, entry: Entry) -> Message | None:
+    """Return the message that an entry holds, or None if an operator has deleted its blob."""
+    about, content = json.loads(entry.detail), 0
+    for name in names_in(entry.outcome) if is_pointer(entry.outcome) else []:
+        blob = tables.tasks.blobs.owned.get((task.serial, name))
+        if blob is None or blob.content == DELETED:
+            return None
+        content = blob.content
+    key, message_id = about.get("key", ""), about.get("message_id", "")
+    headers, wall_ms = labels_of(about.get("headers", {})), about.get("sent_unix_ms", 0)
+    return Message(entry.outcome, key, message_id, headers, ctx.now_ms, wall_ms, content)
+
+
+RETURN: Final = CommandSpec(
+    ReturnMessage,
+    _return,
+    access=Access("coord.v1.Mailboxes/Return", RECEIVES, mailbox_in),
+    validate=_validate_return,
+    settle=settle,
+    cost=fixed_cost,
+    grows=always,
+    continues=under_way,
+)

@@ -1,0 +1,94 @@
+"""The restart of a task: its handler begins again with a new input and an empty journal.
+
+The lease ends in the same step, so nothing that the old run has left behind can write to the new
+journal. The input is the journal's first entry, which a fork copies like any other."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+from coord.core.base.bounds import check_bytes, check_range
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.refusal import Rejected
+from coord.core.blobs.attaching import OUTCOME, check_upload, names_in, take_upload
+from coord.core.boards.store import BOARD_SIGNAL
+from coord.core.journal.output import output_after_restart
+from coord.core.journal.state import (
+    RESTART_KEY,
+    Entry,
+    EntryState,
+    JournalTables,
+    add_entry,
+    remove_journal,
+)
+from coord.core.scheduling.limits.breakers import Result
+from coord.core.tasks.attempts.reservations import end_attempt
+from coord.core.tasks.family import TASK_SIGNAL, WORKFLOW_SIGNAL, FamilyJob, JobKind
+from coord.core.tasks.mail import REPLY, Restart
+from coord.core.tasks.records import LastAttempt, Lease, Task
+from coord.core.tasks.spec import PayloadForm
+from coord.core.tasks.transitions import requeue
+from coord.core.tasks.versioning import clear_rejections
+from coord.pointers import is_pointer
+
+_STEP: Final = int(EntryState.STEP)
+_SIGNAL: Final = int(EntryState.SIGNAL)
+_RESTARTED: Final = "the handler has restarted itself"
+# Signals for calls of the old run, which the new one cannot make again.
+_OF_CALLS: Final[tuple[str, ...]] = (TASK_SIGNAL, WORKFLOW_SIGNAL, REPLY, BOARD_SIGNAL)
+
+
+def restart_task(
+    ctx: Context, tables: JournalTables, task: Task, lease: Lease, restart: Restart
+) -> Rejected | None:
+    """CLAIMED back to its queue, with fresh attempts. `task` comes from `edit`."""
+    tasks, state = tables.tasks, restart.state
+    refused = (
+        check_bytes("restart.state", state, LIMITS.max_payload_bytes)
+        or check_range("restart.form", restart.form, 0, int(PayloadForm.NONE))
+        or check_upload(ctx, tasks.blobs, state)
+    )
+    if refused is not None:
+        return refused
+    output = output_after_restart(ctx, tables, task)
+    old = remove_journal(ctx, tables, task)
+    kept = [one for one in old if one.state == _SIGNAL and not one.signal.startswith(_OF_CALLS)]
+    kept += output
+    _remove_blobs(tables, task, old, kept)
+    _release_children(tables, task, old[0].token if old and old[0].key == RESTART_KEY else 0)
+    take_upload(ctx, tasks.blobs, state, task.serial, OUTCOME)
+    detail = json.dumps({"form": restart.form})
+    first = Entry(
+        RESTART_KEY, _STEP, state, task.token, task.attempt, lease.worker, ctx.wall_ms, "", detail
+    )
+    for entry in [first, *kept]:
+        add_entry(ctx, tables, task, entry)
+    lease.result = Result.SUCCESS  # for limits, the run was an attempt that has ended well
+    end_attempt(ctx, task)
+    clear_rejections(ctx, tasks, task)
+    task.last_attempt = LastAttempt(lease.worker, 1, ctx.wall_ms, _RESTARTED)
+    task.attempt = task.lost_leases = task.overloads = 0
+    task.wait = None
+    requeue(ctx, tasks, tasks.queues.edit(task.queue), task, 0)
+    return None
+
+
+def _remove_blobs(tables: JournalTables, task: Task, old: list[Entry], kept: list[Entry]) -> None:
+    blobs = tables.tasks.blobs
+    if task.serial not in blobs.owners:
+        return
+    needed = set(names_in([task.payload, [one.outcome for one in kept]]))
+    for name in names_in([one.outcome for one in old if is_pointer(one.outcome)]):
+        blob = blobs.owned.get((task.serial, name))
+        if blob is not None and blob.role == OUTCOME and name not in needed:
+            blobs.remove_owned((task.serial, name))
+
+
+def _release_children(tables: JournalTables, task: Task, since: int) -> None:
+    """Stop keeping the results of the children that were created after the revision `since`."""
+    family = tables.tasks.family
+    children = family.children.get(task.serial)
+    if children is not None and children.last() > since:
+        family.push(FamilyJob(int(JobKind.RELEASE), task.serial, "", since, children.last()))

@@ -1,0 +1,189 @@
+"""The commands that declare agents and the members of groups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from coord.core.base.access import Access, Need, Span, Thing, Verb, beginning_with, only
+from coord.core.base.bounds import check_bytes, invalid
+from coord.core.base.context import Context
+from coord.core.base.limits import LIMITS
+from coord.core.base.names import end_of
+from coord.core.base.refusal import Rejected, limit_exceeded
+from coord.core.base.request import Done
+from coord.core.domain import CommandSpec
+from coord.core.mailboxes.state import (
+    GROUP_PREFIX,
+    MEMBER_BYTES,
+    SWEEP_TIMER,
+    TOPIC_PREFIX,
+    Agent,
+    MailboxTables,
+    agent_size,
+    mailbox_tables,
+)
+from coord.core.mailboxes.storing import validate_mailbox
+from coord.core.mailboxes.waking import instance_spec, sweep
+from coord.core.state import State
+from coord.core.tasks.commands.shared import limits_in
+from coord.core.tasks.queues.quota import check_room
+from coord.core.tasks.spec import TaskSpec, check_spec
+from coord.pointers import STRAY_MARK, is_pointer
+
+MAX_MEMBERS: Final = 1_000  # of one group
+MAX_AGENTS: Final = 1_000  # in one namespace
+
+
+@dataclass(slots=True)
+class SetMember:
+    """Add a mailbox to a group, or remove it."""
+
+    group: str
+    mailbox: str
+    leave: bool = False
+
+
+class MemberSet(NamedTuple):
+    """Whether the group has changed."""
+
+    changed: bool
+
+
+def _validate_member(command: SetMember, level: int) -> Rejected | None:
+    return validate_mailbox("group", command.group) or validate_mailbox("mailbox", command.mailbox)
+
+
+def _set_member(ctx: Context, tables: MailboxTables, command: SetMember) -> Rejected | MemberSet:
+    namespace, group, members = ctx.namespace, command.group, tables.members
+    key = (namespace, group, command.mailbox)
+    if (key in members) != command.leave:
+        return MemberSet(changed=False)
+    if command.leave:
+        ctx.next_revision()
+        members.remove(key)
+        tables.account(namespace, -MEMBER_BYTES)
+        return MemberSet(changed=True)
+    count = members.rank((namespace, group + "\0", "")) - members.rank((namespace, group, ""))
+    if count >= MAX_MEMBERS:
+        return limit_exceeded("mailboxes_of_one_group", MAX_MEMBERS)
+    refused = check_room(ctx, tables.tasks, 0, MEMBER_BYTES)
+    if refused is not None:
+        return refused
+    members.insert(key, ctx.next_revision())
+    tables.account(namespace, MEMBER_BYTES)
+    return MemberSet(changed=True)
+
+
+def _group_and_mailbox(state: State, namespace: str, command: SetMember) -> Iterable[Span]:
+    return (only(GROUP_PREFIX + command.group), only(TOPIC_PREFIX + command.mailbox))
+
+
+def _group_in(command: SetMember) -> str:
+    return command.group
+
+
+def _joins(command: SetMember) -> bool:
+    return not command.leave
+
+
+SET_MEMBER: Final = CommandSpec(
+    SetMember,
+    _set_member,
+    access=Access(
+        "coord.v1.Mailboxes/SetMember",
+        (Need(Verb.WORK, Thing.TOPIC, _group_and_mailbox),),
+        _group_in,
+    ),
+    validate=_validate_member,
+    grows=_joins,
+)
+
+
+@dataclass(slots=True)
+class SetAgent:
+    """Declare the task that a message to `name` or `name/KEY` starts. None removes that."""
+
+    name: str
+    task: TaskSpec | None
+
+
+def _validate_agent(command: SetAgent, level: int) -> Rejected | None:
+    refused, spec = validate_mailbox("name", command.name), command.task
+    if refused is None and "/" in command.name:
+        refused = invalid("name", "the name of an agent has no slash, which would start the key")
+    if refused is not None or spec is None:
+        return refused
+    has_key = spec.needs is not None and bool(spec.needs.concurrency_key)
+    if has_key or spec.idempotency_key or spec.cache_ms:
+        text = "an agent cannot have an idempotency_key, a concurrency_key or cache_ms"
+        return invalid("task", text)
+    if is_pointer(spec.payload):
+        return invalid("task.payload", f"task.payload {STRAY_MARK}")
+    # The row holds the payload itself, so it must be too small for the value store.
+    refused = check_bytes("task.payload", spec.payload, LIMITS.min_referenced_bytes - 1)
+    return refused or check_spec(instance_spec(spec, command.name))
+
+
+def _set_agent(ctx: Context, tables: MailboxTables, command: SetAgent) -> Rejected | Done:
+    name, spec, agents = ctx.name(command.name), command.task, tables.agents
+    old = agents.get(name)
+    if old is None and spec is not None:
+        if agents.rank(end_of(name[0])) - agents.rank((name[0], "")) >= MAX_AGENTS:
+            return limit_exceeded("agents_of_one_namespace", MAX_AGENTS)
+        refused = check_room(ctx, tables.tasks, 0, agent_size(Agent(spec)))
+        if refused is not None:
+            return refused
+    if old is not None:
+        tables.account(name[0], -agent_size(agents.remove(name)))
+    if spec is None:
+        ctx.timers.disarm(SWEEP_TIMER, name)
+        return Done(ctx.next_revision())
+    agent = Agent(spec) if old is None else Agent(spec, old.swept, old.sweep_at_ms)
+    agents.insert(name, agent)
+    tables.account(name[0], agent_size(agent))
+    if old is None:
+        tables.tasks.mail.news.append(name)
+        sweep(ctx, tables, name)
+    return Done(ctx.next_revision())
+
+
+def _its_mailboxes(state: State, namespace: str, command: SetAgent) -> Iterable[Span]:
+    topic = TOPIC_PREFIX + command.name
+    return (only(topic), beginning_with(topic + "/"))
+
+
+def _its_queues(state: State, namespace: str, command: SetAgent) -> Iterable[Span]:
+    old = mailbox_tables(state).agents.get((namespace, command.name))
+    specs = [command.task, None if old is None else old.spec]
+    return [only(spec.queue) for spec in specs if spec is not None]
+
+
+def _its_limits(state: State, namespace: str, command: SetAgent) -> Iterable[Span]:
+    return [] if command.task is None else [only(name) for name in limits_in(command.task.needs)]
+
+
+def _name_in(command: SetAgent) -> str:
+    return command.name
+
+
+def _declares(command: SetAgent) -> bool:
+    return command.task is not None
+
+
+SET_AGENT: Final = CommandSpec(
+    SetAgent,
+    _set_agent,
+    access=Access(
+        "coord.v1.Mailboxes/SetAgent",
+        (
+            Need(Verb.WORK, Thing.TOPIC, _its_mailboxes),
+            Need(Verb.SUBMIT, Thing.QUEUE, _its_queues),
+            Need(Verb.USE, Thing.LIMIT, _its_limits),
+        ),
+        _name_in,
+    ),
+    validate=_validate_agent,
+    grows=_declares,
+)

@@ -1,0 +1,48 @@
+"""Bugs with which a message is sent twice, stranded or lost, or an agent runs twice."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from scripts.lib.mutate.mutant import Mutant, mutant
+
+_AGENTS: Final = "tests/unit/testing/test_mailbox_agents.py"
+_MAILBOXES: Final = "tests/unit/testing/test_mailboxes.py"
+
+MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "received-message-stays-in-its-mailbox",
+        "coord/core/mailboxes/receiving.py",
+        "consume(ctx, tables.topics, subscription, offset)",
+        "pass",
+        f"{_MAILBOXES}::test_a_fork_keeps_what_was_sent_and_received",
+    ),
+    mutant(
+        "message-of-a-cancelled-receive-is-lost",
+        "agentnode/handler/messages.py",
+        "await _give_back(run, slot, entry)",
+        "pass",
+        f"{_MAILBOXES}::test_a_message_that_a_cancelled_call_took_is_not_lost",
+    ),
+    mutant(
+        "message-is-stranded-when-its-agent-ends",
+        "coord/core/tasks/mail.py",
+        "self.news.append((namespace, mailbox_in(key)))",
+        "pass",
+        f"{_AGENTS}::test_a_message_that_arrives_as_the_agent_ends_starts_another",
+    ),
+    mutant(
+        "two-instances-of-an-agent-run",
+        "coord/core/mailboxes/waking.py",
+        "concurrency_limit=1,",
+        "concurrency_limit=2,",
+        f"{_AGENTS}::test_a_retried_instance_waits_for_the_current_one",
+    ),
+    mutant(
+        "commit-acknowledges-a-lost-delivery",
+        "coord/core/mailboxes/hooks.py",
+        "if pending is not None and 0 < pending.token == ack.token:",
+        "if subscription is not None:",
+        f"{_MAILBOXES}::test_a_commit_that_has_lost_its_delivery_publishes_nothing",
+    ),
+)

@@ -1,0 +1,27 @@
+"""The snippets of docs/guides/mailboxes.md."""
+
+from __future__ import annotations
+
+from coord.testing import LocalCluster
+from tests.support.pages import Page
+
+
+async def test_the_snippets_run(cluster: LocalCluster) -> None:
+    guide, client = Page("guides/mailboxes.md").module(), cluster.client
+    cluster.work(guide.agent)
+    assert await guide.shop(client) == ["tea", "milk"]
+    assert await guide.announce(client) == 2
+    assert await (await guide.add_sugar.submit("bob")).result() == ["free sample", "sugar"]
+
+    answered, ignored = await guide.review.submit("a"), await guide.review.submit("b")
+    drafts = [await client.mailboxes.receive("editors") for _ in range(2)]
+    addresses = {one.json()["draft"]: one.json()["answer_to"] for one in drafts if one}
+    await client.mailboxes.send(addresses["a"], guide.Verdict(True))
+    assert (await answered.result(), await ignored.result()) == (True, False)
+
+    await client.topics.subscribe("orders", "billing")
+    await client.topics.publish("orders", {"total": 5})
+    assert await (await guide.bill_next_order.submit()).result() == 1
+    assert [one.json() for one in (await client.topics.read("invoices")).messages] == [{"total": 5}]
+    assert (await client.topics.get("orders")).subscriptions[0].lag == 0
+    assert (await client.mailboxes.list("audit"))[0].unread == 1
