@@ -3,13 +3,12 @@
 tests/integration/test_examples.py checks the logic of every example on a cluster in memory."""
 
 from __future__ import annotations
-
+from pathlib import Path
 import os
+import pytest
 import re
 import subprocess
-from pathlib import Path
 
-import pytest
 
 SCRIPT = Path(__file__).resolve().parents[2] / "scripts" / "example"
 
@@ -33,6 +32,7 @@ def run(tmp_path: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     [
         (["evaluation"], "twice"),
         (["training"], "the weights are equal"),
+        (["recommender"], "rolled out to 10%, 50%, 100%"),
         (["saga"], "Sorry, Bob"),
         (["handover"], "This is billing"),
         (["try_confirm_cancel"], "confirmed room"),

@@ -126,6 +126,8 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         if node.node.server.state_machine.state.level >= 8:
             await ask(admin, "Boards/Write", board="chat", key="k", value=SECRET)
             await ask(admin, "Blobs/Write", name="key", data=SECRET, last=True)
+            yearly = {"cron": "@yearly", "task": {"queue": "q", "payload": SECRET}}
+            await ask(admin, "Schedules/Put", name="s", spec=yearly, paused=True)
             await ask(admin, "Topics/Subscribe", topic="news", subscription="s")
             await ask(admin, "Topics/Publish", messages=[{"topic": "news", "value": SECRET}])
         held, dead = await claim("q"), await claim("q")
