@@ -32,7 +32,7 @@ async def _fill(endpoints: list[str], wanted: range) -> None:
         for number in numbers:
             await client.schedules.put(
                 f"digest-{number:07}",
-                f"{number % 60} {number // 60 % 12} 15 {month} *",
+                f"{number % 60} {number // 60 % 4} 1 {month} *",
                 tz=_ZONES[number % len(_ZONES)],
                 task=TaskSpec("digests", b'"user-%07d"' % number, type="send_digest"),
             )

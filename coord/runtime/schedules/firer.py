@@ -6,7 +6,7 @@ is outdated. Idle schedules cost one timer in all."""
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import asdict
+from dataclasses import fields
 from functools import partial
 from typing import Any, Final
 
@@ -29,6 +29,7 @@ from coord.runtime.state_machine import ReplicatedStateMachine
 
 log = structlog.get_logger()
 
+_FIELDS: Final = tuple(one.name for one in fields(FireSchedule))
 _MAX_UNDER_WAY: Final = 128
 _EFFORT_PER_TURN: Final = 200  # due times computed in one turn of the event loop
 _AFTER_REFUSAL_S: Final = 0.2
@@ -115,7 +116,8 @@ class ScheduleFirer:
         self._under_way.add(name)
         if (full := self.check_quota(command)) is not None:
             command.problem = text_of(full)
-        raw = FireScheduleRequest(**asdict(command)).SerializeToString()
+        request = FireScheduleRequest(**{field: getattr(command, field) for field in _FIELDS})
+        raw = request.SerializeToString()
         cost = cost_us(self._state_machine.state, command, len(raw), namespace=name[0])
         try:
             outcome = self._proposer.submit(
