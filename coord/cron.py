@@ -16,7 +16,7 @@ from os.path import commonprefix
 from typing import Final, NamedTuple, Protocol
 from zoneinfo import ZoneInfo
 
-import tzdata
+import tzdata  # type: ignore[import-untyped]
 from cronsim import CronSim, CronSimError
 
 _ALIASES: Final = {

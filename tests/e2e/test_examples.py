@@ -3,12 +3,13 @@
 tests/integration/test_examples.py checks the logic of every example on a cluster in memory."""
 
 from __future__ import annotations
-from pathlib import Path
+
 import os
-import pytest
 import re
 import subprocess
+from pathlib import Path
 
+import pytest
 
 SCRIPT = Path(__file__).resolve().parents[2] / "scripts" / "example"
 
