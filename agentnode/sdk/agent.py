@@ -120,6 +120,7 @@ class Agent:
         aliases: Iterable[str] = (),
         permanent: tuple[type[BaseException], ...] = (),
         process: bool = False,
+        durable_output: bool = False,
         **options: Unpack[FunctionOptions],
     ) -> Declaration:
         """Declare a task that a message starts: `@agent.mailbox("support")`.
@@ -140,7 +141,12 @@ class Agent:
         if options.get("cache_ms"):
             raise TypeError("an agent cannot have cache_ms: a cached result would receive nothing")
         task = self.task(
-            name=name, aliases=aliases, permanent=permanent, process=process, **options
+            name=name,
+            aliases=aliases,
+            permanent=permanent,
+            process=process,
+            durable_output=durable_output,
+            **options,
         )
 
         def add(function: Callable[..., Any]) -> Any:

@@ -316,3 +316,29 @@ async def test_a_silent_task_has_no_gap_and_a_plain_one_no_entries(cluster) -> N
     assert not await cluster.client.journal.read(handles[1].task_id)
     with pytest.raises(TypeError, match=r"use @agent.task\(durable_output=True\)"):
         plain.options(durable_output=True)
+
+
+async def test_an_agent_keeps_its_newest_output_across_restarts(cluster) -> None:
+    own = Agent()
+
+    @own.mailbox("chat", durable_output=True)
+    async def chat(ctx: Context, turn: int = 0) -> None:
+        for _ in range(5):
+            ctx.emit(f"{turn:60000}")
+        await ctx.sleep(100)
+        if turn < 5:
+            ctx.restart(turn + 1)
+        await ctx.receive()
+
+    cluster.work(own)
+    await cluster.settle()
+    await cluster.client.mailboxes.send("chat", "hello")
+    (task,) = await cluster.client.tasks.list("default")
+    events = await events_of(cluster, task.task_id)
+    text = "".join(f"{turn:60000}" * 5 for turn in range(6))
+    assert (text_of(events) == text, resets(events)) == (True, 0)
+    await cluster.lose_leader()
+    gap, *rest = await events_of(cluster, task.task_id)
+    assert (gap, text_of(rest) == text[600_000:]) == (OutputGap(10), True)
+    reset, *resumed = await events_of(cluster, task.task_id, events[0])
+    assert (type(reset), resumed == [gap, *rest]) == (OutputReset, True)
