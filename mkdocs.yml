@@ -48,6 +48,8 @@ nav:
           - guides/deploying.md
           - guides/any-language.md
           - guides/http.md
+      - Agent frameworks:
+          - guides/frameworks/langgraph.md
       - Workflows:
           - guides/workflows.md
           - guides/workflow-files.md

@@ -13,6 +13,8 @@ _MODULES = {
     "coord-sdk": ("bench.drivers.coord_sdk", "CoordSdkDriver"),
     "restate": ("bench.drivers.agent_runs", "RestateDriver"),
     "temporal": ("bench.drivers.agent_runs", "TemporalDriver"),
+    "langgraph-coord": ("bench.apps.langgraph_app", "CoordGraphDriver"),
+    "langgraph-postgres": ("bench.apps.langgraph_app", "PostgresGraphDriver"),
     "floor": ("bench.drivers.floor", "FloorDriver"),
     "etcd": ("bench.drivers.etcd", "EtcdDriver"),
     "postgres": ("bench.drivers.postgres", "PostgresDriver"),

@@ -46,6 +46,7 @@ from bench.scenarios import (
     tuning,
     workflows,
 )
+from bench.scenarios.frameworks import langgraph
 from bench.scenarios.keys import watches
 from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
@@ -359,6 +360,10 @@ CLAIMS: tuple[Claim, ...] = (
     _value(
         0, "Cycle with a scrape every 5 s, times that without", SCRAPED, 0.97, "x", at_most=False
     ),
+    *[
+        _ratio(0, Headline(f"LangGraph steps, {row}", langgraph.NAME, row), "postgres", 1)
+        for row in (langgraph.ALONE, langgraph.SMALL, langgraph.LARGE)
+    ],
     _ratio(0, CHAINS, "dbos", 3),
     _ratio(0, CHAINS, "celery", 3),
     _value(0, "Steps of chains, times plain tasks", CHAIN, 0.7, "x", at_most=False),

@@ -32,6 +32,7 @@ from bench.scenarios import (
     workflows,
 )
 from bench.scenarios.base import Scenario
+from bench.scenarios.frameworks import langgraph
 from bench.scenarios.keys import watches
 from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
@@ -41,6 +42,7 @@ SCENARIOS: dict[str, Scenario] = {
     for scenario in (
         agent_run.SCENARIO,
         *agent_storage.SCENARIOS,
+        langgraph.SCENARIO,
         floor.SCENARIO,
         *load.SCENARIOS,
         end_to_end.SCENARIO,

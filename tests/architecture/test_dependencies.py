@@ -30,6 +30,9 @@ DISTRIBUTIONS = {
 OPTIONAL = {
     "boto3": {"coord.backup.s3"},
     "botocore": {"coord.backup.s3"},
+    "langchain-core": {"coord.integrations.langgraph"},
+    "langgraph": {"coord.integrations.langgraph"},
+    "ormsgpack": {"coord.integrations.langgraph"},
     "opentelemetry": {"coord.tracing.export", "coord.tracing.spans"},
     "pytest": {"coord.pytest_plugin", "chaos.testing"},
     "pytest-asyncio": {"coord.pytest_plugin"},

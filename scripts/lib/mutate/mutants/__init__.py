@@ -6,6 +6,7 @@ from typing import Final
 
 from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
+    adapters,
     backups,
     blobs,
     boards,
@@ -53,6 +54,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *grants.MUTANTS,
     *wal.MUTANTS,
     *web.MUTANTS,
+    *adapters.MUTANTS,
     *value_store.MUTANTS,
     *backups.MUTANTS,
     *waits.MUTANTS,

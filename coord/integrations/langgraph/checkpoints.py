@@ -1,0 +1,321 @@
+"""Reading and writing the checkpoints of a thread."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+import msgpack
+from langgraph.checkpoint.base import WRITES_IDX_MAP, CheckpointTuple, get_checkpoint_metadata
+
+from coord.client import Compare, Get, KeyValue, NotFoundError, Put, PutResult, RangeResult
+from coord.integrations.keys import names_in, scan
+from coord.integrations.langgraph.storage import Record, Storage, Value, decode_value, encode
+
+# In the config of a checkpoint that was read by its ID: the thread's head at that time. LangGraph
+# passes it back to `put`, which tells a deliberate branch from a stale writer by it.
+_HEAD_SEEN: Final = "__coord_head"
+# In the config of a subgraph whose parent branches off an earlier checkpoint.
+_REPLAYING: Final = "__pregel_replay_state"
+_READ_TRIES: Final = 5
+
+Config = Mapping[str, Any]
+
+
+class ThreadConflictError(Exception):
+    """A checkpoint was rejected because another writer changed the thread first."""
+
+
+class Address(NamedTuple):
+    thread: str
+    namespace: str
+    id: str  # empty for the latest checkpoint, or for none
+
+    @classmethod
+    def of(cls, config: Config) -> Address:
+        given = config.get("configurable") or {}
+        if given.get("thread_id") is None:
+            raise ValueError(
+                "the config has no thread: pass {'configurable': {'thread_id': 'my-thread'}}"
+            )
+        namespace, checkpoint = given.get("checkpoint_ns") or "", given.get("checkpoint_id") or ""
+        return cls(str(given["thread_id"]), namespace, str(checkpoint))
+
+    def config(self) -> dict[str, Any]:
+        names = "thread_id", "checkpoint_ns", "checkpoint_id"
+        return {"configurable": dict(zip(names, self, strict=True))}
+
+
+class Known(NamedTuple):
+    """A stored checkpoint, whose unchanged values its child can take over."""
+
+    id: str
+    revision: int
+    values: dict[str, Value]
+    versions: dict[str, Any]
+
+
+class Checkpoints:
+    """The checkpoints in a storage. `recent` has the last one that this process read or wrote, for
+    each thread and namespace."""
+
+    def __init__(self, storage: Storage, serde: Any, recent: dict[tuple[str, str], Known]) -> None:
+        self.storage = storage
+        self._kv = storage.client.kv
+        self._serde = serde
+        self._recent = recent
+
+    async def get(self, address: Address) -> Any:
+        """Return a checkpoint's tuple, or None if there is no such checkpoint."""
+        for _ in range(_READ_TRIES):  # retention may delete the head as soon as it has a successor
+            head = await self._kv.get(self.storage.key("head", *address[:2]))
+            if head is None:
+                return None
+            latest = head.value.decode()
+            found = await self.load(address._replace(id=address.id or latest))
+            if found is not None and address.id not in ("", latest):
+                found.config["configurable"][_HEAD_SEEN] = latest
+            if found is not None or address.id:
+                return found
+        raise LookupError(
+            f"the latest checkpoint of thread {address.thread!r} is missing: if its keys were"
+            " deleted by hand, delete the thread"
+        )
+
+    async def load(self, address: Address, wanted: Mapping[str, Any] | None = None) -> Any:
+        """Return the checkpoint with this ID, or None if it is gone or its metadata differs from
+        `wanted`."""
+        key = self.storage.key("checkpoint", *address)
+        entry = await self._kv.get(key)
+        if entry is None:
+            return None
+        try:
+            return await self._tuple_of(address, entry, wanted or {})
+        except NotFoundError:
+            if await self._kv.get(key) is None:
+                return None  # deleted with its blobs meanwhile
+        return await self._tuple_of(address, entry, wanted or {})  # a task's writes were replaced
+
+    async def _tuple_of(self, address: Address, entry: KeyValue, wanted: Mapping[str, Any]) -> Any:
+        record = Record.decode(entry.value)
+        metadata = await self._loads(record.metadata)
+        if any(metadata.get(name) != value for name, value in wanted.items()):
+            return None
+        checkpoint = await self._loads(record.body)
+        values = {name: await self._loads(value) for name, value in record.values.items()}
+        versions = dict(checkpoint["channel_versions"])
+        self._recent[address[:2]] = Known(address.id, entry.mod_revision, record.values, versions)
+        return CheckpointTuple(
+            config=address.config(),
+            checkpoint={**checkpoint, "channel_values": values},
+            metadata=metadata,
+            parent_config=address._replace(id=record.parent).config() if record.parent else None,
+            pending_writes=await self._writes(address),
+        )
+
+    async def addresses(self, config: Config | None, before: Config | None) -> list[Address]:
+        """Return the checkpoints that a config selects, newest first."""
+        given = (config or {}).get("configurable") or {}
+        thread, namespace = given.get("thread_id"), given.get("checkpoint_ns")
+        names = [] if thread is None else [str(thread)]
+        if names and namespace is not None:
+            names.append(namespace)
+        end = (before or {}).get("configurable", {}).get("checkpoint_id")
+        found = []
+        async for entry in scan(
+            self.storage.client, self.storage.key("checkpoint", *names), keys_only=True
+        ):
+            one = Address(*names_in(entry.key, self.storage.key("checkpoint")))
+            is_named = namespace in (None, one.namespace) and given.get("checkpoint_id") in (
+                None,
+                "",
+                one.id,
+            )
+            if is_named and (not end or one.id < end):
+                found.append(one)
+        return sorted(found, key=lambda one: one.id, reverse=True)
+
+    async def put(
+        self, config: Config, checkpoint: Any, metadata: Any, new_versions: Mapping[str, Any]
+    ) -> tuple[Record, int]:
+        """Make a checkpoint the head of its namespace, unless its writer is stale. Return its
+        record, and how many checkpoints the namespace has had."""
+        parent = Address.of(config)
+        address = parent._replace(id=checkpoint["id"])
+        head_key = self.storage.key("head", *address[:2])
+        metadata = get_checkpoint_metadata(config, metadata)
+        versions = dict(checkpoint["channel_versions"])
+        expected, known = parent.id, self._recent.pop(address[:2], None)
+        while True:
+            compare = [
+                Compare.value(head_key, "=", expected) if expected else Compare.missing(head_key)
+            ]
+            unchanged: dict[str, Value] = {}
+            if known is not None and known.id == parent.id:
+                unchanged = {
+                    name: value
+                    for name, value in known.values.items()
+                    if name not in new_versions
+                    and name in versions
+                    and versions[name] == known.versions.get(name)
+                }
+                # The parent still exists, and so do its blobs.
+                parent_key = self.storage.key("checkpoint", *parent)
+                compare.append(Compare.mod_revision(parent_key, "=", known.revision))
+            record = await self._record(parent, checkpoint, metadata, unchanged)
+            changes = [
+                Put(head_key, address.id, prev_kv=True),
+                Put(self.storage.key("checkpoint", *address), encode(record)),
+            ]
+            result = await self.storage.commit(compare, changes, [Get(head_key)])
+            head = result.responses[0]
+            if isinstance(head, PutResult):
+                self._recent[address[:2]] = Known(
+                    address.id, result.revision, record.values, versions
+                )
+                return record, 1 + (head.prev_kv.version if head.prev_kv else 0)
+            assert isinstance(head, RangeResult)
+            expected, known = head.kvs[0].value.decode() if head.kvs else "", None
+            if not _may_follow(expected, config, checkpoint, metadata):
+                raise ThreadConflictError(
+                    f"thread {address.thread!r} was {'changed' if expected else 'deleted'} by"
+                    " another writer, so this checkpoint was not saved: run the graph again, and"
+                    " give the tasks of a thread one concurrency key"
+                )
+
+    async def _record(
+        self, parent: Address, checkpoint: Any, metadata: Any, unchanged: Mapping[str, Value]
+    ) -> Record:
+        body = dict(checkpoint)
+        given = body.pop("channel_values")
+        # Serialize before the first await, while nothing else can change the values.
+        dumps = self._serde.dumps_typed
+        fresh = {name: dumps(value) for name, value in given.items() if name not in unchanged}
+        parts = dumps(body), dumps(metadata)
+        values = {
+            name: unchanged.get(name) or await self.storage.pack(parent.thread, fresh[name])
+            for name in given
+        }
+        deltas = [
+            name
+            for name in metadata.get("counters_since_delta_snapshot") or ()
+            if name in body["channel_versions"] and name not in given
+        ]
+        return Record(
+            parent="" if parent.id == body["id"] else parent.id,
+            body=await self.storage.pack(parent.thread, parts[0]),
+            metadata=await self.storage.pack(parent.thread, parts[1]),
+            values=values,
+            deltas=deltas,
+            owner=(metadata.get("parents") or {}).get("", ""),
+            run_id=str(metadata.get("run_id") or ""),
+        )
+
+    async def put_writes(
+        self, address: Address, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str
+    ) -> None:
+        """Add writes to those of a task. They share one key, because a part of them would look like
+        the output of a finished task. Errors, interrupts and answers replace earlier ones."""
+        key = self.storage.key("writes", *address, task_id)
+        rows = {
+            WRITES_IDX_MAP.get(channel, index): [
+                task_path,
+                channel,
+                *self._serde.dumps_typed(value),
+            ]
+            for index, (channel, value) in enumerate(writes)
+        }
+        merged, revision = rows, 0
+        while True:
+            data = encode([[index, *row] for index, row in merged.items()])
+            change = Put(key, encode(await self.storage.pack(address.thread, ("", data))))
+            result = await self.storage.commit([Compare.mod_revision(key, "=", revision)], [change])
+            if result.succeeded:
+                return
+            entry = await self._kv.get(key)
+            stored = {} if entry is None else await self._rows(entry)
+            merged = stored | {i: row for i, row in rows.items() if i < 0 or i not in stored}
+            revision = 0 if entry is None else entry.mod_revision
+
+    async def _rows(self, entry: KeyValue) -> dict[int, list[Any]]:
+        _, data = await self.storage.unpack(decode_value(entry.value))
+        return {index: row for index, *row in msgpack.unpackb(data)}
+
+    async def _writes(self, address: Address) -> list[tuple[str, str, Any]]:
+        entries = await self._kv.get_prefix(self.storage.key("writes", *address))
+        return await self._decoded(entries)
+
+    async def _decoded(
+        self, entries: Sequence[KeyValue], channels: set[str] | None = None
+    ) -> list[tuple[str, str, Any]]:
+        """Return the writes of one checkpoint in the order in which LangGraph applies them."""
+        rows = [
+            (task_path, names_in(entry.key, self.storage.prefix)[-1], index, channel, form, data)
+            for entry in entries
+            for index, (task_path, channel, form, data) in (await self._rows(entry)).items()
+            if channels is None or channel in channels
+        ]
+        return [
+            (task, channel, self._serde.loads_typed((form, data)))
+            for _, task, _, channel, form, data in sorted(rows)
+        ]
+
+    async def delta_history(self, address: Address, channels: Sequence[str]) -> dict[str, Any]:
+        """Return the last snapshot of each delta channel and the writes since then."""
+        history: dict[str, Any] = {name: {"writes": []} for name in channels}
+        head = await self._kv.get(self.storage.key("head", *address[:2]))
+        if head is None or not channels:
+            return history
+        records, writes = await self._namespace(address)
+
+        def record_of(checkpoint: str) -> Record:
+            if checkpoint not in records:
+                raise LookupError(
+                    f"checkpoint {checkpoint} of thread {address.thread!r} was deleted, but the"
+                    " requested state has a delta channel that needs it: use a later checkpoint"
+                )
+            return Record.decode(records[checkpoint])
+
+        record, remaining = record_of(address.id or head.value.decode()), set(channels)
+        # A channel without a version has never been written.
+        while remaining := remaining & set((await self._loads(record.body))["channel_versions"]):
+            if not record.parent:
+                break
+            entries, record = writes.get(record.parent, []), record_of(record.parent)
+            for write in reversed(await self._decoded(entries, remaining)):
+                history[write[1]]["writes"].append(write)
+            for name in remaining & record.values.keys():
+                history[name]["seed"] = await self._loads(record.values[name])
+                remaining.remove(name)
+        for one in history.values():
+            one["writes"].reverse()
+        return history
+
+    async def _namespace(
+        self, address: Address
+    ) -> tuple[dict[str, bytes], dict[str, list[KeyValue]]]:
+        """Return the records and the writes of a namespace, by checkpoint."""
+        records, writes = (
+            self.storage.key(kind, *address[:2]) for kind in ("checkpoint", "writes")
+        )
+        # Records are deleted before their writes, so the writes are read first.
+        by_checkpoint: dict[str, list[KeyValue]] = {}
+        for entry in await self._kv.get_prefix(writes):
+            by_checkpoint.setdefault(names_in(entry.key, writes)[0], []).append(entry)
+        entries = await self._kv.get_prefix(records)
+        return {names_in(one.key, records)[0]: one.value for one in entries}, by_checkpoint
+
+    async def _loads(self, value: Value) -> Any:
+        return self._serde.loads_typed(await self.storage.unpack(value))
+
+
+def _may_follow(head: str, config: Config, checkpoint: Any, metadata: Any) -> bool:
+    """Return whether a checkpoint may replace `head` as the latest one."""
+    given = config["configurable"]
+    parent = given.get("checkpoint_id") or ""
+    if head in (parent, checkpoint["id"], given.get(_HEAD_SEEN)):
+        return True
+    if metadata.get("source") == "fork" or (given.get("checkpoint_ns") and given.get(_REPLAYING)):
+        return True
+    # A run that found the thread empty has state, or is at its first step.
+    return not parent and not checkpoint["channel_versions"] and metadata.get("step", 0) >= 0

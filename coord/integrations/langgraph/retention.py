@@ -1,0 +1,246 @@
+"""Deleting and copying checkpoints, and freeing their blobs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final, NamedTuple
+
+from coord.client import Compare, Delete, InvalidArgumentError, KeyValue, Put, prefix_end
+from coord.integrations.keys import names_in, scan
+from coord.integrations.langgraph.checkpoints import ThreadConflictError
+from coord.integrations.langgraph.storage import Record, Storage, Value, decode_value, encode
+
+_KINDS: Final = ("head", "checkpoint", "writes")
+_UPLOAD_GRACE_MS: Final = 600_000
+
+Place = tuple[str, str]  # a namespace and a checkpoint's ID
+
+
+class Retention(NamedTuple):
+    """How many checkpoints each namespace keeps, and how many bytes the thread. None: no limit."""
+
+    keep: int | None
+    max_bytes: int | None
+
+    def is_due(self, number: int, record: Record) -> bool:
+        """Return whether to trim after the checkpoint with this number. Trimming reads the whole
+        thread, so it waits until a quarter of either limit has been written."""
+        size = sum(value.size for value in record.parts())
+        intervals = [self.keep, self.max_bytes and self.max_bytes // max(1, size)]
+        limits = [interval for interval in intervals if interval is not None]
+        return bool(limits) and number % max(1, min(limits) // 4) == 0
+
+
+class Thread(NamedTuple):
+    """The keys of a thread at one revision. `records` is ordered from the oldest to the newest."""
+
+    heads: dict[str, KeyValue]
+    records: dict[Place, Record]
+    revisions: dict[Place, int]
+    writes: dict[Place, dict[str, Value]]
+
+    def head_places(self) -> set[Place]:
+        return {(namespace, entry.value.decode()) for namespace, entry in self.heads.items()}
+
+    def values(self, places: Iterable[Place]) -> list[Value]:
+        found: list[Value] = []
+        for place in places:
+            found += self.records[place].parts() if place in self.records else ()
+            found += self.writes.get(place, {}).values()
+        return found
+
+    def blobs(self) -> set[str]:
+        return {value.blob for value in self.values({*self.records, *self.writes}) if value.blob}
+
+
+async def read_thread(storage: Storage, thread: str) -> Thread:
+    found, revision = [], 0
+    for kind in _KINDS:
+        prefix = storage.key(kind, thread)
+        page = await storage.client.kv.range(prefix, prefix_end(prefix), revision=revision)
+        revision = revision or page.revision
+        found.append([(names_in(entry.key, prefix), entry) for entry in page.kvs])
+    heads, records, writes = found
+    records.sort(key=lambda row: (row[1].create_revision, row[0]))
+    state = Thread({names[0]: entry for names, entry in heads}, {}, {}, {})
+    for (namespace, checkpoint), entry in records:
+        state.records[namespace, checkpoint] = Record.decode(entry.value)
+        state.revisions[namespace, checkpoint] = entry.create_revision
+    for (namespace, checkpoint, task), entry in writes:
+        state.writes.setdefault((namespace, checkpoint), {})[task] = decode_value(entry.value)
+    return state
+
+
+def retained(state: Thread, retention: Retention) -> set[Place]:
+    """Return the checkpoints to keep: the newest within the limits, and what those depend on."""
+    heads, kept = state.head_places(), set()
+    counts: Counter[str] = Counter()
+    blobs: set[str] = set()
+    total = 0
+    for place in reversed(state.records):
+        counts[place[0]] += 1
+        if place not in heads and counts[place[0]] > (retention.keep or len(state.records)):
+            continue
+        for value in state.values([place]):
+            total += 0 if value.blob in blobs else value.size
+            blobs.update([value.blob] if value.blob else ())
+        if place in heads or total <= (retention.max_bytes or total):
+            kept.add(place)
+    finished = {place[0] for place in heads if _is_finished_call(state, place, kept)}
+    kept = {place for place in kept if place[0] not in finished}
+    return kept | _delta_ancestors(state.records, kept)
+
+
+def _is_finished_call(state: Thread, head: Place, kept: Collection[Place]) -> bool:
+    """Return whether a namespace belongs to one call of a subgraph, in a step that is not kept. The
+    checkpoint of that step may also be yet to arrive."""
+    root, record = state.heads.get(""), state.records.get(head)
+    if root is None or record is None or ":" not in head[0] or not record.owner:
+        return False
+    is_past = record.owner < root.value.decode() and state.revisions[head] < root.mod_revision
+    return is_past and ("", record.owner) not in kept
+
+
+def _delta_ancestors(records: Mapping[Place, Record], kept: Iterable[Place]) -> set[Place]:
+    """Return the ancestors back to the last snapshot of each delta channel."""
+    seen: set[tuple[Place, str]] = set()
+    for start in kept:
+        for channel in records[start].deltas:
+            place = start[0], records[start].parent
+            while place in records and (place, channel) not in seen:
+                seen.add((place, channel))
+                if channel not in records[place].deltas:
+                    break
+                place = place[0], records[place].parent
+    return {place for place, _ in seen}
+
+
+async def trim(storage: Storage, thread: str, retention: Retention, *, thorough: bool) -> None:
+    """Delete what `retention` does not keep. With `thorough`, also delete recent uploads that no
+    checkpoint refers to, which makes their writers upload again."""
+    state = await read_thread(storage, thread)
+    kept = retained(state, retention)
+    doomed = [place for place in state.records if place not in kept]
+    # Writes can arrive before their checkpoint, but also after it was deleted.
+    doomed += [
+        place
+        for place in state.writes
+        if place not in state.records
+        and place[0] in state.heads
+        and place[1] < state.heads[place[0]].value.decode()
+    ]
+    await _delete(storage, thread, state, doomed, thorough=thorough)
+
+
+async def _delete(
+    storage: Storage, thread: str, state: Thread, doomed: Sequence[Place], *, thorough: bool
+) -> None:
+    gone = set(doomed)
+    for namespace, _ in sorted(state.head_places() & gone):
+        head = state.heads[namespace]
+        rest = [place for place in state.records if place[0] == namespace and place not in gone]
+        change = Put(head.key, rest[-1][1]) if rest else Delete(head.key)
+        await storage.commit([Compare.mod_revision(head.key, "=", head.mod_revision)], [change])
+    keys = [storage.key("checkpoint", thread, *place) for place in doomed]
+    for place in doomed:
+        keys += [
+            storage.key("writes", thread, *place, task) for task in state.writes.get(place, ())
+        ]
+    await storage.delete(keys)
+    released = {value.blob for value in state.values(doomed)}
+    await _sweep(storage, thread, released, thorough=thorough)
+
+
+async def _sweep(
+    storage: Storage, thread: str, released: Collection[str], *, thorough: bool
+) -> None:
+    """Delete the blobs that no key refers to. Those in `released` have lost their last key. Any
+    other was left by a crash, or its writer is about to refer to it."""
+    blobs = await storage.client.blobs.list(storage.blob_prefix(thread))
+    if not blobs:
+        return
+    used = (await read_thread(storage, thread)).blobs()
+    old_ms = max(blob.written_unix_ms for blob in blobs) - _UPLOAD_GRACE_MS
+    garbage = {
+        blob.name
+        for blob in blobs
+        if blob.name not in used
+        and (thorough or blob.name in released or blob.written_unix_ms < old_ms)
+    }
+    if garbage.difference(released):
+        # From here on, `Storage.commit` refuses to refer to any of the listed blobs.
+        await storage.commit((), [Put(storage.swept_key, b"")])
+        garbage -= (await read_thread(storage, thread)).blobs()
+    for name in sorted(garbage):
+        await storage.client.blobs.delete(name)
+
+
+async def delete_thread(storage: Storage, thread: str) -> None:
+    prefixes = [storage.key(kind, thread) for kind in _KINDS]
+    try:
+        await storage.commit((), [Delete(prefix, prefix_end(prefix)) for prefix in prefixes])
+    except InvalidArgumentError as error:
+        if error.reason != "TOO_LARGE":
+            raise
+        for prefix in prefixes:
+            await storage.client.kv.delete_prefix(prefix, fence=storage.fence)
+    await _sweep(storage, thread, (), thorough=True)
+
+
+async def delete_runs(storage: Storage, run_ids: Collection[str]) -> None:
+    prefix = storage.key("checkpoint")
+    threads = {
+        names_in(entry.key, prefix)[0]
+        async for entry in scan(storage.client, prefix)
+        if Record.decode(entry.value).run_id in run_ids
+    }
+    for thread in sorted(threads):
+        state = await read_thread(storage, thread)
+        doomed = [place for place, record in state.records.items() if record.run_id in run_ids]
+        await _delete(storage, thread, state, doomed, thorough=True)
+
+
+async def copy_thread(storage: Storage, source: str, target: str) -> None:
+    """Copy a thread to one that does not exist. Repeating a finished copy does nothing."""
+    while True:
+        state, existing = await read_thread(storage, source), await read_thread(storage, target)
+        if "" in existing.heads and existing.head_places() != state.head_places():
+            raise ThreadConflictError(
+                f"cannot copy to thread {target!r}, which exists: delete it, or use another ID"
+            )
+        if "" in existing.heads or await _copy(storage, state, target):
+            return
+
+
+async def _copy(storage: Storage, state: Thread, target: str) -> bool:
+    """Write the outermost graph's head last, so that the copy appears when it is complete. Return
+    False if another writer or a sweep interfered."""
+    copies: dict[str, Value] = {}
+    is_new = [Compare.missing(storage.key("head", target, ""))]
+
+    async def copied(value: Value) -> Value:
+        if value.blob and value.blob not in copies:
+            copies[value.blob] = await storage.pack(target, await storage.unpack(value))
+        return copies.get(value.blob, value)
+
+    async def write(key: str, value: bytes) -> bool:
+        return (await storage.commit(is_new, [Put(key, value)])).succeeded
+
+    for place, record in state.records.items():
+        copy = record._replace(
+            body=await copied(record.body),
+            metadata=await copied(record.metadata),
+            values={name: await copied(value) for name, value in record.values.items()},
+        )
+        if not await write(storage.key("checkpoint", target, *place), encode(copy)):
+            return False
+        for task, value in state.writes.get(place, {}).items():
+            if not await write(
+                storage.key("writes", target, *place, task), encode(await copied(value))
+            ):
+                return False
+    for namespace in sorted(state.heads, reverse=True):
+        if not await write(storage.key("head", target, namespace), state.heads[namespace].value):
+            return False
+    return True

@@ -1,0 +1,220 @@
+"""Running a graph as a task.
+
+A run consists of turns, each of which lasts until the graph ends or is interrupted. A turn is a
+step of the task, so a restarted handler sees the same questions and the same result. Within a turn,
+the checkpoints say where to continue."""
+
+from __future__ import annotations
+
+import base64
+import uuid
+from collections.abc import Mapping
+from typing import Any, Final
+
+from langchain_core.callbacks import BaseCallbackHandler
+from langchain_core.messages import AIMessage
+from langchain_core.runnables.config import merge_configs
+from langgraph.types import Command
+from pydantic_core import to_jsonable_python
+
+from agentnode import AsyncTaskContext, PermanentError
+from coord.client.durations import Duration
+from coord.integrations.langgraph.saver import CoordSaver
+from coord.integrations.usage import Budgets, charge_usage, check_budgets, rate_limits
+
+_RUN: Final = "coord_run"  # in the metadata of each checkpoint
+_EDITS: Final = ("update", "fork")  # the sources of checkpoints that `update_state` writes
+_CHUNK_CHARS: Final = 16_000  # at most 64 KiB in UTF-8
+
+
+async def run_graph(
+    ctx: AsyncTaskContext,
+    graph: Any,
+    input: Any,  # noqa: A002 - LangGraph's name
+    *,
+    thread_id: str | None = None,
+    config: Mapping[str, Any] | None = None,
+    context: Any = None,
+    budget: Budgets = None,
+    signal: str = "resume",
+    timeout_ms: Duration | None = None,
+    stream: bool = True,
+) -> Any:
+    """Run a compiled graph to its end in this task, and return its output.
+
+    The input is applied once. After a crash or a failed attempt, the graph continues from its last
+    checkpoint. A graph without a checkpointer gets a `CoordSaver`. The thread is `thread_id`, or
+    that of `config`, or else one for this task alone.
+
+    An `interrupt` suspends the task until it gets a signal, whose value is the answer. The signal
+    is named `signal`, or after the interrupt's ID. WaitTimeoutError is raised after `timeout_ms`.
+
+    The text of the models' answers and each interrupt go to `ctx.emit`, unless `stream` is false.
+    Their token usage is charged to `budget`, and their rate-limit errors raise `Overloaded`.
+    """
+    if not isinstance(ctx, AsyncTaskContext):
+        raise PermanentError(
+            "run_graph needs the context of an async handler as its first argument"
+        )
+    graph = _checked(graph)
+    given = dict((config or {}).get("configurable") or {})
+    if given.get("checkpoint_id"):
+        raise PermanentError(
+            "run_graph continues the latest checkpoint: to branch off another, call"
+            " graph.update_state first, and leave checkpoint_id out of the config"
+        )
+    threads = thread_id, given.get("thread_id"), f"task-{ctx.task_id}"
+    thread = str(next(one for one in threads if one is not None))
+    usage = _Usage(ctx, check_budgets(budget))
+    config = merge_configs(config, {"configurable": {"thread_id": thread}, "callbacks": [usage]})
+    run = _Run(ctx, graph, input, config, context, stream)
+    run.id, run.start = await ctx.step(run.begin, thread)
+    answers: dict[str, Any] = {}
+    while True:
+        turn = await ctx.step(run.turn, answers, key=f"langgraph/{run.id}/{run.turns}")
+        run.turns += 1
+        if not turn["interrupts"]:
+            form, data = turn["output"]
+            return graph.checkpointer.serde.loads_typed((form, base64.b64decode(data)))
+        answers = {}
+        for question in turn["interrupts"]:
+            key = f"langgraph/{run.id}/{run.turns}/{question['id']}"
+            event = await ctx.wait_any(signal, question["id"], timeout_ms=timeout_ms, key=key)
+            answers[question["id"]] = event.value
+
+
+def _checked(graph: Any) -> Any:
+    if not hasattr(graph, "astream") or not hasattr(graph, "checkpointer"):
+        raise PermanentError(f"run_graph needs a compiled graph, not {type(graph).__name__}")
+    for one in graph, *(inner for _, inner in graph.get_subgraphs(recurse=True)):
+        # Continuing after a crash would pass such a breakpoint without an answer.
+        if getattr(one, "interrupt_before_nodes", ()) or getattr(one, "interrupt_after_nodes", ()):
+            raise PermanentError(
+                "run_graph does not support interrupt_before and interrupt_after:"
+                " call interrupt() in the node instead"
+            )
+    if graph.checkpointer is None:
+        return graph.copy({"checkpointer": CoordSaver()})
+    if not isinstance(graph.checkpointer, CoordSaver):
+        raise PermanentError(
+            f"run_graph needs a CoordSaver, not {type(graph.checkpointer).__name__}:"
+            " compile the graph with checkpointer=CoordSaver(), or with none"
+        )
+    return graph
+
+
+class _Usage(BaseCallbackHandler):
+    """Charges each model call when it ends."""
+
+    run_inline = True
+    raise_error = True
+
+    def __init__(self, ctx: AsyncTaskContext, budget: Budgets) -> None:
+        self._ctx = ctx
+        self._budget = budget
+
+    def on_llm_end(self, response: Any, **_: Any) -> None:
+        # Alternative answers to one prompt each repeat the usage of the whole call.
+        messages = [getattr(one[0], "message", None) for one in response.generations if one]
+        usages = [one.usage_metadata for one in messages if getattr(one, "usage_metadata", None)]
+        for usage in usages or [(response.llm_output or {}).get("token_usage")]:
+            charge_usage(self._ctx, self._budget, usage)
+
+
+class _Run:
+    """One call of `run_graph`. `start` is the checkpoint that was the latest when it began."""
+
+    def __init__(
+        self, ctx: AsyncTaskContext, graph: Any, given: Any, config: Any, context: Any, stream: bool
+    ) -> None:
+        self.id = self.start = ""
+        self.turns = 0
+        self._ctx = ctx
+        self._graph = graph
+        self._input = given
+        self._config = config
+        self._context = context
+        self._stream = stream
+        self._thread = config["configurable"]["thread_id"]
+        self._head = {"configurable": {"thread_id": self._thread, "checkpoint_ns": ""}}
+
+    async def begin(self, thread: str) -> tuple[str, str]:
+        latest = await self._graph.checkpointer.aget_tuple(self._head)
+        return uuid.uuid4().hex, "" if latest is None else latest.checkpoint["id"]
+
+    async def turn(self, answers: dict[str, Any]) -> dict[str, Any]:
+        with rate_limits():
+            if await self._has_begun():
+                output, interrupts = await self._resume(answers)
+            else:
+                output, interrupts = await self._invoke(self._input)
+        if not interrupts:
+            form, data = self._graph.checkpointer.serde.dumps_typed(output)
+            return {"interrupts": [], "output": [form, base64.b64encode(data).decode()]}
+        questions = [{"id": key, "value": _as_json(one.value)} for key, one in interrupts.items()]
+        for question in questions if self._stream else ():
+            try:
+                self._ctx.emit({"interrupt": question})
+            except ValueError:  # too large; the journal has it
+                self._ctx.emit({"interrupt": {"id": question["id"]}})
+        return {"interrupts": questions}
+
+    async def _has_begun(self) -> bool:
+        """Return whether the thread has this run's input. Raises if it has moved on since."""
+        saver = self._graph.checkpointer
+        latest = await saver.aget_tuple(self._head)
+        if latest is not None and latest.metadata.get(_RUN) == self.id:
+            return True
+        if latest is not None and latest.checkpoint["id"] == self.start:
+            return self.turns > 0  # a run that continues a thread may be interrupted in place
+        if not self.turns and not [
+            _ async for _ in saver.alist(self._head, filter={_RUN: self.id}, limit=1)
+        ]:
+            return False
+        if latest is not None and latest.metadata.get("source") in _EDITS:
+            return True
+        raise PermanentError(
+            f"thread {self._thread!r} was {'deleted' if latest is None else 'continued'} by another"
+            " run while this one was unfinished: give the tasks of a thread one concurrency key,"
+            " with strategy='ordered'"
+        )
+
+    async def _resume(self, answers: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
+        if not answers:
+            return await self._invoke(None)
+        state = await self._graph.aget_state(self._head)
+        pending = {one.id for one in state.interrupts}
+        if self._ctx.attempt > 1 or any(task.error for task in state.tasks):
+            # A node may have taken its answer and then failed. LangGraph would use the same answer
+            # for its next interrupt too, so see which ones the graph still asks for.
+            output, interrupts = await self._invoke(None)
+            if not interrupts.keys() & answers.keys():
+                return output, interrupts
+            pending = set(interrupts)
+        wanted = {key: answer for key, answer in answers.items() if key in pending}
+        return await self._invoke(Command(resume=wanted) if wanted else None)
+
+    async def _invoke(self, given: Any) -> tuple[Any, dict[str, Any]]:
+        """Run the graph until it stops. Return its output, and its interrupts by ID."""
+        output, interrupts = None, {}
+        async for namespace, mode, data in self._graph.astream(
+            given,
+            merge_configs(self._config, {"metadata": {_RUN: self.id}}),
+            context=self._context,
+            stream_mode=["values", "updates", *(["messages"] if self._stream else [])],
+            subgraphs=True,
+            durability="sync",
+        ):
+            if mode == "messages":
+                text = str(data[0].text) if isinstance(data[0], AIMessage) else ""
+                for start in range(0, len(text), _CHUNK_CHARS):
+                    self._ctx.emit(text[start : start + _CHUNK_CHARS])
+            elif mode == "values" and not namespace:
+                output = data
+            elif not namespace and isinstance(data, dict):
+                interrupts.update({one.id: one for one in data.get("__interrupt__", ())})
+        return output, interrupts
+
+
+def _as_json(value: Any) -> Any:
+    return to_jsonable_python(value, bytes_mode="base64", inf_nan_mode="null", fallback=repr)

@@ -1,0 +1,220 @@
+"""The checkpointer."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from typing import Any, Final, TypeVar
+
+import structlog
+from langgraph.checkpoint.base import BaseCheckpointSaver
+
+from coord.client import Client, CoordError, Fence
+from coord.integrations.connection import AnyClient, Connection, Work
+from coord.integrations.keys import check_prefix
+from coord.integrations.langgraph import retention
+from coord.integrations.langgraph.checkpoints import Address, Checkpoints, Config, Known
+from coord.integrations.langgraph.retention import Retention
+from coord.integrations.langgraph.serializer import SafeSerializer
+from coord.integrations.langgraph.storage import Storage
+
+_T = TypeVar("_T")
+_RECENT_THREADS: Final = 1_024
+
+
+class _Recent(OrderedDict[tuple[str, str], Known]):
+    def __setitem__(self, key: tuple[str, str], value: Known) -> None:
+        super().__setitem__(key, value)
+        if len(self) > _RECENT_THREADS:
+            self.popitem(last=False)
+
+
+class CoordSaver(BaseCheckpointSaver):
+    """A LangGraph checkpointer that stores threads in the cluster, for async and blocking graphs.
+
+    Without `client`, it uses the client of the running task. Inside a task, its writes are fenced
+    by the task's lease. Of two runs that continue the same checkpoint, the second raises
+    ThreadConflictError.
+
+    Each thread keeps its latest `keep` checkpoints, as long as they fit in `max_bytes`; None lifts
+    a limit. `types` lists the classes in the state that are more than plain data (see
+    `SafeSerializer`), and `serde` replaces that serializer. All keys start with `prefix`.
+    """
+
+    def __init__(
+        self,
+        client: AnyClient | None = None,
+        *,
+        keep: int | None = 50,
+        max_bytes: int | None = 256 * 1024 * 1024,
+        types: Iterable[type] = (),
+        serde: Any = None,
+        prefix: str = "langgraph/",
+    ) -> None:
+        for name, limit in ("keep", keep), ("max_bytes", max_bytes):
+            if limit is not None and (type(limit) is not int or limit < 1):
+                raise ValueError(f"{name} must be a positive integer or None, not {limit!r}")
+        if serde is not None and types:
+            raise ValueError("pass either types or serde: SafeSerializer(types) combines them")
+        super().__init__(serde=serde or SafeSerializer(types))
+        self._connection = Connection(client, "CoordSaver")
+        self._retention = Retention(keep, max_bytes)
+        self._prefix = check_prefix(prefix)
+        self._recent = _Recent()
+
+    def get_tuple(self, config: Config) -> Any:
+        return self._block(Checkpoints.get, Address.of(config))
+
+    async def aget_tuple(self, config: Config) -> Any:
+        return await self._run(Checkpoints.get, Address.of(config))
+
+    def list(
+        self,
+        config: Config | None,
+        *,
+        filter: Mapping[str, Any] | None = None,  # noqa: A002 - LangGraph's name
+        before: Config | None = None,
+        limit: int | None = None,
+    ) -> Iterator[Any]:
+        count = 0
+        for address in self._block(Checkpoints.addresses, config, before):
+            if limit is not None and count >= limit:
+                return
+            if (found := self._block(Checkpoints.load, address, filter)) is not None:
+                count += 1
+                yield found
+
+    async def alist(
+        self,
+        config: Config | None,
+        *,
+        filter: Mapping[str, Any] | None = None,  # noqa: A002
+        before: Config | None = None,
+        limit: int | None = None,
+    ) -> AsyncIterator[Any]:
+        count = 0
+        for address in await self._run(Checkpoints.addresses, config, before):
+            if limit is not None and count >= limit:
+                return
+            if (found := await self._run(Checkpoints.load, address, filter)) is not None:
+                count += 1
+                yield found
+
+    def put(self, config: Config, checkpoint: Any, metadata: Any, new_versions: Any) -> Any:
+        return self._block(self._put, config, checkpoint, metadata, new_versions)
+
+    async def aput(self, config: Config, checkpoint: Any, metadata: Any, new_versions: Any) -> Any:
+        return await self._run(self._put, config, checkpoint, metadata, new_versions)
+
+    def put_writes(
+        self, config: Config, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
+    ) -> None:
+        self._block(Checkpoints.put_writes, Address.of(config), writes, task_id, task_path)
+
+    async def aput_writes(
+        self, config: Config, writes: Sequence[tuple[str, Any]], task_id: str, task_path: str = ""
+    ) -> None:
+        await self._run(Checkpoints.put_writes, Address.of(config), writes, task_id, task_path)
+
+    def get_delta_channel_history(self, *, config: Config, channels: Sequence[str]) -> Any:
+        return self._block(Checkpoints.delta_history, Address.of(config), channels)
+
+    async def aget_delta_channel_history(self, *, config: Config, channels: Sequence[str]) -> Any:
+        return await self._run(Checkpoints.delta_history, Address.of(config), channels)
+
+    def delete_thread(self, thread_id: str) -> None:
+        self._block(_prune, [thread_id], "delete")
+
+    async def adelete_thread(self, thread_id: str) -> None:
+        await self._run(_prune, [thread_id], "delete")
+
+    def prune(self, thread_ids: Sequence[str], *, strategy: str = "keep_latest") -> None:
+        self._block(_prune, thread_ids, strategy)
+
+    async def aprune(self, thread_ids: Sequence[str], *, strategy: str = "keep_latest") -> None:
+        await self._run(_prune, thread_ids, strategy)
+
+    def delete_for_runs(self, run_ids: Sequence[str]) -> None:
+        self._block(_delete_runs, run_ids)
+
+    async def adelete_for_runs(self, run_ids: Sequence[str]) -> None:
+        await self._run(_delete_runs, run_ids)
+
+    def copy_thread(self, source_thread_id: str, target_thread_id: str) -> None:
+        self._block(_copy, source_thread_id, target_thread_id)
+
+    async def acopy_thread(self, source_thread_id: str, target_thread_id: str) -> None:
+        await self._run(_copy, source_thread_id, target_thread_id)
+
+    def get_next_version(self, current: Any, channel: None) -> Any:
+        if isinstance(current, str):  # the thread was imported from another checkpointer
+            return f"{int(current.partition('.')[0]) + 1:032}"
+        return (current or 0) + 1
+
+    async def _put(
+        self,
+        checkpoints: Checkpoints,
+        config: Config,
+        checkpoint: Any,
+        metadata: Any,
+        versions: Any,
+    ) -> Any:
+        address = Address.of(config)._replace(id=checkpoint["id"])
+        record, number = await checkpoints.put(config, checkpoint, metadata, versions)
+        if self._retention.is_due(number, record):
+            try:
+                await retention.trim(
+                    checkpoints.storage, address.thread, self._retention, thorough=False
+                )
+            except CoordError as error:  # the checkpoint is saved, and the next trim catches up
+                log = structlog.get_logger("coord.integrations.langgraph")
+                log.warning(
+                    "old checkpoints were not deleted", thread=address.thread, error=str(error)
+                )
+        return address.config()
+
+    async def _run(self, operation: Callable[..., Awaitable[_T]], *args: Any) -> _T:
+        return await self._connection.run(self._work(operation, args))
+
+    def _block(self, operation: Callable[..., Awaitable[_T]], *args: Any) -> _T:
+        return self._connection.run_blocking(self._work(operation, args))
+
+    def _work(self, operation: Callable[..., Awaitable[_T]], args: Sequence[Any]) -> Work[_T]:
+        def work(client: Client, fence: Fence | None) -> Awaitable[_T]:
+            storage = Storage(client, fence, self._prefix)
+            return operation(Checkpoints(storage, self.serde, self._recent), *args)
+
+        return work
+
+
+async def _prune(checkpoints: Checkpoints, threads: Sequence[str], strategy: str) -> None:
+    if strategy not in ("keep_latest", "delete"):
+        raise ValueError(f"strategy must be 'keep_latest' or 'delete', not {strategy!r}")
+    for thread in _ids("thread_ids", threads):
+        if strategy == "delete":
+            await retention.delete_thread(checkpoints.storage, thread)
+        else:
+            await retention.trim(checkpoints.storage, thread, Retention(1, None), thorough=True)
+
+
+async def _delete_runs(checkpoints: Checkpoints, run_ids: Sequence[str]) -> None:
+    if wanted := set(_ids("run_ids", run_ids)) - {""}:
+        await retention.delete_runs(checkpoints.storage, wanted)
+
+
+async def _copy(checkpoints: Checkpoints, source: str, target: str) -> None:
+    await retention.copy_thread(checkpoints.storage, str(source), str(target))
+
+
+def _ids(name: str, ids: Sequence[str]) -> list[str]:
+    if isinstance(ids, str):
+        raise TypeError(f"{name} must be a list of IDs, not a string")
+    return [str(one) for one in ids]

@@ -1,0 +1,153 @@
+"""How threads are stored. Under the saver's prefix:
+
+    head/THREAD/NAMESPACE/                   the ID of the latest checkpoint
+    checkpoint/THREAD/NAMESPACE/ID/          a Record
+    writes/THREAD/NAMESPACE/ID/TASK/         the pending writes of one task, as one Value
+    swept                                    written before unreferenced blobs are deleted
+    blob/DIGEST/RANDOM                       a blob with a large value of the thread
+
+Nodes hold keys in memory, so only small values are in them. A blob never changes, and counts only
+once a transaction refers to it. That is how the task's fence covers blobs too."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import uuid
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+import msgpack
+import zstandard
+
+from coord.client import (
+    BlobInfo,
+    Client,
+    Compare,
+    CoordError,
+    DefiniteError,
+    Delete,
+    Fence,
+    Get,
+    Put,
+    TxnResult,
+)
+from coord.integrations.keys import path
+
+INLINE_BYTES: Final = 4_096
+_COMPRESSED_SIZES: Final = range(512, 65_536)  # larger values become blobs either way
+BATCH_KEYS: Final = 100
+
+
+class Value(NamedTuple):
+    """A serialized value of `size` bytes. It is in `data`, compressed if that is shorter than
+    `size`, or else in `blob`."""
+
+    form: str
+    size: int
+    data: bytes = b""
+    blob: str = ""
+
+
+class Record(NamedTuple):
+    """A checkpoint. `body` is the checkpoint without its channel values. `deltas` names the delta
+    channels whose values follow from the writes of its ancestors. `owner` is the checkpoint of the
+    outermost graph that a subgraph runs in."""
+
+    parent: str
+    body: Value
+    metadata: Value
+    values: dict[str, Value]
+    deltas: list[str]
+    owner: str
+    run_id: str
+
+    @classmethod
+    def decode(cls, data: bytes) -> Record:
+        parent, body, metadata, values, *rest = msgpack.unpackb(data)
+        channels = {name: Value(*value) for name, value in values.items()}
+        return cls(parent, Value(*body), Value(*metadata), channels, *rest)
+
+    def parts(self) -> list[Value]:
+        return [self.body, self.metadata, *self.values.values()]
+
+
+def encode(stored: Record | Value | list[Any]) -> bytes:
+    return msgpack.packb(stored)
+
+
+def decode_value(data: bytes) -> Value:
+    return Value(*msgpack.unpackb(data))
+
+
+def batches(items: Sequence[Any]) -> Iterator[Sequence[Any]]:
+    for start in range(0, len(items), BATCH_KEYS):
+        yield items[start : start + BATCH_KEYS]
+
+
+class Storage:
+    """The keys and blobs of a saver, for the duration of one of its calls."""
+
+    def __init__(self, client: Client, fence: Fence | None, prefix: str) -> None:
+        self.client = client
+        self.fence = fence
+        self.prefix = prefix
+        self.swept_key = prefix + "swept"
+        self._uploads: list[BlobInfo] = []  # that no key refers to yet
+
+    def key(self, kind: str, *names: str) -> str:
+        return self.prefix + path(kind, *names)
+
+    def blob_prefix(self, thread: str) -> str:
+        digest = hashlib.sha256(path(thread).encode()).hexdigest()  # blob names are short
+        return self.key("blob", digest[:32])
+
+    async def pack(self, thread: str, serialized: tuple[str, bytes]) -> Value:
+        """Return a value for the next `commit`, and upload it if it is large."""
+        form, data = serialized[0], bytes(serialized[1])
+        short = (
+            min(data, zstandard.compress(data), key=len) if len(data) in _COMPRESSED_SIZES else data
+        )
+        if len(short) <= INLINE_BYTES:
+            return Value(form, len(data), short)
+        blob = await self.client.blobs.put(self.blob_prefix(thread) + uuid.uuid4().hex, data)
+        self._uploads.append(blob)
+        return Value(form, len(data), blob=blob.name)
+
+    async def unpack(self, value: Value) -> tuple[str, bytes]:
+        if value.blob:
+            return value.form, await self.client.blobs.get(value.blob)
+        if len(value.data) == value.size:
+            return value.form, value.data
+        if zstandard.frame_content_size(value.data) not in _COMPRESSED_SIZES:
+            raise ValueError(f"a checkpoint under {self.prefix!r} is corrupt: delete its thread")
+        return value.form, zstandard.decompress(value.data)
+
+    async def commit(
+        self,
+        compare: Sequence[Compare],
+        changes: Sequence[Put | Delete],
+        failure: Sequence[Get] = (),
+    ) -> TxnResult:
+        """Run a transaction that refers to the values packed since the last one. It also fails if a
+        sweep may have taken their blobs for garbage. After a failure, pack them again."""
+        uploads, self._uploads = self._uploads, []
+        if uploads:  # a blob's version is the revision at which its upload began
+            compare = [*compare, Compare.mod_revision(self.swept_key, "<", uploads[0].version)]
+        try:
+            result = await self.client.kv.txn(compare, changes, failure, fence=self.fence)
+        except DefiniteError:
+            await self._discard(uploads)
+            raise
+        if not result.succeeded:
+            await self._discard(uploads)
+        return result
+
+    async def delete(self, keys: Sequence[str | bytes]) -> None:
+        for batch in batches(keys):
+            await self.commit((), [Delete(key) for key in batch])
+
+    async def _discard(self, uploads: Sequence[BlobInfo]) -> None:
+        with contextlib.suppress(CoordError):  # a sweep deletes what is left
+            for blob in uploads:
+                await self.client.blobs.delete(blob.name)

@@ -1,0 +1,41 @@
+"""Bugs in the adapters for LangGraph, A2A and MCP. Their tests need the extras."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from scripts.lib.mutate.mutant import Mutant, mutant
+
+_SAVER: Final = "tests/adapters/langgraph_adapter/test_saver.py"
+_RUN: Final = "tests/adapters/langgraph_adapter/test_run.py"
+
+MUTANTS: Final[tuple[Mutant, ...]] = (
+    mutant(
+        "stale-graph-writer-is-accepted",
+        "coord/integrations/langgraph/checkpoints.py",
+        "if not _may_follow(expected, config, checkpoint, metadata):",
+        "if False:",
+        _SAVER,
+    ),
+    mutant(
+        "checkpoints-are-not-fenced",
+        "coord/integrations/langgraph/storage.py",
+        "failure, fence=self.fence)",
+        "failure)",
+        _SAVER,
+    ),
+    mutant(
+        "retention-breaks-delta-channels",
+        "coord/integrations/langgraph/retention.py",
+        "return kept | _delta_ancestors(state.records, kept)",
+        "return kept",
+        _SAVER,
+    ),
+    mutant(
+        "one-answer-serves-two-interrupts",
+        "coord/integrations/langgraph/run.py",
+        "if self._ctx.attempt > 1 or any(task.error for task in state.tasks):",
+        "if False:",
+        _RUN,
+    ),
+)

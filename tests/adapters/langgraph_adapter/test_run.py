@@ -1,0 +1,258 @@
+"""Graphs as tasks: crashes, interrupts, usage and streaming, and the guide's example."""
+
+from __future__ import annotations
+
+import asyncio
+import operator
+from collections import Counter
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Annotated, Any, TypedDict
+
+import pytest
+
+from tests.support.extras import needs_extra
+
+needs_extra("langgraph")
+
+from langchain_core.language_models.fake_chat_models import GenericFakeChatModel
+from langchain_core.messages import AIMessage
+from langgraph.graph import START, StateGraph
+from langgraph.types import interrupt
+
+from agentnode import Agent, Context, Retry, current_context, days
+from coord.client import Budget, Client, OutputChunk, TaskFailedError, TaskState
+from coord.integrations.langgraph import CoordSaver, CoordStore, run_graph
+from coord.testing import LocalCluster, crash_everywhere
+from tests.support.agent_processes import agent as agent_process
+from tests.support.pages import Page, Shell
+from tests.support.rpc import local_node
+
+pytestmark = pytest.mark.slow
+
+
+class Log(TypedDict):
+    log: Annotated[list[str], operator.add]
+
+
+def chain(*nodes: Any, **options: Any) -> Any:
+    named = [(f"n{number}", node) for number, node in enumerate(nodes)]
+    return StateGraph(Log).add_sequence(named).add_edge(START, "n0").compile(**options)
+
+
+def task_for(cluster: LocalCluster, graph: Any, task: Any = None, **options: Any) -> Any:
+    agent = Agent()
+
+    @agent.task(**(task or {}))
+    async def chat(ctx: Context, text: str) -> list[str]:
+        return (await run_graph(ctx, graph, {"log": [text]}, **options))["log"]
+
+    cluster.work(agent, workers=2)
+    return chat
+
+
+async def ask(state: Log) -> Log:
+    return {"log": [interrupt("first?"), interrupt("second?")]}
+
+
+async def test_the_guide(cluster: LocalCluster) -> None:
+    page = Page("guides/frameworks/langgraph.md")
+    guide, shell = page.module(), Shell(cluster.client.endpoints)
+    cluster.work(guide.agent)
+    await shell.run(page.block("coord task signal"))
+    assert await guide.chat.handle(shell.variables["task"]).result() == "Refunded."
+    assert await guide.ask(cluster.client, "bob", "order 8") == "Refund order 8?"
+
+
+@pytest.mark.parametrize("victim", ["a", "b", "c"])
+async def test_a_crash_repeats_only_the_running_node(cluster: LocalCluster, victim: str) -> None:
+    runs: Counter[str] = Counter()
+
+    def node(name: str) -> Any:
+        async def run(state: Log) -> Log:
+            runs[name] += 1
+            if name == victim and runs[name] == 1:
+                await cluster.crash()
+            return {"log": [name]}
+
+        return run
+
+    handle = await task_for(cluster, chain(*map(node, "abc"))).submit("input")
+    assert await handle.result() == ["input", "a", "b", "c"]
+    assert runs == Counter("abc" + victim)
+
+
+async def test_a_crash_at_any_record_applies_input_and_answers_once() -> None:
+    async def scenario(cluster: LocalCluster) -> None:
+        handle = await task_for(cluster, chain(ask), thread_id="t").submit("input")
+        await handle.signal("resume", "one")
+        await handle.signal("resume", "two")
+        assert await handle.result() == ["input", "one", "two"]
+
+    await crash_everywhere(scenario)
+
+
+@pytest.mark.parametrize("is_nested", [False, True])
+async def test_a_failure_between_two_interrupts_does_not_reuse_the_answer(
+    cluster: LocalCluster, is_nested: bool
+) -> None:
+    outages = [ConnectionError("try again")]
+
+    async def flaky(state: Log) -> Log:
+        first = interrupt("first?")
+        if outages:
+            raise outages.pop()
+        return {"log": [first, interrupt("second?")]}
+
+    handle = await task_for(cluster, chain(chain(flaky) if is_nested else flaky)).submit("input")
+    await handle.signal("resume", "yes")
+    await cluster.advance(days=3)
+    assert await handle.status() is TaskState.SUSPENDED
+    await handle.signal("resume", "no")
+    assert (await handle.result())[-2:] == ["yes", "no"]
+
+
+async def test_parallel_interrupts_are_answered_by_id(cluster: LocalCluster) -> None:
+    builder = StateGraph(Log)
+    for name in "ab":
+        builder.add_node(name, lambda state, name=name: {"log": [name + interrupt(name)]})
+        builder.add_edge(START, name)
+    handle = await task_for(cluster, builder.compile()).submit("input")
+    questions = []
+    async for event in handle.stream():
+        if isinstance(event, OutputChunk):
+            questions.append(event.value["interrupt"])
+        if len(questions) == 2:
+            break
+    for question in reversed(questions):
+        await handle.signal(question["id"], question["value"].upper())
+    assert await handle.result() == ["input", "aA", "bB"]
+
+
+async def test_a_run_that_another_has_overtaken_fails(cluster: LocalCluster) -> None:
+    chat = task_for(cluster, chain(ask), thread_id="t")
+    first = await chat.submit("first")
+    await cluster.advance(1)
+    await chat.submit("second")
+    await cluster.advance(1)
+    await first.signal("resume", "yes")
+    with pytest.raises(TaskFailedError, match="was continued by another run"):
+        await first.result()
+
+
+async def test_an_unanswered_interrupt_times_out(cluster: LocalCluster) -> None:
+    chat = task_for(cluster, chain(ask), {"retry": Retry(1)}, timeout_ms=days(1))
+    with pytest.raises(TaskFailedError, match="WaitTimeoutError"):
+        await (await chat.submit("input")).result()
+
+
+async def test_a_static_breakpoint_is_refused(cluster: LocalCluster) -> None:
+    chat = task_for(cluster, chain(chain(ask, interrupt_before=["n0"])))
+    with pytest.raises(TaskFailedError, match=r"call interrupt\(\) in the node"):
+        await (await chat.submit("input")).result()
+
+
+async def test_nodes_reach_the_store_and_the_task(cluster: LocalCluster) -> None:
+    store, refunds = CoordStore(), []
+
+    def remember(state: Log) -> Log:  # runs in a thread
+        store.put(("users",), "ada", {"likes": "tea"})
+        return {"log": []}
+
+    async def pay() -> None:
+        refunds.append("order-7")
+
+    async def refund(state: Log) -> Log:
+        await current_context().once(pay, key="order-7")
+        return {"log": [(await store.aget(("users",), "ada")).value["likes"], interrupt("done?")]}
+
+    graph = chain(remember, refund, checkpointer=CoordSaver(), store=store)
+    handle = await task_for(cluster, graph).submit("input")
+    await handle.signal("resume", "yes")
+    assert (await handle.result(), refunds) == (["input", "tea", "yes"], ["order-7"])
+
+
+async def test_tokens_are_streamed(cluster: LocalCluster) -> None:
+    model = GenericFakeChatModel(messages=iter(["two words"]))
+
+    async def answer(state: Log) -> Log:
+        return {"log": [(await model.ainvoke("hi")).content]}
+
+    handle = await task_for(cluster, chain(answer)).submit("input")
+    chunks = [one.value async for one in handle.stream() if isinstance(one, OutputChunk)]
+    assert chunks == ["two", " ", "words"]
+
+
+async def test_usage_is_charged_once_and_a_rate_limit_costs_no_attempt(
+    cluster: LocalCluster,
+) -> None:
+    usage = {"input_tokens": 30, "output_tokens": 12, "total_tokens": 42}
+    model = GenericFakeChatModel(messages=iter([AIMessage("hi", usage_metadata=usage)]))
+    response = SimpleNamespace(status_code=429, headers={"retry-after": "90"})
+    fields = {"__module__": "openai", "status_code": 429, "response": response}
+    limited, times = [type("RateLimitError", (Exception,), fields)()], []
+
+    async def answer(state: Log) -> Log:
+        return {"log": [(await model.ainvoke("hi")).content]}
+
+    async def throttled(state: Log) -> Log:
+        times.append(cluster.now)
+        if limited:
+            raise limited.pop()
+        return {"log": [interrupt("send?")]}
+
+    await cluster.client.limits.set("tokens", budget=Budget(1_000, period_ms=days(1)))
+    task = {"retry": Retry(1), "limits": {"tokens": 0}}
+    chat = task_for(cluster, chain(answer, throttled), task, budget="tokens", stream=False)
+    handle = await chat.submit("input")
+    await handle.signal("resume", "yes")
+    assert await handle.result() == ["input", "hi", "yes"]
+    assert (times[1] - times[0]).total_seconds() >= 90
+    assert (await cluster.client.limits.get("tokens")).spent == 42
+
+
+APP = """
+import operator, os, signal
+from typing import Annotated, TypedDict
+from langgraph.graph import START, StateGraph
+from agentnode import Agent, Context, Retry
+from coord.integrations.langgraph import run_graph
+
+class Log(TypedDict):
+    log: Annotated[list[str], operator.add]
+
+def node(name):
+    async def run(state):
+        with open("runs", "a") as runs:
+            runs.write(name)
+        if os.environ["VICTIM"] == name:
+            os.kill(os.getpid(), signal.SIGKILL)
+        return {"log": [name]}
+    return name, run
+
+graph = StateGraph(Log).add_sequence([*map(node, "abc")]).add_edge(START, "a").compile()
+agent = Agent()
+
+@agent.task(retry=Retry(10))
+async def chat(ctx: Context) -> str:
+    return "".join((await run_graph(ctx, graph, {"log": [">"]}))["log"])
+"""
+
+
+@pytest.mark.long
+@pytest.mark.integration
+async def test_another_worker_continues_after_kill_9_in_each_node(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "app.py").write_text(APP)
+    async with local_node() as node, Client(node.address) as client:
+        task = await client.tasks.submit("default", b"{}", type="chat")
+        arguments = "run", "app:agent", "--endpoints", node.address, "--lease-ttl-ms", "5000"
+        for victim in "abc":
+            monkeypatch.setenv("VICTIM", victim)
+            async with agent_process(tmp_path, *arguments) as worker:
+                assert await worker.wait(120) == -9
+        monkeypatch.setenv("VICTIM", "")
+        async with agent_process(tmp_path, *arguments):
+            assert await task.result(timeout_ms=120_000) == b'">abc"'
+    assert await asyncio.to_thread((tmp_path / "runs").read_text) == "aabbcc"

@@ -1,0 +1,318 @@
+"""The checkpointer: LangGraph's conformance suite, stale writers, retention and serialization."""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import operator
+import random
+import sys
+from dataclasses import dataclass
+from typing import Annotated, Any, NamedTuple, TypedDict
+
+import pytest
+
+from tests.support.extras import needs_extra
+
+needs_extra("langgraph")
+
+import ormsgpack
+from langchain_core.messages import AIMessage
+from langgraph.channels.delta import DeltaChannel
+from langgraph.checkpoint.serde.jsonplus import JsonPlusSerializer
+from langgraph.graph import END, START, StateGraph
+from langgraph.types import Command, Send, interrupt
+from pydantic import BaseModel
+
+from agentnode import Agent, Context
+from coord.client import Client, StaleFencingTokenError
+from coord.client.sync import Client as BlockingClient
+from coord.integrations.langgraph import CoordSaver, CoordStore, SafeSerializer, ThreadConflictError
+from coord.testing import LocalCluster
+
+pytestmark = pytest.mark.slow
+
+THREAD = {"configurable": {"thread_id": "a/b"}}
+MB = 1_000_000
+
+
+class Log(TypedDict, total=False):
+    log: Annotated[list[str], operator.add]
+    document: bytes
+
+
+def chain(saver: Any, *nodes: Any, state: type = Log) -> Any:
+    named = [(f"n{number}", node) for number, node in enumerate(nodes)]
+    return StateGraph(state).add_sequence(named).add_edge(START, "n0").compile(checkpointer=saver)
+
+
+def says(text: str) -> Any:
+    async def node(state: Any) -> Any:
+        return {"log": [text]}
+
+    return node
+
+
+async def stored(client: Client) -> tuple[int, int]:
+    """Return the number of checkpoints, and the bytes in blobs."""
+    blobs = await client.blobs.list("langgraph/")
+    return len(await client.kv.get_prefix("langgraph/checkpoint/")), sum(one.size for one in blobs)
+
+
+async def test_the_conformance_suite_passes(cluster: LocalCluster) -> None:
+    needs_extra("langgraph-conformance")
+    from langgraph.checkpoint.conformance import checkpointer_test, validate
+
+    @checkpointer_test(name="CoordSaver")
+    async def saver() -> Any:
+        yield CoordSaver(cluster.client)
+
+    results = (await validate(saver)).results.values()
+    assert [failure for one in results for failure in one.failures or ()] == []
+    assert all(one.detected for one in results)
+    assert sum(one.tests_passed for one in results) >= 81
+
+
+@pytest.mark.parametrize("durability", ["sync", "async", "exit"])
+@pytest.mark.parametrize("is_new", [True, False])
+async def test_the_stale_one_of_two_writers_is_rejected(
+    cluster: LocalCluster, durability: str, is_new: bool
+) -> None:
+    fast = chain(CoordSaver(cluster.client), says("fast"))
+    before = [] if is_new else (await fast.ainvoke({"log": []}, THREAD))["log"]
+
+    class Overtaken(CoordSaver):
+        async def aget_tuple(self, config: Any) -> Any:
+            found = await super().aget_tuple(config)
+            await asyncio.create_task(fast.ainvoke({"log": []}, THREAD))
+            return found
+
+    with pytest.raises(ThreadConflictError, match="'a/b' was changed by another writer"):
+        await chain(Overtaken(cluster.client), says("slow")).ainvoke(
+            {"log": ["question"]}, THREAD, durability=durability
+        )
+    assert (await fast.aget_state(THREAD)).values["log"] == [*before, "fast"]
+
+
+async def test_a_task_that_lost_its_lease_cannot_write(cluster: LocalCluster) -> None:
+    agent, graph, store = Agent(), chain(CoordSaver(), says("late")), CoordStore()
+    late: list[asyncio.Future[Any]] = []
+
+    async def write_later() -> list[Any]:
+        await asyncio.sleep(5)
+        writes = graph.ainvoke({"log": []}, THREAD), store.aput(("a",), "key", {})
+        return await asyncio.gather(*writes, return_exceptions=True)
+
+    @agent.task()
+    async def leave(ctx: Context) -> None:
+        late.append(asyncio.create_task(write_later()))
+
+    cluster.work(agent)
+    await (await leave.submit()).result()
+    assert [type(one) for one in await late[0]] == [StaleFencingTokenError] * 2
+    assert await cluster.client.kv.get_prefix("langgraph/") == []
+
+
+@pytest.mark.parametrize("durability", ["sync", "exit"])
+async def test_time_travel_branches_also_through_a_subgraph(
+    cluster: LocalCluster, durability: str
+) -> None:
+    inner = chain(True, says("inner"))
+    graph = chain(CoordSaver(cluster.client), says("a"), inner)
+    first = await graph.ainvoke({"log": []}, THREAD)
+    await graph.ainvoke({"log": ["again"]}, THREAD)
+    early = [one async for one in graph.aget_state_history(THREAD) if one.next == ("n1",)][-1]
+    assert await graph.ainvoke(None, early.config, durability=durability) == first
+    edited = await graph.aupdate_state(early.config, {"log": ["edit"]})
+    assert (await graph.aget_state(THREAD)).values["log"] == ["a", "edit"]
+    assert "edit" in (await graph.ainvoke(None, edited, durability=durability))["log"]
+    branch = await graph.ainvoke({"log": ["other"]}, early.config, durability=durability)
+    assert branch["log"][:3] == ["a", "other", "a"]
+    assert (await graph.aget_state(THREAD)).values == branch
+
+
+async def test_a_blocking_graph_is_interrupted_and_resumed(cluster: LocalCluster) -> None:
+    def converse() -> tuple[list[str], int, int]:
+        with BlockingClient() as client:
+            saver = CoordSaver(client)
+            graph = chain(saver, lambda state: {"log": [interrupt("name?")]})
+            graph.invoke({"log": []}, THREAD)
+            saver.copy_thread("a/b", "copy")
+            copy = {"configurable": {"thread_id": "copy"}}
+            log = graph.invoke(Command(resume="Ada"), copy)["log"]
+            saver.prune(["copy"])
+            saver.delete_thread("a/b")
+            return log, len(list(saver.list(copy))), len(list(saver.list(THREAD)))
+
+    assert await asyncio.to_thread(converse) == (["Ada"], 1, 0)
+
+
+async def test_retention_bounds_checkpoints_of_6_mb(cluster: LocalCluster) -> None:
+    client, source, totals = cluster.client, random.Random(0), []
+    documents: list[bytes] = []
+
+    async def rewrite(state: Log) -> Log:
+        totals.append((await stored(client))[1])
+        documents[:] = [source.randbytes(6 * MB)]
+        return {"document": documents[0]}
+
+    saver = CoordSaver(client, max_bytes=20 * MB)
+    graph = chain(saver, *[rewrite] * 5, says("unchanged"), says("unchanged"))
+    await graph.ainvoke({"log": []}, THREAD, durability="sync")
+    assert 6 * MB < max(totals) <= 20 * MB  # 48 MB were written by then
+    await saver.aprune(["a/b"])
+    assert await stored(client) == (1, 6 * MB)
+    await saver.acopy_thread("a/b", "copy")
+    await saver.adelete_thread("a/b")
+    state = await chain(CoordSaver(client), rewrite).aget_state({"configurable": {"thread_id": "copy"}})
+    assert state.values["document"] == documents[0]
+    await saver.adelete_thread("copy")
+    assert await stored(client) == (0, 0)
+
+
+async def test_an_unchanged_value_is_stored_once(cluster: LocalCluster) -> None:
+    document = random.Random(0).randbytes(100_000)
+
+    async def load(state: Log) -> Log:
+        return {"document": document}
+
+    await chain(CoordSaver(cluster.client), load, says("a")).ainvoke({"log": []}, THREAD)
+    before = await cluster.client.blobs.list()
+    graph = chain(CoordSaver(cluster.client), says("b"), says("c"))
+    assert (await graph.ainvoke({"log": []}, THREAD))["document"] == document
+    assert await cluster.client.blobs.list() == before
+
+
+async def test_a_sweep_during_an_upload_leaves_no_dangling_checkpoint(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    saver, put, swept = CoordSaver(cluster.client), cluster.client.blobs.put, []
+    graph, document = chain(saver, says("a")), random.Random(0).randbytes(100_000)
+    await graph.ainvoke({"log": []}, THREAD)
+
+    async def put_and_sweep(name: str, data: bytes) -> Any:
+        blob = await put(name, data)
+        if data == document and not swept:
+            await saver.aprune(["a/b"])
+            swept.append(name not in [one.name for one in await cluster.client.blobs.list()])
+        return blob
+
+    monkeypatch.setattr(cluster.client.blobs, "put", put_and_sweep)
+    await graph.aupdate_state(THREAD, {"document": document})
+    assert swept == [True]
+    assert (await graph.aget_state(THREAD)).values["document"] == document
+
+
+async def test_retention_deletes_finished_subgraph_calls(cluster: LocalCluster) -> None:
+    graph = chain(CoordSaver(cluster.client, keep=4), chain(None, lambda state: {}))
+    keys = []
+    for _ in range(6):
+        await graph.ainvoke({"log": []}, THREAD, durability="sync")
+        keys.append(len(await cluster.client.kv.get_prefix("langgraph/")))
+    assert keys[2:] == [keys[2]] * 4
+
+
+def extend(state: list[str], writes: Any) -> list[str]:
+    return [*state, *(item for write in writes for item in write)]
+
+
+class Deltas(TypedDict):
+    log: Annotated[list[str], DeltaChannel(extend, snapshot_frequency=5)]
+    unused: Annotated[list[str], DeltaChannel(extend)]
+
+
+@pytest.mark.parametrize("durability", ["sync", "exit"])
+async def test_retention_keeps_what_a_delta_channel_needs(
+    cluster: LocalCluster, durability: str
+) -> None:
+    saver = CoordSaver(cluster.client, keep=1)
+    graph, wanted = chain(saver, says("answer"), state=Deltas), []
+    for number in range(7):
+        await graph.ainvoke({"log": [str(number)]}, THREAD, durability=durability)
+        wanted += [str(number), "answer"]
+        assert (await graph.aget_state(THREAD)).values["log"] == wanted
+    assert (await stored(cluster.client))[0] < 7
+
+
+async def test_a_copy_does_not_overwrite_a_thread(cluster: LocalCluster) -> None:
+    saver = CoordSaver(cluster.client)
+    graph = chain(saver, says("a"))
+    await graph.ainvoke({"log": []}, THREAD)
+    await saver.acopy_thread("a/b", "a")
+    await saver.acopy_thread("a/b", "a")
+    await graph.ainvoke({"log": []}, THREAD)
+    with pytest.raises(ThreadConflictError, match="which exists"):
+        await saver.acopy_thread("a", "a/b")
+
+
+async def test_bad_arguments_are_named(cluster: LocalCluster) -> None:
+    with pytest.raises(ValueError, match="keep must be a positive integer"):
+        CoordSaver(keep=0)
+    saver = CoordSaver(cluster.client)
+    with pytest.raises(ValueError, match="has no thread"):
+        await saver.aget_tuple({})
+    with pytest.raises(TypeError, match="list of IDs"):
+        await saver.aprune("ab", strategy="delete")
+    with pytest.raises(ValueError, match="strategy must be"):
+        await saver.aprune(["a"], strategy="latest")
+
+
+class Color(enum.Enum):
+    RED = "red"
+
+
+class Point(NamedTuple):
+    x: int
+
+
+@dataclass
+class Line:
+    start: Point
+    color: Color
+
+
+class Order(BaseModel):
+    lines: list[int]
+
+
+@dataclass
+class Launcher:
+    command: str
+
+    def __post_init__(self) -> None:
+        LAUNCHED.append(self.command)
+
+
+LAUNCHED: list[str] = []
+
+
+def test_plain_data_classes_survive_at_any_depth() -> None:
+    value = [Send("node", {"line": Line(Point(1), Color.RED)}), Order(lines=[1]), AIMessage("hi"), {END}]
+    assert SafeSerializer().loads_typed(SafeSerializer().dumps_typed(value)) == value
+
+
+def test_a_class_that_runs_code_must_be_listed() -> None:
+    value = Send("node", Launcher("start"))
+    data = JsonPlusSerializer().dumps_typed(value)
+    LAUNCHED.clear()
+    with pytest.raises(TypeError, match=r"Launcher.*CoordSaver\(types="):
+        SafeSerializer().dumps_typed(value)
+    with pytest.raises(TypeError, match="Launcher"):
+        SafeSerializer().loads_typed(data)
+    assert LAUNCHED == []
+    assert SafeSerializer([Launcher]).loads_typed(data) == value
+
+
+@pytest.mark.parametrize("code", range(6))
+@pytest.mark.parametrize("name", [("this", "s"), ("builtins", "print"), ("logging", "Logger")])
+def test_stored_names_are_neither_imported_nor_called(code: int, name: tuple[str, str]) -> None:
+    data = ormsgpack.packb([ormsgpack.Ext(code, ormsgpack.packb([*name, "text", "method"]))])
+    with pytest.raises(TypeError, match="cannot contain"):
+        SafeSerializer().loads_typed(("msgpack", data))
+    assert "this" not in sys.modules
+
+
+@pytest.mark.parametrize("form", ["pickle", "json"])
+def test_other_formats_are_refused(form: str) -> None:
+    with pytest.raises(TypeError, match="is not accepted"):
+        SafeSerializer().loads_typed((form, b"{}"))
