@@ -50,6 +50,8 @@ nav:
           - guides/http.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
+          - guides/frameworks/a2a.md
+          - guides/frameworks/mcp.md
       - Workflows:
           - guides/workflows.md
           - guides/workflow-files.md

@@ -44,6 +44,7 @@ MODULES: Final = {
     "serve": "cluster.node",
     "dev": "cluster.node",
     "web": "cluster.web",
+    "mcp": "mcp",
     "init": "cluster.init",
     "recover": "cluster.recover",
     "task": "tasks.task",

@@ -28,10 +28,12 @@ DISTRIBUTIONS = {
 }
 # Optional distributions, and the only modules or packages that may import them.
 OPTIONAL = {
+    "a2a": {"coord.integrations.a2a"},
     "boto3": {"coord.backup.s3"},
     "botocore": {"coord.backup.s3"},
     "langchain-core": {"coord.integrations.langgraph"},
     "langgraph": {"coord.integrations.langgraph"},
+    "mcp": {"coord.integrations.mcp"},
     "ormsgpack": {"coord.integrations.langgraph"},
     "opentelemetry": {"coord.tracing.export", "coord.tracing.spans"},
     "pytest": {"coord.pytest_plugin", "chaos.testing"},

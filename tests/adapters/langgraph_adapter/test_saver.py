@@ -164,7 +164,9 @@ async def test_retention_bounds_checkpoints_of_6_mb(cluster: LocalCluster) -> No
     assert await stored(client) == (1, 6 * MB)
     await saver.acopy_thread("a/b", "copy")
     await saver.adelete_thread("a/b")
-    state = await chain(CoordSaver(client), rewrite).aget_state({"configurable": {"thread_id": "copy"}})
+    state = await chain(CoordSaver(client), rewrite).aget_state(
+        {"configurable": {"thread_id": "copy"}}
+    )
     assert state.values["document"] == documents[0]
     await saver.adelete_thread("copy")
     assert await stored(client) == (0, 0)
@@ -287,7 +289,12 @@ LAUNCHED: list[str] = []
 
 
 def test_plain_data_classes_survive_at_any_depth() -> None:
-    value = [Send("node", {"line": Line(Point(1), Color.RED)}), Order(lines=[1]), AIMessage("hi"), {END}]
+    value = [
+        Send("node", {"line": Line(Point(1), Color.RED)}),
+        Order(lines=[1]),
+        AIMessage("hi"),
+        {END},
+    ]
     assert SafeSerializer().loads_typed(SafeSerializer().dumps_typed(value)) == value
 
 

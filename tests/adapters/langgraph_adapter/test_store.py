@@ -36,15 +36,28 @@ async def answers(store: Any) -> list[Any]:
     for item in ITEMS:
         await store.aput(*item)
     found: list[Any] = []
-    filters = [None, {"age": {"$gt": 8, "$lte": 36}}, {"tags": ["x"]}, {"home": {"city": "Rome"}}, {"age": {"$ne": 7}}]
+    filters = [
+        None,
+        {"age": {"$gt": 8, "$lte": 36}},
+        {"tags": ["x"]},
+        {"home": {"city": "Rome"}},
+        {"age": {"$ne": 7}},
+    ]
     for prefix in (), ("users",), ("users", "ada"):
         for wanted in filters:
             items = await store.asearch(prefix, filter=wanted)
             found.append({(one.namespace, one.key): one.value for one in items})
     items = await store.asearch(("users",), query="a", limit=2, offset=1)
     found.append([(one.key, round(one.score, 4)) for one in items])
-    for options in {}, {"prefix": ("*", "ada")}, {"suffix": ("notes",)}, {"max_depth": 1}, {"prefix": ("users", "ada")}, {"limit": 2, "offset": 1}:
-        found.append(await store.alist_namespaces(**options))
+    for options in (
+        {},
+        {"prefix": ("*", "ada")},
+        {"suffix": ("notes",)},
+        {"max_depth": 1},
+        {"prefix": ("users", "ada")},
+        {"limit": 2, "offset": 1},
+    ):
+        found += [await store.alist_namespaces(**options)]
     await store.adelete(("users",), "ada")
     return [*found, await store.aget(("users",), "ada"), (await store.aget(*ITEMS[1][:2])).value]
 

@@ -38,4 +38,18 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "if False:",
         _RUN,
     ),
+    mutant(
+        "stale-a2a-replica-overwrites-a-task",
+        "coord/integrations/a2a.py",
+        "client.kv.txn([is_current], writes",
+        "client.kv.txn([], writes",
+        "tests/adapters/a2a_adapter",
+    ),
+    mutant(
+        "read-only-mcp-server-can-write",
+        "coord/integrations/mcp/tools.py",
+        "tools.signal] if allow_writes else []",
+        "tools.signal]",
+        "tests/adapters/mcp_adapter",
+    ),
 )
