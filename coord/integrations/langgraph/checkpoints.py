@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -209,6 +210,7 @@ class Checkpoints:
             deltas=deltas,
             owner=(metadata.get("parents") or {}).get("", ""),
             run_id=str(metadata.get("run_id") or ""),
+            written_unix_ms=time.time_ns() // 1_000_000,
         )
 
     async def put_writes(

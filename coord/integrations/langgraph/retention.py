@@ -176,16 +176,33 @@ async def _sweep(
         await storage.client.blobs.delete(name)
 
 
-async def delete_thread(storage: Storage, thread: str) -> None:
+async def delete_thread(storage: Storage, thread: str, only_if: Sequence[Compare] = ()) -> bool:
+    """Delete a thread, atomically if it fits in one request. Return False if `only_if` is false."""
     prefixes = [storage.key(kind, thread) for kind in _KINDS]
     try:
-        await storage.commit((), [Delete(prefix, prefix_end(prefix)) for prefix in prefixes])
+        result = await storage.commit(only_if, [Delete(one, prefix_end(one)) for one in prefixes])
     except InvalidArgumentError as error:
         if error.reason != "TOO_LARGE":
             raise
-        for prefix in prefixes:
+        result = await storage.commit(only_if, [Delete(storage.key("head", thread, ""))])
+        for prefix in prefixes if result.succeeded else ():
             await storage.client.kv.delete_prefix(prefix, fence=storage.fence)
-    await _sweep(storage, thread, (), thorough=True)
+    if result.succeeded:
+        await _sweep(storage, thread, (), thorough=True)
+    return result.succeeded
+
+
+async def delete_idle_threads(storage: Storage, before_unix_ms: int) -> int:
+    """Delete the threads whose latest checkpoint is older than a time, and return their number."""
+    prefix, count = storage.key("head"), 0
+    async for head in scan(storage.client, prefix):
+        thread, namespace = names_in(head.key, prefix)
+        key = storage.key("checkpoint", thread, "", head.value.decode())
+        entry = None if namespace else await storage.client.kv.get(key)
+        if entry is not None and Record.decode(entry.value).written_unix_ms < before_unix_ms:
+            is_idle = Compare.mod_revision(head.key, "=", head.mod_revision)
+            count += await delete_thread(storage, thread, [is_idle])
+    return count
 
 
 async def delete_runs(storage: Storage, run_ids: Collection[str]) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import uuid
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, Final
 
 from langchain_core.callbacks import BaseCallbackHandler
@@ -44,7 +45,7 @@ async def run_graph(
 
     The input is applied once. After a crash or a failed attempt, the graph continues from its last
     checkpoint. A graph without a checkpointer gets a `CoordSaver`. The thread is `thread_id`, or
-    that of `config`, or else one for this task alone.
+    that of `config`, or else a new one that is deleted when the graph ends.
 
     An `interrupt` suspends the task until it gets a signal, whose value is the answer. The signal
     is named `signal`, or after the interrupt's ID. WaitTimeoutError is raised after `timeout_ms`.
@@ -63,19 +64,27 @@ async def run_graph(
             "run_graph continues the latest checkpoint: to branch off another, call"
             " graph.update_state first, and leave checkpoint_id out of the config"
         )
-    threads = thread_id, given.get("thread_id"), f"task-{ctx.task_id}"
-    thread = str(next(one for one in threads if one is not None))
-    usage = _Usage(ctx, check_budgets(budget))
+    named = given.get("thread_id") if thread_id is None else thread_id
+    usage, saver = _Usage(ctx, check_budgets(budget)), graph.checkpointer
+
+    async def begin_graph(thread: str | None) -> tuple[str, str]:
+        """Return an ID for this run, and the checkpoint that is the latest now."""
+        latest = None if thread is None else await saver.aget_tuple(_latest_of(thread))
+        return uuid.uuid4().hex, "" if latest is None else latest.checkpoint["id"]
+
+    run_id, start = await ctx.step(begin_graph, None if named is None else str(named))
+    thread = f"{ctx.task_id}-{run_id}" if named is None else str(named)
     config = merge_configs(config, {"configurable": {"thread_id": thread}, "callbacks": [usage]})
-    run = _Run(ctx, graph, input, config, context, stream)
-    run.id, run.start = await ctx.step(run.begin, thread)
+    run = _Run(ctx, graph, input, config, context, stream, run_id, start)
     answers: dict[str, Any] = {}
     while True:
         turn = await ctx.step(run.turn, answers, key=f"langgraph/{run.id}/{run.turns}")
         run.turns += 1
         if not turn["interrupts"]:
+            if named is None:
+                await saver.adelete_thread(thread)
             form, data = turn["output"]
-            return graph.checkpointer.serde.loads_typed((form, base64.b64decode(data)))
+            return saver.serde.loads_typed((form, base64.b64decode(data)))
         answers = {}
         for question in turn["interrupts"]:
             key = f"langgraph/{run.id}/{run.turns}/{question['id']}"
@@ -121,60 +130,57 @@ class _Usage(BaseCallbackHandler):
             charge_usage(self._ctx, self._budget, usage)
 
 
+@dataclass
 class _Run:
     """One call of `run_graph`. `start` is the checkpoint that was the latest when it began."""
 
-    def __init__(
-        self, ctx: AsyncTaskContext, graph: Any, given: Any, config: Any, context: Any, stream: bool
-    ) -> None:
-        self.id = self.start = ""
-        self.turns = 0
-        self._ctx = ctx
-        self._graph = graph
-        self._input = given
-        self._config = config
-        self._context = context
-        self._stream = stream
-        self._thread = config["configurable"]["thread_id"]
-        self._head = {"configurable": {"thread_id": self._thread, "checkpoint_ns": ""}}
+    ctx: AsyncTaskContext
+    graph: Any
+    input: Any
+    config: Any
+    context: Any
+    stream: bool
+    id: str
+    start: str
+    turns: int = 0
 
-    async def begin(self, thread: str) -> tuple[str, str]:
-        latest = await self._graph.checkpointer.aget_tuple(self._head)
-        return uuid.uuid4().hex, "" if latest is None else latest.checkpoint["id"]
+    @property
+    def thread(self) -> str:
+        return self.config["configurable"]["thread_id"]
 
     async def turn(self, answers: dict[str, Any]) -> dict[str, Any]:
         with rate_limits():
             if await self._has_begun():
                 output, interrupts = await self._resume(answers)
             else:
-                output, interrupts = await self._invoke(self._input)
+                output, interrupts = await self._invoke(self.input)
         if not interrupts:
-            form, data = self._graph.checkpointer.serde.dumps_typed(output)
+            form, data = self.graph.checkpointer.serde.dumps_typed(output)
             return {"interrupts": [], "output": [form, base64.b64encode(data).decode()]}
         questions = [{"id": key, "value": _as_json(one.value)} for key, one in interrupts.items()]
-        for question in questions if self._stream else ():
+        for question in questions if self.stream else ():
             try:
-                self._ctx.emit({"interrupt": question})
+                self.ctx.emit({"interrupt": question})
             except ValueError:  # too large; the journal has it
-                self._ctx.emit({"interrupt": {"id": question["id"]}})
+                self.ctx.emit({"interrupt": {"id": question["id"]}})
         return {"interrupts": questions}
 
     async def _has_begun(self) -> bool:
         """Return whether the thread has this run's input. Raises if it has moved on since."""
-        saver = self._graph.checkpointer
-        latest = await saver.aget_tuple(self._head)
+        saver = self.graph.checkpointer
+        latest = await saver.aget_tuple(_latest_of(self.thread))
         if latest is not None and latest.metadata.get(_RUN) == self.id:
             return True
         if latest is not None and latest.checkpoint["id"] == self.start:
             return self.turns > 0  # a run that continues a thread may be interrupted in place
-        if not self.turns and not [
-            _ async for _ in saver.alist(self._head, filter={_RUN: self.id}, limit=1)
-        ]:
-            return False
+        if not self.turns:
+            own = saver.alist(_latest_of(self.thread), filter={_RUN: self.id}, limit=1)
+            if not [one async for one in own]:
+                return False
         if latest is not None and latest.metadata.get("source") in _EDITS:
             return True
         raise PermanentError(
-            f"thread {self._thread!r} was {'deleted' if latest is None else 'continued'} by another"
+            f"thread {self.thread!r} was {'deleted' if latest is None else 'continued'} by another"
             " run while this one was unfinished: give the tasks of a thread one concurrency key,"
             " with strategy='ordered'"
         )
@@ -182,9 +188,9 @@ class _Run:
     async def _resume(self, answers: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
         if not answers:
             return await self._invoke(None)
-        state = await self._graph.aget_state(self._head)
+        state = await self.graph.aget_state(_latest_of(self.thread))
         pending = {one.id for one in state.interrupts}
-        if self._ctx.attempt > 1 or any(task.error for task in state.tasks):
+        if self.ctx.attempt > 1 or any(task.error for task in state.tasks):
             # A node may have taken its answer and then failed. LangGraph would use the same answer
             # for its next interrupt too, so see which ones the graph still asks for.
             output, interrupts = await self._invoke(None)
@@ -197,23 +203,27 @@ class _Run:
     async def _invoke(self, given: Any) -> tuple[Any, dict[str, Any]]:
         """Run the graph until it stops. Return its output, and its interrupts by ID."""
         output, interrupts = None, {}
-        async for namespace, mode, data in self._graph.astream(
+        async for namespace, mode, data in self.graph.astream(
             given,
-            merge_configs(self._config, {"metadata": {_RUN: self.id}}),
-            context=self._context,
-            stream_mode=["values", "updates", *(["messages"] if self._stream else [])],
+            merge_configs(self.config, {"metadata": {_RUN: self.id}}),
+            context=self.context,
+            stream_mode=["values", "updates", *(["messages"] if self.stream else [])],
             subgraphs=True,
             durability="sync",
         ):
             if mode == "messages":
                 text = str(data[0].text) if isinstance(data[0], AIMessage) else ""
                 for start in range(0, len(text), _CHUNK_CHARS):
-                    self._ctx.emit(text[start : start + _CHUNK_CHARS])
+                    self.ctx.emit(text[start : start + _CHUNK_CHARS])
             elif mode == "values" and not namespace:
                 output = data
             elif not namespace and isinstance(data, dict):
                 interrupts.update({one.id: one for one in data.get("__interrupt__", ())})
         return output, interrupts
+
+
+def _latest_of(thread: str) -> dict[str, Any]:
+    return {"configurable": {"thread_id": thread, "checkpoint_ns": ""}}
 
 
 def _as_json(value: Any) -> Any:

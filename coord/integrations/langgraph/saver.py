@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import OrderedDict
 from collections.abc import (
     AsyncIterator,
@@ -18,6 +19,7 @@ import structlog
 from langgraph.checkpoint.base import BaseCheckpointSaver
 
 from coord.client import Client, CoordError, Fence
+from coord.client.durations import Duration, to_ms
 from coord.integrations.connection import AnyClient, Connection, Work
 from coord.integrations.keys import check_prefix
 from coord.integrations.langgraph import retention
@@ -142,6 +144,15 @@ class CoordSaver(BaseCheckpointSaver):
     async def aprune(self, thread_ids: Sequence[str], *, strategy: str = "keep_latest") -> None:
         await self._run(_prune, thread_ids, strategy)
 
+    def delete_idle_threads(self, idle_ms: Duration) -> int:
+        """Delete the threads that have had no new checkpoint for so long, and return their number.
+        This includes threads that are waiting at an interrupt."""
+        return self._block(_delete_idle, idle_ms)
+
+    async def adelete_idle_threads(self, idle_ms: Duration) -> int:
+        """The async form of `delete_idle_threads`."""
+        return await self._run(_delete_idle, idle_ms)
+
     def delete_for_runs(self, run_ids: Sequence[str]) -> None:
         self._block(_delete_runs, run_ids)
 
@@ -203,6 +214,13 @@ async def _prune(checkpoints: Checkpoints, threads: Sequence[str], strategy: str
             await retention.delete_thread(checkpoints.storage, thread)
         else:
             await retention.trim(checkpoints.storage, thread, Retention(1, None), thorough=True)
+
+
+async def _delete_idle(checkpoints: Checkpoints, idle_ms: Duration) -> int:
+    if to_ms(idle_ms) <= 0:
+        raise ValueError(f"idle_ms must be positive, not {idle_ms!r}")
+    before_unix_ms = time.time_ns() // 1_000_000 - to_ms(idle_ms)
+    return await retention.delete_idle_threads(checkpoints.storage, before_unix_ms)
 
 
 async def _delete_runs(checkpoints: Checkpoints, run_ids: Sequence[str]) -> None:

@@ -61,6 +61,7 @@ class Record(NamedTuple):
     deltas: list[str]
     owner: str
     run_id: str
+    written_unix_ms: int
 
     @classmethod
     def decode(cls, data: bytes) -> Record:

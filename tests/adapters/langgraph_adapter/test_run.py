@@ -80,6 +80,7 @@ async def test_a_crash_repeats_only_the_running_node(cluster: LocalCluster, vict
     handle = await task_for(cluster, chain(*map(node, "abc"))).submit("input")
     assert await handle.result() == ["input", "a", "b", "c"]
     assert runs == Counter("abc" + victim)
+    assert await cluster.client.kv.get_prefix("langgraph/") == []  # the thread was its own
 
 
 async def test_a_crash_at_any_record_applies_input_and_answers_once() -> None:

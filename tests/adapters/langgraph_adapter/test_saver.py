@@ -8,6 +8,8 @@ import operator
 import random
 import sys
 from dataclasses import dataclass
+from datetime import timedelta
+from types import SimpleNamespace
 from typing import Annotated, Any, NamedTuple, TypedDict
 
 import pytest
@@ -27,7 +29,13 @@ from pydantic import BaseModel
 from agentnode import Agent, Context
 from coord.client import Client, StaleFencingTokenError
 from coord.client.sync import Client as BlockingClient
-from coord.integrations.langgraph import CoordSaver, CoordStore, SafeSerializer, ThreadConflictError
+from coord.integrations.langgraph import (
+    CoordSaver,
+    CoordStore,
+    SafeSerializer,
+    ThreadConflictError,
+    checkpoints,
+)
 from coord.testing import LocalCluster
 
 pytestmark = pytest.mark.slow
@@ -212,6 +220,20 @@ async def test_retention_deletes_finished_subgraph_calls(cluster: LocalCluster) 
         await graph.ainvoke({"log": []}, THREAD, durability="sync")
         keys.append(len(await cluster.client.kv.get_prefix("langgraph/")))
     assert keys[2:] == [keys[2]] * 4
+
+
+async def test_idle_threads_are_deleted(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    saver = CoordSaver(cluster.client)
+    graph = chain(saver, chain(None, says("a")))
+    with monkeypatch.context() as patch:
+        patch.setattr(checkpoints, "time", SimpleNamespace(time_ns=lambda: 0))
+        await graph.ainvoke({"log": []}, {"configurable": {"thread_id": "idle"}})
+    await graph.ainvoke({"log": []}, THREAD)
+    assert await saver.adelete_idle_threads(timedelta(days=1)) == 1
+    left = {one.config["configurable"]["thread_id"] async for one in saver.alist(None)}
+    assert left == {"a/b"}
 
 
 def extend(state: list[str], writes: Any) -> list[str]:
