@@ -36,7 +36,11 @@ with requires("a2a", {"a2a-sdk": "1.4"}):
     from a2a.server.context import ServerCallContext
     from a2a.server.owner_resolver import resolve_user_scope
     from a2a.types import ListTasksResponse, StreamResponse, Task, TaskState
-    from a2a.utils.constants import DEFAULT_LIST_TASKS_PAGE_SIZE, TERMINAL_TASK_STATES
+    from a2a.utils.constants import (
+        DEFAULT_LIST_TASKS_PAGE_SIZE,
+        INTERRUPTED_TASK_STATES,
+        TERMINAL_TASK_STATES,
+    )
     from a2a.utils.errors import InvalidParamsError
     from a2a.utils.proto_utils import to_stream_response
 
@@ -81,6 +85,11 @@ class CoordTaskStore(VersionedTaskStore):
         self, task: Any, *, event: Any = None, prev: Any = None, prev_version: Any, context: Any
     ) -> Any:
         keys = self._keys(task.id, context)
+        is_waiting = prev is not None and prev.status.state in INTERRUPTED_TASK_STATES
+        if is_waiting and isinstance(event, Task) and event.status.state == prev.status.state:
+            # The SDK is only recording the user's answer. Subscribers on its own replica get no
+            # event for that, and those on others would take this one for the end of the stream.
+            event = None
         return await self._connection.run(partial(self._save, keys, task, event, prev_version))
 
     async def _save(

@@ -14,11 +14,21 @@ from mcp.server.mcpserver.exceptions import ToolError
 from mcp.types import ToolAnnotations
 from pydantic import Field
 
-from coord.client import Client, CoordError, JournalState, NotFoundError, Task, TaskState, Workflow
+from coord.client import (
+    Client,
+    CoordError,
+    JournalState,
+    NotFoundError,
+    Task,
+    TaskState,
+    Workflow,
+    WorkflowState,
+)
 
 Json = dict[str, Any]
 Kind = Literal["task", "workflow"]
 Id = Annotated[str, Field(min_length=1, description="A task's ID, such as t17, or a workflow's.")]
+Arguments = Annotated[Any, Field(description="The only argument, or an object of several by name.")]
 KindOfId = Annotated[
     Kind | None, Field(description="Needed only for a workflow with an ID like t17.")
 ]
@@ -177,7 +187,7 @@ class _Tools:
         except NotFoundError as error:
             return await self._purged(id, kind, error)
         found = _workflow_json(workflow)
-        if workflow.finished and workflow.has_results:
+        if workflow.state is WorkflowState.COMPLETED and workflow.has_results:
             results = await self._client.workflows.results(id, limit=_LISTED + 1)
             items = b",".join(result or b"null" for result in results[:_LISTED])
             return (
@@ -233,9 +243,7 @@ class _Tools:
         self,
         queue: str,
         type: Annotated[str, Field(description="The name of the task's function.")],  # noqa: A002
-        payload: Annotated[
-            Any, Field(description="The only argument, or an object with several by name.")
-        ] = None,
+        payload: Arguments = None,
         idempotency_key: Annotated[
             str, Field(description="Repeating it adds no second task.")
         ] = "",
@@ -254,7 +262,7 @@ class _Tools:
     async def start_workflow(
         self,
         name: str,
-        input: Annotated[Any, Field(description="An object with its arguments by name.")] = None,  # noqa: A002
+        input: Arguments = None,  # noqa: A002
         id: Annotated[str, Field(description="Repeating it starts no second run.")] = "",  # noqa: A002
     ) -> Json:
         """Start a registered workflow and return its ID, without waiting for it."""

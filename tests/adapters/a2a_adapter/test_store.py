@@ -35,8 +35,8 @@ from tests.support.rpc import local_node
 
 pytestmark = pytest.mark.slow
 
-WORKING, COMPLETED = types.TASK_STATE_WORKING, types.TASK_STATE_COMPLETED
-CANCELED = types.TASK_STATE_CANCELED
+WORKING, COMPLETED = types.TaskState.TASK_STATE_WORKING, types.TaskState.TASK_STATE_COMPLETED
+CANCELED = types.TaskState.TASK_STATE_CANCELED
 ANYONE = ServerCallContext()
 
 
@@ -148,7 +148,7 @@ async def converse(endpoints: Any, fault: Callable[[], Awaitable[None]]) -> None
     guide = Page("guides/frameworks/a2a.md").module()
 
     async def say(agent: Any, text: str, **ids: str) -> list[Any]:
-        message = new_text_message(text, role=types.ROLE_USER, **ids)
+        message = new_text_message(text, role=types.Role.ROLE_USER, **ids)
         return [one async for one in agent.send_message(types.SendMessageRequest(message=message))]
 
     async with (
@@ -165,7 +165,7 @@ async def converse(endpoints: Any, fault: Callable[[], Awaitable[None]]) -> None
         )
         watched, moved, dropped = [(await say(first, "Hi"))[0].task for _ in range(3)]
         events = second.subscribe(types.SubscribeToTaskRequest(id=watched.id))
-        assert (await anext(events)).task.status.state == types.TASK_STATE_INPUT_REQUIRED
+        assert (await anext(events)).task.status.state == types.TaskState.TASK_STATE_INPUT_REQUIRED
         await fault()
         await say(first, "Ada", task_id=watched.id, context_id=watched.context_id)
         seen = [event async for event in events if not event.HasField("task")]
@@ -184,7 +184,8 @@ async def converse(endpoints: Any, fault: Callable[[], Awaitable[None]]) -> None
         )
         await second.cancel_task(types.CancelTaskRequest(id=dropped.id))
         listed = await first.list_tasks(types.ListTasksRequest())
-        assert [task.status.state for task in listed.tasks] == [CANCELED, COMPLETED, COMPLETED]
+        states = {task.id: task.status.state for task in listed.tasks}
+        assert states == {watched.id: COMPLETED, moved.id: COMPLETED, dropped.id: CANCELED}
 
 
 async def test_two_replicas_of_the_guide_share_their_tasks() -> None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 import operator
+import signal
 from collections import Counter
 from pathlib import Path
 from types import SimpleNamespace
@@ -27,6 +27,7 @@ from coord.testing import LocalCluster, crash_everywhere
 from tests.support.agent_processes import agent as agent_process
 from tests.support.pages import Page, Shell
 from tests.support.rpc import local_node
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -190,8 +191,9 @@ async def test_usage_is_charged_once_and_a_rate_limit_costs_no_attempt(
     usage = {"input_tokens": 30, "output_tokens": 12, "total_tokens": 42}
     model = GenericFakeChatModel(messages=iter([AIMessage("hi", usage_metadata=usage)]))
     response = SimpleNamespace(status_code=429, headers={"retry-after": "90"})
-    fields = {"__module__": "openai", "status_code": 429, "response": response}
-    limited, times = [type("RateLimitError", (Exception,), fields)()], []
+    error = type("RateLimitError", (Exception,), {"__module__": "openai"})()
+    error.status_code, error.response = 429, response
+    limited, times = [error], []
 
     async def answer(state: Log) -> Log:
         return {"log": [(await model.ainvoke("hi")).content]}
@@ -203,7 +205,7 @@ async def test_usage_is_charged_once_and_a_rate_limit_costs_no_attempt(
         return {"log": [interrupt("send?")]}
 
     await cluster.client.limits.set("tokens", budget=Budget(1_000, period_ms=days(1)))
-    task = {"retry": Retry(1), "limits": {"tokens": 0}}
+    task = {"retry": Retry(1), "limits": {"tokens": 1}}
     chat = task_for(cluster, chain(answer, throttled), task, budget="tokens", stream=False)
     handle = await chat.submit("input")
     await handle.signal("resume", "yes")
@@ -213,10 +215,10 @@ async def test_usage_is_charged_once_and_a_rate_limit_costs_no_attempt(
 
 
 APP = """
-import operator, os, signal
+import asyncio, operator, os
 from typing import Annotated, TypedDict
 from langgraph.graph import START, StateGraph
-from agentnode import Agent, Context, Retry
+from agentnode import Agent, Context
 from coord.integrations.langgraph import run_graph
 
 class Log(TypedDict):
@@ -227,14 +229,14 @@ def node(name):
         with open("runs", "a") as runs:
             runs.write(name)
         if os.environ["VICTIM"] == name:
-            os.kill(os.getpid(), signal.SIGKILL)
+            await asyncio.sleep(600)
         return {"log": [name]}
     return name, run
 
 graph = StateGraph(Log).add_sequence([*map(node, "abc")]).add_edge(START, "a").compile()
 agent = Agent()
 
-@agent.task(retry=Retry(10))
+@agent.task()
 async def chat(ctx: Context) -> str:
     return "".join((await run_graph(ctx, graph, {"log": [">"]}))["log"])
 """
@@ -246,14 +248,18 @@ async def test_another_worker_continues_after_kill_9_in_each_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "app.py").write_text(APP)
+    runs = tmp_path / "runs"
+    runs.touch()
     async with local_node() as node, Client(node.address) as client:
         task = await client.tasks.submit("default", b"{}", type="chat")
         arguments = "run", "app:agent", "--endpoints", node.address, "--lease-ttl-ms", "5000"
         for victim in "abc":
             monkeypatch.setenv("VICTIM", victim)
             async with agent_process(tmp_path, *arguments) as worker:
-                assert await worker.wait(120) == -9
+                await eventually(lambda victim=victim: victim in runs.read_text(), timeout_s=120)
+                worker.signal(signal.SIGKILL)
+                await worker.wait()
         monkeypatch.setenv("VICTIM", "")
         async with agent_process(tmp_path, *arguments):
-            assert await task.result(timeout_ms=120_000) == b'">abc"'
-    assert await asyncio.to_thread((tmp_path / "runs").read_text) == "aabbcc"
+            assert await client.tasks.result(task.task_id, 120_000) == b'">abc"'
+    assert runs.read_text() == "aabbcc"

@@ -255,7 +255,7 @@ async def test_retention_keeps_what_a_delta_channel_needs(
         await graph.ainvoke({"log": [str(number)]}, THREAD, durability=durability)
         wanted += [str(number), "answer"]
         assert (await graph.aget_state(THREAD)).values["log"] == wanted
-    assert (await stored(cluster.client))[0] < 7
+    assert (await stored(cluster.client))[0] <= 8  # of 21; five updates span at most eight
 
 
 async def test_a_copy_does_not_overwrite_a_thread(cluster: LocalCluster) -> None:

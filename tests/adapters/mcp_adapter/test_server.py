@@ -90,7 +90,7 @@ async def test_a_workflow_is_started_and_signalled(cluster: LocalCluster) -> Non
     await later.start([], id="registers-it")
     async with mcp.Client(create_server(cluster.client, allow_writes=True)) as assistant:
         assert (await call(assistant, "overview"))["workflows"] == ["later"]
-        await call(assistant, "start_workflow", name="later", input={"counts": [1, 2]}, id="run")
+        await call(assistant, "start_workflow", name="later", input=[1, 2], id="run")
         assert "go" in json.dumps(await call(assistant, "explain", id="run"))
         page = await call(assistant, "search", finished=False, kind="workflow", limit=1)
         rest = await call(
@@ -170,7 +170,7 @@ async def test_http_checks_the_secret_the_origin_and_the_host(
         (["--listen", "7800"], "must be HOST:PORT"),
         (["--secret", "text"], "add --listen"),
         (["--listen", "127.0.0.1:26999", "--secret", " "], "is empty"),
-        (["--listen", "127.0.0.1:26999", "--token", "text"], "without --secret"),
+        (["--listen", "127.0.0.1:26999", "--token", "coord.made.up"], "without --secret"),
     ],
 )
 async def test_unsafe_options_are_refused(options: list[str], problem: str) -> None:
