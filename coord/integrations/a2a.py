@@ -134,7 +134,8 @@ class CoordTaskStore(VersionedTaskStore):
         prefix = self._prefix + path("task", self._owner_of(context))
         after, size = _position(params.page_token), params.page_size or DEFAULT_LIST_TASKS_PAGE_SIZE
         has_start = params.HasField("status_timestamp_after")
-        total, newest = 0, []  # a heap, with one more than the page to tell if another follows
+        total = 0
+        newest: list[tuple[int, str]] = []  # a heap of the page, and of the task after it
         async for entry in scan(client, prefix):
             updated_ns, context_id, state = json.loads(entry.value)
             if params.context_id not in ("", context_id) or params.status not in (0, state):

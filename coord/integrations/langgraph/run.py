@@ -125,7 +125,7 @@ class _Usage(BaseCallbackHandler):
     def on_llm_end(self, response: Any, **_: Any) -> None:
         # Alternative answers to one prompt each repeat the usage of the whole call.
         messages = [getattr(one[0], "message", None) for one in response.generations if one]
-        usages = [one.usage_metadata for one in messages if getattr(one, "usage_metadata", None)]
+        usages = [usage for one in messages if (usage := getattr(one, "usage_metadata", None))]
         for usage in usages or [(response.llm_output or {}).get("token_usage")]:
             charge_usage(self._ctx, self._budget, usage)
 

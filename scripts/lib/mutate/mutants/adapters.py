@@ -34,7 +34,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     mutant(
         "one-answer-serves-two-interrupts",
         "coord/integrations/langgraph/run.py",
-        "if self._ctx.attempt > 1 or any(task.error for task in state.tasks):",
+        "if self.ctx.attempt > 1 or any(task.error for task in state.tasks):",
         "if False:",
         _RUN,
     ),
