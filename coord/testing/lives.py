@@ -10,6 +10,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
+import inspect
 import types
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from contextvars import ContextVar
@@ -20,7 +22,8 @@ _CLIENTS: Final = "coord.client."  # their tasks live as long as the client, who
 # The type of the coroutine with which the event loop closes a generator that was left half-way.
 # That fails if the generator waits for something, as those of killed handlers do.
 _GENERATOR_CLOSING: Final = "async_generator_athrow"
-_MOST_BLOCKS: Final = 100  # that a coroutine can be inside of, and await something at the end
+_GENERATOR_STEPS: Final = ("async_generator_asend", _GENERATOR_CLOSING)
+_MOST_BLOCKS: Final = 1_000  # the calls and blocks that a coroutine can be inside of
 
 
 class Life:
@@ -111,12 +114,35 @@ def _turns(work: Coroutine[Any, Any, Any], life: Life) -> Generator[Any, Any, An
 
 
 def _close(work: Coroutine[Any, Any, Any]) -> None:
-    """Leave all blocks of a coroutine. One that wants to await something there is left at once."""
+    """Leave all blocks of a coroutine, innermost first. One that awaits something is left too.
+
+    `close` alone stops at a running async generator, whose blocks would then be left by the garbage
+    collector, at any time and in another context."""
     for _ in range(_MOST_BLOCKS):
-        try:
-            work.close()
-        except RuntimeError:
-            continue  # it awaits something, or has ended with this error
-        except Exception:
+        innermost = _innermost(work)
+        with contextlib.suppress(Exception, GeneratorExit, asyncio.CancelledError):
+            if type(innermost).__name__ in _GENERATOR_STEPS:
+                innermost.throw(GeneratorExit())
+            else:
+                innermost.close()
+        if innermost is work and getattr(work, "cr_frame", None) is None:
             return
-        return
+
+
+def _innermost(work: Any) -> Any:
+    """Return the last unfinished coroutine or generator step in a chain of awaits."""
+    found = awaited = work
+    while True:
+        if inspect.iscoroutine(awaited) and awaited.cr_frame is not None:
+            found, awaited = awaited, awaited.cr_await
+        elif (generator := _running_generator(awaited)) is not None:
+            found, awaited = awaited, generator.ag_await
+        else:
+            return found
+
+
+def _running_generator(step: object) -> Any:
+    if type(step).__name__ not in _GENERATOR_STEPS:
+        return None
+    generators = filter(inspect.isasyncgen, gc.get_referents(step))  # no attribute refers to it
+    return next((one for one in generators if one.ag_await is not None), None)

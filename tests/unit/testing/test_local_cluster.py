@@ -80,6 +80,28 @@ async def test_a_lease_ends_when_its_worker_is_killed(cluster: LocalCluster) -> 
     assert 30 + 5 < gap_s < 30 + 20
 
 
+async def test_a_crash_unwinds_async_generators(cluster: LocalCluster) -> None:
+    agent, left = Agent(), []
+
+    async def events(depth: int) -> AsyncIterator[None]:
+        try:
+            yield await (anext(events(depth - 1)) if depth else cluster.crash())
+        finally:
+            left.append(depth)
+            await asyncio.sleep(1)
+            left.append("after an await")
+
+    @agent.task()
+    async def stream(ctx: Context) -> list[int | str]:
+        try:
+            return left.copy() if ctx.attempt > 1 else [await anext(events(1))]
+        finally:
+            left.append("handler")
+
+    cluster.work(agent)
+    assert await (await stream.submit()).result() == [0, 1, "handler"]
+
+
 async def test_a_killed_handler_gets_no_further_turn(cluster: LocalCluster) -> None:
     agent, said = Agent(), []
 
