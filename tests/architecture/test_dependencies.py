@@ -29,13 +29,16 @@ DISTRIBUTIONS = {
 # Optional distributions, and the only modules or packages that may import them.
 OPTIONAL = {
     "a2a": {"coord.integrations.a2a"},
+    "agents": {"coord.integrations.openai_agents"},
     "boto3": {"coord.backup.s3"},
     "botocore": {"coord.backup.s3"},
     "langchain-core": {"coord.integrations.langgraph"},
     "langgraph": {"coord.integrations.langgraph"},
     "mcp": {"coord.integrations.mcp"},
     "ormsgpack": {"coord.integrations.langgraph"},
+    "openai": {"coord.integrations.openai_agents"},
     "opentelemetry": {"coord.tracing.export", "coord.tracing.spans"},
+    "pydantic-ai": {"coord.integrations.pydantic_ai"},
     "pytest": {"coord.pytest_plugin", "chaos.testing"},
     "pytest-asyncio": {"coord.pytest_plugin"},
     "resvg-py": {"chaos.report.png"},

@@ -1,0 +1,80 @@
+"""The durable steps of one run of a framework's agent.
+
+A framework makes its calls from its own tasks, with arguments that hold timestamps and random IDs,
+so neither can identify a step. Instead, a run records an ID when it begins, and each of its steps
+has a key that consists of that ID, the operation's name and a count.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import uuid
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+import pydantic_core
+
+from agentnode import AsyncTaskContext, PermanentError, TaskContext, current_context
+
+_MAX_NAME_CHARS: Final = 200  # a key has at most 1,024 bytes
+_MAX_CHUNK_CHARS: Final = 8_192  # a chunk of output has at most 64 KiB
+
+
+def async_context(user: str) -> AsyncTaskContext | None:
+    """Return the context of the running handler, or None outside a task. `user` names the caller
+    in the error for a synchronous handler."""
+    ctx = current_context()
+    if isinstance(ctx, TaskContext):
+        raise PermanentError(
+            f"{user} cannot run in a synchronous handler: declare task {ctx.type!r} with"
+            " `async def`, and await the agent"
+        )
+    return ctx
+
+
+class AgentSteps:
+    """Makes the steps of one agent run."""
+
+    def __init__(self, ctx: AsyncTaskContext, run_id: str) -> None:
+        self.ctx = ctx
+        self._run_id = run_id
+        self._counts: Counter[str] = Counter()
+
+    @classmethod
+    async def begin(cls, ctx: AsyncTaskContext, agent: str, prompt: object) -> AgentSteps:
+        """Begin a run, or resume the recorded run of this agent with this prompt."""
+        plain = pydantic_core.to_jsonable_python(
+            prompt, bytes_mode="base64", fallback=lambda one: type(one).__name__
+        )
+        return cls(ctx, await ctx.step(agent_run, agent, digest(json.dumps(plain, sort_keys=True))))
+
+    def next_key(self, name: str, call_id: str = "") -> str:
+        """Return the key for the next operation of this name. Operations that may run concurrently
+        need different `call_id`s, because they can start in another order on replay."""
+        if len(name) > _MAX_NAME_CHARS or not name.isprintable():
+            name = digest(name)
+        label = f"{name}[{digest(call_id)}]" if call_id else name
+        self._counts[label] += 1
+        return f"{label}#{self._counts[label]}@{self._run_id}"
+
+    async def step(self, key: str, body: Callable[[], Awaitable[Any]]) -> Any:
+        """Run `body`, which returns JSON data, or return its recorded outcome."""
+        # The lambda hides the return annotation of `body`, and makes the key the name of the span.
+        return await self.ctx.step(lambda: body(), key=key)  # noqa: PLW0108
+
+    def emit(self, text: str) -> None:
+        """Stream text of any length to the task's readers."""
+        for start in range(0, len(text), _MAX_CHUNK_CHARS):
+            self.ctx.emit(text[start : start + _MAX_CHUNK_CHARS])
+
+
+def agent_run(agent: str, prompt: str) -> str:
+    """Draw the ID of a run. The arguments only identify the step."""
+    return uuid.uuid4().hex[:12]
+
+
+def digest(text: str) -> str:
+    """Return a short hash that is safe in keys and signal names."""
+    return hashlib.sha256(text.encode("utf-8", "surrogatepass")).hexdigest()[:16]

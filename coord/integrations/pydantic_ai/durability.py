@@ -1,0 +1,213 @@
+"""The capability that runs an agent's model requests and tool calls as steps of a task."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
+from contextvars import ContextVar
+from typing import Any
+
+from pydantic_ai import RunContext
+from pydantic_ai.durable_exec import (
+    JSON_CODEC,
+    BaseDurabilityCapability,
+    DurabilityEngineSpec,
+    EventStreamHandlerId,
+    JournalCallableOperationBackend,
+    ModelCompactMessagesId,
+    ModelRequestId,
+    RoleBasedOperationConfig,
+    record_durable_unit,
+    replay_scope,
+)
+from pydantic_ai.messages import PartDeltaEvent, PartStartEvent, TextPart, TextPartDelta
+from pydantic_ai.models import Model
+
+from agentnode import AsyncTaskContext, ReplayError, TaskCancelledError, TaskSuspended
+from coord.integrations.agent_steps import AgentSteps, async_context
+from coord.integrations.pydantic_ai import errors
+from coord.integrations.pydantic_ai.waits import SignalWaiter
+from coord.integrations.usage import Budgets, charge_usage, check_budgets
+
+_EventHandler = Callable[[Any, AsyncIterable[Any]], Awaitable[None]]
+
+_steps: ContextVar[AgentSteps | None] = ContextVar("pydantic_ai_steps", default=None)
+
+
+class CoordDurability(BaseDurabilityCapability[Any]):
+    """Makes an agent durable inside a task. Outside a task, the agent runs as usual.
+
+    Each model request and tool call is a step, so a restarted handler continues where it stopped.
+    Waits for approvals suspend the task, and a rate-limit error that ends a run becomes
+    `Overloaded`.
+
+    `budget` names the budget that the tokens of each request are charged to, or maps several names
+    to prices. With `stream`, the model's text goes to `ctx.emit` as it arrives. The other arguments
+    are those of every durability capability of Pydantic AI.
+    """
+
+    engine_spec = DurabilityEngineSpec(
+        engine_name="coord",
+        durable_unit_noun="step",
+        durable_container_noun="task",
+        codec=JSON_CODEC,
+        serialization_failure=errors.not_serializable,
+        # Connecting to an MCP server is left to the first step that needs it, so a replay does not.
+        toolset_lifecycles={
+            "function": "enter-always",
+            "mcp": "enter-in-durable-unit",
+            "dynamic": "enter-never",
+        },
+        # Toolsets that are added to a single run would bypass the journal.
+        unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
+        cancellation_error_types=(TaskCancelledError,),
+        control_flow_error_types=(TaskSuspended,),
+        nondeterminism_error_types=(ReplayError,),
+    )
+
+    def __init__(
+        self,
+        *,
+        budget: Budgets = None,
+        stream: bool = False,
+        name: str | None = None,
+        models: Mapping[str, Model] | None = None,
+        event_stream_handler: _EventHandler | None = None,
+    ) -> None:
+        handler = _emitting(event_stream_handler) if stream else event_stream_handler
+        super().__init__(models=models, event_stream_handler=handler, name=name)
+        self._budget = check_budgets(budget)
+        self._has_event_handler = event_stream_handler is not None
+
+    @property
+    def in_durable_context(self) -> bool:
+        """True inside a task."""
+        return async_context("CoordDurability") is not None
+
+    def get_durable_operation_backend(self) -> _Backend:
+        """Return the backend that turns Pydantic AI's operations into steps."""
+        return _Backend(self.name, self.default_model_id, self._budget, self._has_event_handler)
+
+    async def wrap_run(self, ctx: Any, *, handler: Any) -> Any:
+        """Begin a run in the task's journal, or find the recorded one."""
+        task = async_context("CoordDurability")
+        if task is None:
+            return await handler()
+        token = _steps.set(await AgentSteps.begin(task, self.name, ctx.prompt))
+        try:
+            with replay_scope():
+                return await super().wrap_run(ctx, handler=handler)
+        finally:
+            _steps.reset(token)
+
+    async def on_run_error(self, ctx: Any, *, error: BaseException) -> Any:
+        """Translate a rate limit. This comes after the agent's own retries and fallbacks."""
+        if self.in_durable_context and (overloaded := errors.as_overloaded(error)) is not None:
+            raise overloaded from error
+        raise error
+
+    async def durable_sleep(self, seconds: float) -> None:
+        """Suspend the task between polls of a provider's background job."""
+        steps = _current_steps()
+        await steps.ctx.sleep(math.ceil(seconds * 1000), key=steps.next_key("sleep"))
+
+    def external_event_waiter(self) -> SignalWaiter:
+        """Return the waiter for approvals and other external events."""
+        return SignalWaiter(_current_steps)
+
+
+def _task() -> AsyncTaskContext:
+    task = async_context("CoordDurability")
+    assert task is not None  # the framework calls the backend only in a durable context
+    return task
+
+
+def _current_steps() -> AgentSteps:
+    steps = _steps.get()
+    assert steps is not None  # `wrap_run` installs the waiter and the sleep
+    return steps
+
+
+class _Backend(JournalCallableOperationBackend[Any]):
+    def __init__(
+        self, agent: str, default_model_id: str | None, budget: Budgets, has_event_handler: bool
+    ) -> None:
+        config = RoleBasedOperationConfig(model={}, event={}, capability={}, tool={})
+        super().__init__(agent_name=agent, default_model_id=default_model_id, config=config)
+        self._budget = budget
+        self._has_event_handler = has_event_handler
+
+    def execution_attempt(self) -> int:
+        return _task().fencing_token  # unlike `attempt`, it rises with every restart
+
+    async def execute(
+        self,
+        *,
+        operation_id: object,
+        name: str,
+        body: Callable[[], Awaitable[Any]],
+        cache_key: tuple[object, ...],
+        config: object,
+    ) -> object:
+        if isinstance(operation_id, EventStreamHandlerId) and not self._has_event_handler:
+            return await body()  # only `_emitting` sees the event, and ignores it
+        # Other capabilities may have operations before or after `wrap_run`.
+        steps = _steps.get() or await AgentSteps.begin(_task(), name, None)
+        executed = False
+        is_paid = isinstance(operation_id, ModelRequestId | ModelCompactMessagesId)
+
+        async def run() -> object:
+            nonlocal executed
+            executed = True
+            try:
+                result = await body()
+            except Exception as error:
+                if is_paid:
+                    charge_usage(steps.ctx, self._budget, errors.usage_before(error))
+                errors.prepare_for_journal(error)
+                raise
+            if is_paid:  # a streamed request may wrap its response
+                charge_usage(steps.ctx, self._budget, result.get("response", result).get("usage"))
+            return result
+
+        try:
+            return await steps.step(steps.next_key(name, _tool_call_id(cache_key)), run)
+        except Exception as error:
+            if executed or (restored := errors.restored(error)) is error:
+                raise
+            raise restored from error
+        finally:
+            record_durable_unit(executed=executed)
+
+
+def _tool_call_id(cache_key: tuple[object, ...]) -> str:
+    """Return the ID of the tool call that an operation belongs to, or "" if there is none."""
+    contexts = (part for part in cache_key if isinstance(part, RunContext))
+    return next((one.tool_call_id or "" for one in contexts), "")
+
+
+def _emitting(inner: _EventHandler | None) -> _EventHandler:
+    """Return an event handler that streams text to the task's readers, and then calls `inner`."""
+
+    async def handler(ctx: Any, events: AsyncIterable[Any]) -> None:
+        async def passed_on() -> AsyncIterator[Any]:
+            async for event in events:
+                if (steps := _steps.get()) is not None:
+                    steps.emit(_text_of(event))
+                yield event
+
+        stream = passed_on()
+        if inner is not None:
+            await inner(ctx, stream)
+        async for _ in stream:
+            pass
+
+    return handler
+
+
+def _text_of(event: Any) -> str:
+    if isinstance(event, PartStartEvent) and isinstance(event.part, TextPart):
+        return event.part.content
+    if isinstance(event, PartDeltaEvent) and isinstance(event.delta, TextPartDelta):
+        return event.delta.content_delta
+    return ""
