@@ -50,6 +50,9 @@ nav:
           - guides/http.md
       - Agent frameworks:
           - guides/frameworks/langgraph.md
+          - guides/frameworks/pydantic-ai.md
+          - guides/frameworks/openai-agents.md
+          - guides/frameworks/model-clients.md
           - guides/frameworks/a2a.md
           - guides/frameworks/mcp.md
       - Workflows:

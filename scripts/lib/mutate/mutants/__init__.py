@@ -7,6 +7,7 @@ from typing import Final
 from scripts.lib.mutate.mutant import Mutant
 from scripts.lib.mutate.mutants import (
     adapters,
+    agent_runs,
     backups,
     blobs,
     boards,
@@ -69,6 +70,7 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
     *bulk.MUTANTS,
     *restore.MUTANTS,
     *calls.MUTANTS,
+    *agent_runs.MUTANTS,
     *dashboard.MUTANTS,
     *capacity.MUTANTS,
     *output.MUTANTS,

@@ -1,0 +1,133 @@
+"""Runs of an agent inside a task."""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+from datetime import timedelta
+from typing import Any, Final
+
+from agents import Agent, AgentsException, Model, RunConfig, Runner, RunResult, RunState
+
+from agentnode import PermanentError, RetryLater, ServiceFault, TaskCancelledError
+from coord.client import CoordError
+from coord.integrations.agent_steps import AgentSteps, async_context
+from coord.integrations.openai_agents import approvals
+from coord.integrations.openai_agents.models import JournaledModel, JournaledProvider
+from coord.integrations.openai_agents.run import Run, running
+from coord.integrations.openai_agents.session import CoordSession
+from coord.integrations.openai_agents.tools import journaled_tool
+from coord.integrations.usage import Budgets, check_budgets, rate_limits
+
+_FOR_THE_WORKER: Final = (CoordError, PermanentError, RetryLater, ServiceFault, TaskCancelledError)
+_ORIGINAL: Final = "_coord_original"
+
+
+async def run_agent(
+    agent: Agent[Any],
+    input: str | list[Any],  # noqa: A002 - as in `Runner.run`
+    *,
+    session: CoordSession | None = None,
+    budget: Budgets = None,
+    stream: bool = False,
+    on_approval: approvals.Ask | None = None,
+    approval_timeout_ms: int | timedelta | None = None,
+    run_config: RunConfig | dict[str, Any] | None = None,
+    **options: Any,
+) -> RunResult:
+    """Run an agent durably inside a task, in place of `Runner.run`, which gets the other `options`.
+
+    Each model call, tool call and session operation is a step, so a restarted handler continues
+    where it stopped. A rate-limit error that ends the run becomes `Overloaded`.
+
+    `budget` names the budget that the tokens of each call are charged to, or maps several names to
+    prices. With `stream`, the model's text goes to `ctx.emit` as it arrives.
+
+    A tool call that needs an approval suspends the task. `on_approval` gets an `ApprovalRequest`,
+    and should pass it on to a person. After `approval_timeout_ms`, the call is rejected.
+    """
+    ctx = async_context("run_agent")
+    if ctx is None:
+        raise RuntimeError("run_agent must be called inside a task; elsewhere, use Runner.run")
+    config = RunConfig(**run_config) if isinstance(run_config, dict) else run_config or RunConfig()
+    _check_replayable(input, session, config)
+    durable = _JournaledAgents().of(agent)
+    run = Run(await AgentSteps.begin(ctx, agent.name, input), check_budgets(budget), stream)
+    provider = JournaledProvider(config.model_provider)
+    options["session"] = session
+    options["run_config"] = dataclasses.replace(
+        config, model=_journaled_model(config.model), model_provider=provider
+    )
+    try:
+        with running(run), rate_limits():
+            result = await Runner.run(durable, input, **options)
+            options.pop("context", None)  # the state has it, with the decisions
+            while result.interruptions:
+                state = result.to_state()
+                await approvals.decide(
+                    run, state, result.interruptions, on_approval, approval_timeout_ms
+                )
+                result = await Runner.run(durable, state, **options)
+            return result
+    except AgentsException as error:
+        if isinstance(error.__cause__, _FOR_THE_WORKER):  # the SDK wraps what a tool raises
+            raise error.__cause__ from error.__cause__.__cause__
+        raise
+    finally:
+        if not isinstance(run_config, RunConfig) and "model_provider" not in (run_config or {}):
+            await config.model_provider.aclose()
+
+
+def _check_replayable(given: object, session: object, config: RunConfig) -> None:
+    if isinstance(given, RunState):
+        raise PermanentError(
+            "run_agent resumes from the task's journal and waits for approvals itself: pass the"
+            " original input, not a RunState"
+        )
+    if session is not None and not isinstance(session, CoordSession):
+        raise PermanentError(
+            f"run_agent needs a CoordSession, not a {type(session).__name__}, to which a restart"
+            " would add the same items again"
+        )
+    if config.sandbox is not None:
+        raise PermanentError("run_agent cannot record a sandbox, so a restart would lose its files")
+
+
+def _journaled_model(model: Any) -> Any:
+    """A model that is given by name comes from the run's provider."""
+    return JournaledModel(model) if isinstance(model, Model) else model
+
+
+class _JournaledAgents:
+    """Copies of agents whose model and tool calls are steps. The originals are not changed."""
+
+    def __init__(self) -> None:
+        self._copies: dict[int, Any] = {}
+
+    def of(self, agent: Any) -> Any:
+        agent = getattr(agent, _ORIGINAL, agent)  # it may be the `last_agent` of an earlier run
+        if id(agent) in self._copies:  # handoffs may form a cycle
+            return self._copies[id(agent)]
+        durable = self._copies[id(agent)] = copy.copy(agent)
+
+        async def get_mcp_tools(context: Any) -> list[Any]:
+            tools = await type(agent).get_mcp_tools(durable, context)
+            return [journaled_tool(tool) for tool in tools]
+
+        setattr(durable, _ORIGINAL, agent)
+        durable.model = _journaled_model(agent.model)
+        durable.tools = [journaled_tool(tool) for tool in agent.tools]
+        durable.get_mcp_tools = get_mcp_tools
+        durable.handoffs = [self._handoff(one) for one in agent.handoffs]
+        return durable
+
+    def _handoff(self, handoff: Any) -> Any:
+        if isinstance(handoff, Agent):
+            return self.of(handoff)
+
+        async def invoke(context: Any, arguments: str) -> Any:
+            return self.of(await handoff.on_invoke_handoff(context, arguments))
+
+        durable = copy.copy(handoff)
+        durable.on_invoke_handoff = invoke
+        return durable

@@ -1,0 +1,116 @@
+"""Tool calls and their approval policies as steps."""
+
+from __future__ import annotations
+
+import copy
+import inspect
+import json
+from typing import Any, Final
+
+import pydantic_core
+from agents import (
+    ApplyPatchTool,
+    ComputerTool,
+    CustomTool,
+    FunctionTool,
+    LocalShellTool,
+    ToolOutputFileContent,
+    ToolOutputImage,
+    ToolOutputText,
+    Usage,
+)
+from agents.agent_tool_state import get_agent_tool_state_scope, peek_agent_tool_run_result
+from agents.usage import deserialize_usage, serialize_usage
+
+from agentnode import PermanentError
+from coord.integrations.openai_agents.run import Run, current_run
+
+_LOCAL_TOOLS: Final = (ApplyPatchTool, ComputerTool, CustomTool, LocalShellTool)
+_STRUCTURED: Final = (ToolOutputFileContent, ToolOutputImage, ToolOutputText)
+# The SDK sets this on the context if the output is its own error message, which has no schema.
+_IS_ERROR: Final = "_function_tool_default_failure_handled"
+
+
+def journaled_tool(tool: Any) -> Any:
+    """Return a copy of a function tool whose calls are steps. A hosted tool runs within the model
+    call, and is returned unchanged. Raises PermanentError for tools that a replay would run again.
+    """
+    if isinstance(tool, _LOCAL_TOOLS) or getattr(tool, "executor", None) is not None:
+        raise PermanentError(
+            f"run_agent cannot record the calls of a {type(tool).__name__}, so a restart would"
+            " repeat them: use a function tool instead"
+        )
+    if not isinstance(tool, FunctionTool):
+        return tool
+
+    async def invoke(context: Any, arguments: str) -> Any:
+        run = current_run()
+        if run is None:
+            return await tool.on_invoke_tool(context, arguments)
+        key = run.steps.next_key(f"tool:{tool.name}", context.tool_call_id)
+        record = await run.step(key, lambda: _call(run, tool, context, arguments))
+        setattr(context, _IS_ERROR, record.get("is_error", False))
+        if "usage" in record:
+            context.usage.add(deserialize_usage(record["usage"]))
+        return record["output"]
+
+    async def needs_approval(context: Any, parameters: Any, call_id: str) -> bool:
+        run = current_run()
+        if run is None:
+            return await _ask_policy(tool, context, parameters, call_id)
+        key = run.steps.next_key(f"needs_approval:{tool.name}", call_id)
+        return await run.step(key, lambda: _ask_policy(tool, context, parameters, call_id))
+
+    journaled = copy.copy(tool)
+    journaled.on_invoke_tool = invoke
+    if callable(tool.needs_approval):
+        journaled.needs_approval = needs_approval
+    return journaled
+
+
+async def _call(run: Run, tool: Any, context: Any, arguments: str) -> dict[str, Any]:
+    """Call a tool, and return the record of the call."""
+    # An agent that runs as a tool adds its usage to the context of the call.
+    shared, own = context.usage, Usage()
+    context.usage = own
+    try:
+        output = await tool.on_invoke_tool(context, arguments)
+    finally:
+        context.usage = shared
+        run.charge(own)
+    scope = get_agent_tool_state_scope(context)
+    nested = peek_agent_tool_run_result(context.tool_call, scope_id=scope)
+    if getattr(nested, "interruptions", None):
+        raise PermanentError(
+            f"the agent behind tool {tool.name!r} needs an approval, but a tool call is one step"
+            " and cannot wait: set needs_approval on that tool itself, or use a handoff"
+        )
+    record = {"output": _plain(output, has_schema=tool.output_json_schema is not None)}
+    if getattr(context, _IS_ERROR, False):
+        record["is_error"] = True
+    if own.requests:
+        record["usage"] = serialize_usage(own)
+    return record
+
+
+async def _ask_policy(tool: Any, context: Any, parameters: Any, call_id: str) -> bool:
+    # The SDK asks a person if validation changes the arguments, because the policy would judge
+    # other values than the tool gets. It can check that only on the tool's original invoker.
+    prepare = getattr(tool.on_invoke_tool, "prepare_arguments", None)
+    prepared = None if prepare is None else prepare(json.dumps(parameters), tool.name)
+    if prepared is not None and not prepared.unchanged:
+        return True
+    answer = tool.needs_approval(context, parameters, call_id)
+    return bool(await answer if inspect.isawaitable(answer) else answer)
+
+
+def _plain(output: Any, *, has_schema: bool) -> Any:
+    """Return an output as JSON data from which the SDK makes the same message to the model."""
+    parts = output if isinstance(output, list | tuple) else [output]
+    if has_schema or (parts and all(isinstance(part, _STRUCTURED) for part in parts)):
+        return pydantic_core.to_jsonable_python(output, by_alias=True)
+    try:
+        plain = json.loads(json.dumps(output, allow_nan=False))
+    except (TypeError, ValueError):
+        return str(output)
+    return plain if str(plain) == str(output) else str(output)
