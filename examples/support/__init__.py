@@ -1,4 +1,6 @@
-"""Customer support that survives killed processes: `scripts/example support`.
+"""A support desk with a real model client: `scripts/example support --serve`.
 
-`agents` defines the tasks and the workflow. `customers` generates the load and the failures.
+`desk` has the workflow, `model` the calls to the model, and `shop` stands in for your own systems.
+`web` serves the page, and `scripted_model` replaces a model provider. Without `--serve`,
+`load_test` sends customers to the desk while it kills processes.
 """

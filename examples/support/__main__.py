@@ -1,15 +1,58 @@
-"""Run the support example, and exit with status 1 if it misses its service targets."""
+"""Run the support desk with a cluster and workers of its own."""
 
 from __future__ import annotations
 
+import argparse
 import asyncio
+import os
+import socket
 import sys
 
 from examples.playground import playground
-from examples.support.customers import serve
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/example support", description=__doc__)
+    add = parser.add_argument
+    add("customers", type=int, nargs="?", default=500, help="size of the load test (default: 500)")
+    add("--serve", action="store_true", help="serve the web page instead of running the load test")
+    add("--port", type=int, default=0, help="port of the web page (default: any free port)")
+    add("--base-url", help="an OpenAI-compatible API, whose key is read from OPENAI_API_KEY")
+    add("--model", help="the name of a model at --base-url")
+    arguments = parser.parse_args()
+    if bool(arguments.base_url) != bool(arguments.model):
+        parser.error("--base-url and --model must be given together")
+    if arguments.base_url and not arguments.serve:
+        parser.error("--base-url needs --serve: the load test uses only the scripted model")
+    if arguments.customers < 1:
+        parser.error("the load test needs at least one customer")
+    return arguments
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    try:
+        listener = socket.create_server(("127.0.0.1", arguments.port))
+    except (OSError, OverflowError) as error:
+        sys.exit(f"cannot listen on port {arguments.port} ({error}): choose another --port")
+    url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+    # The workers inherit these. A real key is sent only to an endpoint that the user has named.
+    key = os.environ.get("OPENAI_API_KEY") if arguments.base_url else None
+    os.environ["OPENAI_API_KEY"] = key or "unused"
+    os.environ["OPENAI_BASE_URL"] = arguments.base_url or f"{url}/v1"
+    os.environ["SUPPORT_MODEL"] = arguments.model or "scripted"
+
+    from examples.support import load_test, web
+
+    with listener, playground("examples.support.desk", "--slots", "20", agents=2) as place:
+        if not arguments.serve:
+            return 0 if asyncio.run(load_test.run(place, listener, arguments.customers)) else 1
+        place.cluster.start_web()
+        dashboard = place.cluster.web_url or ""
+        print(f"support desk  {url}\ndashboard     {dashboard}\nPress Ctrl-C to stop.", flush=True)
+        asyncio.run(web.server(web.create_app(dashboard)).serve([listener]))
+    return 0
+
 
 if __name__ == "__main__":
-    customers = int(sys.argv[1]) if len(sys.argv) > 1 else 500
-    with playground("examples.support.agents", "--slots", "20", agents=2) as place:
-        was_good = asyncio.run(serve(place, customers))
-    sys.exit(0 if was_good else 1)
+    sys.exit(main())

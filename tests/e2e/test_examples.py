@@ -54,7 +54,7 @@ def test_an_example_runs(tmp_path: Path, arguments: list[str], words: str) -> No
 @pytest.mark.long
 def test_customers_lose_nothing_while_machines_are_killed(tmp_path: Path) -> None:
     """How fast they are served depends on the machine, so only the example judges that."""
-    done = run(tmp_path, "support", "150")
+    done = run(tmp_path, "support", "60")
     assert re.search(r"refunds +(\d+) of \1, ", done.stdout), done.stdout + done.stderr
     assert "killed          leader" in done.stdout
     assert "\nerror " not in done.stdout

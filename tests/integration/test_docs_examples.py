@@ -19,7 +19,7 @@ from coord.client.workflows.convert import nodes_of
 from coord.demo.stdlib_report import workflow as report
 from coord.testing import LocalCluster
 from examples import evaluation, placement, planner, recommender, saga, try_confirm_cancel
-from examples.support import agents as support
+from examples.support import desk as support
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = ROOT / "docs" / "guides" / "examples"

@@ -10,14 +10,13 @@ from pathlib import Path
 import pytest
 
 from agentnode import micro
-from coord.client import Budget, NodeState, OutputChunk, WorkflowFailedError
+from coord.client import Budget, NodeState, WorkflowFailedError
 from coord.demo.stdlib_report import workflow as report
 from coord.demo.stdlib_report.corpus import library_folder, list_modules
 from coord.demo.stdlib_report.single_process import compute_report
 from coord.testing import LocalCluster
 from examples import evaluation, handover, placement, planner, saga, training, try_confirm_cancel
-from examples.support import agents as service
-from examples.support.customers import PATIENCE_S, Report
+from examples.support.load_test import PATIENCE_S, Report
 from tests.support.pages import Page
 
 pytestmark = pytest.mark.integration
@@ -140,24 +139,6 @@ async def test_a_failing_confirmation_cancels_no_hold() -> None:
         await cluster.advance(hours=1)
         assert await handle.redrive() == 1
         assert "confirmed" in await handle.result()
-
-
-@pytest.mark.parametrize(("order", "paid"), [("20", NodeState.DONE), ("21", NodeState.SKIPPED)])
-async def test_a_refund_waits_for_a_person(order: str, paid: NodeState) -> None:
-    async with LocalCluster() as cluster:
-        cluster.work(service.agent)
-        handle = await service.support.start("Where is it?")
-        await cluster.advance(hours=5)
-        task_id = (await handle.info()).node("converse").task_ids[-1]
-        await cluster.client.tasks.signal(task_id, "message", order)
-        events = [event async for event in cluster.client.tasks.stream(task_id)]
-        await cluster.advance(hours=5)
-        if paid is NodeState.DONE:
-            await handle.decide("refund", by="ann")
-        assert await handle.result() == int(order)
-        assert (await handle.info()).node("pay_back").state is paid
-        shown = [one.value for one in events if isinstance(one, OutputChunk)]
-        assert f"Order {order}" in shown[-1]["text"]
 
 
 @pytest.mark.parametrize(

@@ -6,25 +6,21 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import socket
 import time
 from collections.abc import Iterator
-from contextlib import aclosing
 from dataclasses import dataclass, field
 
-from agentnode import WorkflowHandle
-from coord.client import (
-    Client,
-    CoordError,
-    NodeState,
-    OutputChunk,
-    OutputEvent,
-    OutputGap,
-    WorkflowFailedError,
-)
-from examples.playground import Playground
-from examples.support.agents import agent, is_lost, support
+from starlette.applications import Starlette
+from starlette.routing import Mount
 
-AT_A_TIME = 10
+from coord.client import CoordError, WorkflowFailedError
+from examples.playground import Playground
+from examples.support import scripted_model, shop, web
+from examples.support.desk import Ticket, agent, support
+from examples.support.shop import is_lost
+
+AT_A_TIME = 5
 PATIENCE_S = 15  # a slower answer counts as unavailable
 GIVES_UP_S = 60
 FIRST_KILL_S = 1.5
@@ -62,80 +58,52 @@ class Report:
         return is_good
 
 
-async def serve(place: Playground, customers: int) -> bool:
-    """Run the customers while processes are killed, and return whether the targets were met."""
+async def run(place: Playground, listener: socket.socket, customers: int) -> bool:
+    """Run the customers while processes are killed, and return whether the targets were met.
+    The scripted model answers on `listener`."""
     report = Report()
+    model = web.server(Starlette(routes=[Mount("/v1", scripted_model.create_app(0.01))]))
+    serving = asyncio.create_task(model.serve([listener]))
     async with agent.connect() as client:
         killing = asyncio.create_task(_kill_in_turn(place, report))
         orders = iter(range(customers))
-        await asyncio.gather(*[_line(client, orders, report) for _ in range(AT_A_TIME)])
+        await asyncio.gather(*[_line(orders, report) for _ in range(AT_A_TIME)])
         killing.cancel()
         await asyncio.gather(killing, return_exceptions=True)
+        report.refunds = len(await client.kv.get_prefix(shop.REFUNDS))
+    model.should_exit = True
+    await serving
     return report.verdict(customers)
 
 
-async def _line(client: Client, orders: Iterator[int], report: Report) -> None:
+async def _line(orders: Iterator[int], report: Report) -> None:
     """Run customers one at a time until no orders are left."""
     for order in orders:
-        await _customer(client, order, report)
+        try:
+            async with asyncio.timeout(GIVES_UP_S):
+                await _customer(order, report)
+        except (CoordError, WorkflowFailedError, TimeoutError) as error:
+            report.errors.append(f"customer {order}: {str(error) or 'gave up'}")
 
 
-async def _customer(client: Client, order: int, report: Report) -> None:
-    """Complain, answer the follow-up question, and wait for the refund if there is one."""
-    try:
-        async with asyncio.timeout(GIVES_UP_S):
-            handle = await _talk(client, order, report)
-            if is_lost(order):
-                was_paid = await _agree(handle)
-                report.refunds += was_paid
-            else:
-                await handle.result()
-    except (CoordError, WorkflowFailedError, TimeoutError) as error:
-        report.errors.append(f"customer {order}: {str(error) or 'gave up'}")
-
-
-async def _talk(client: Client, order: int, report: Report) -> WorkflowHandle[int]:
-    """Hold the conversation. An answer counts once it has arrived in full."""
-    sent, answers = time.monotonic(), 0
-    handle = await support.start("My parcel has not arrived!", id=f"customer-{order}")
-    async with aclosing(handle.stream("converse")) as events:
-        async for event in events:
-            if not await _has_answer(client, handle, event, answers + 1):
-                continue
-            answers += 1
+async def _customer(order: int, report: Report) -> None:
+    """Complain, and then answer the question for the order number. A refund is approved as soon as
+    it is requested."""
+    outcome = "refunded" if is_lost(order) else "on its way"
+    exchanges = [
+        ("My parcel has not arrived!", "What is the number of your order?"),
+        (f"It is order {order}.", f"Order {order} is {outcome}."),
+    ]
+    for text, expected in exchanges:
+        sent = time.monotonic()
+        handle = await support.start(Ticket(customer=f"customer-{order}", text=text))
+        if expected.endswith("refunded."):
+            await handle.wait_for_approval("refund")
+            await handle.decide("refund", by="manager")
+        if (answer := await handle.result()).endswith(expected):
             report.latencies_s.append(time.monotonic() - sent)
-            if answers == 1:
-                task_id = await _task_of(handle)
-                sent = time.monotonic()
-                await client.tasks.signal(task_id, "message", str(order))
-    return handle
-
-
-async def _has_answer(
-    client: Client, handle: WorkflowHandle[int], event: OutputEvent, number: int
-) -> bool:
-    """Return whether the answer is complete. If its output was lost with the leader, the journal
-    still has it."""
-    if isinstance(event, OutputGap):
-        steps = await client.journal.read(await _task_of(handle))
-        return any(step.key == f"answer {number}" for step in steps)
-    if isinstance(event, OutputChunk) and isinstance(event.value, dict):
-        return bool(event.value["number"] == number)  # a replay emits earlier answers again
-    return False  # a word, or the start of a new attempt
-
-
-async def _task_of(handle: WorkflowHandle[int]) -> str:
-    return (await handle.info()).node("converse").task_ids[-1]
-
-
-async def _agree(handle: WorkflowHandle[int]) -> bool:
-    """Approve the refund when it is requested, and return whether it was paid."""
-    async with aclosing(handle.watch()) as changes:
-        async for workflow in changes:
-            if workflow.node("refund").state is NodeState.OPEN:
-                await handle.decide("refund", by="ann")
-    await handle.result()
-    return workflow.node("pay_back").state is NodeState.DONE
+        else:
+            report.errors.append(f"customer {order}: wrong answer {answer!r}")
 
 
 async def _kill_in_turn(place: Playground, report: Report) -> None:

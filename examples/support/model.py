@@ -1,0 +1,64 @@
+"""Calls to the model through the `openai` client.
+
+Each call is a step, so a replay neither repeats it nor pays for it again. OPENAI_BASE_URL,
+OPENAI_API_KEY and SUPPORT_MODEL select the model.
+"""
+
+from __future__ import annotations
+
+import functools
+import os
+from typing import Any
+
+from agentnode import Context
+from coord.integrations.usage import charge_usage, rate_limits
+
+BUDGET = "support/budget"  # the budget of the running `support` workflow
+
+Message = dict[str, Any]
+
+
+@functools.cache
+def client() -> Any:
+    from openai import AsyncOpenAI  # slow to import, and only workers need it
+
+    # The cluster retries instead, which frees the worker while the provider is overloaded.
+    return AsyncOpenAI(base_url=os.environ["OPENAI_BASE_URL"], max_retries=0, timeout=120)
+
+
+async def create(messages: list[Message], **options: Any) -> Any:
+    return await client().chat.completions.create(
+        model=os.environ["SUPPORT_MODEL"], messages=messages, max_completion_tokens=2_000, **options
+    )
+
+
+async def ask(ctx: Context, messages: list[Message], **options: Any) -> Message:
+    """Return the model's next message."""
+
+    async def call_model(messages: list[Message]) -> Message:
+        with rate_limits():
+            response = await create(messages, **options)
+        charge_usage(ctx, BUDGET, response.usage)
+        reply = response.choices[0].message.to_dict()
+        return {name: reply[name] for name in ("role", "content", "tool_calls") if reply.get(name)}
+
+    return await ctx.step(call_model, messages)
+
+
+async def stream(ctx: Context, messages: list[Message]) -> str:
+    """Stream the model's answer to the task's readers, and return all of it."""
+
+    async def stream_model(messages: list[Message]) -> str:
+        text, usage = "", None
+        with rate_limits():
+            chunks = await create(messages, stream=True, stream_options={"include_usage": True})
+            async with chunks:
+                async for chunk in chunks:
+                    usage = chunk.usage or usage
+                    if chunk.choices and (token := chunk.choices[0].delta.content):
+                        ctx.emit(token)
+                        text += token
+        charge_usage(ctx, BUDGET, usage)
+        return text
+
+    return await ctx.step(stream_model, messages)

@@ -1,0 +1,77 @@
+"""A server for OpenAI's chat completions API whose answers follow a script, so that the example
+needs no account. It counts words as tokens."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import AsyncIterator
+from typing import Any
+
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import JSONResponse, Response, StreamingResponse
+from starlette.routing import Route
+
+from examples.support.model import Message
+
+
+def create_app(word_delay_s: float = 0) -> Starlette:
+    async def complete(request: Request) -> Response:
+        body = await request.json()
+        reply = {"role": "assistant", **reply_to(body)}
+        read, written = (len(json.dumps(one).split()) for one in (body["messages"], reply))
+        usage = {
+            "prompt_tokens": read,
+            "completion_tokens": written,
+            "total_tokens": read + written,
+        }
+        header = {"id": "scripted", "created": 0, "model": body["model"]}
+        if body.get("stream"):
+            events = chunks(header, reply["content"], usage)
+            return StreamingResponse(events, media_type="text/event-stream")
+        reason = "tool_calls" if "tool_calls" in reply else "stop"
+        choices = [{"index": 0, "message": reply, "finish_reason": reason}]
+        return JSONResponse(
+            {**header, "object": "chat.completion", "choices": choices, "usage": usage}
+        )
+
+    async def chunks(header: Message, text: str, usage: Message) -> AsyncIterator[str]:
+        def event(**fields: Any) -> str:
+            return (
+                f"data: {json.dumps({**header, 'object': 'chat.completion.chunk', **fields})}\n\n"
+            )
+
+        for word in re.findall(r"\s*\S+", text):
+            await asyncio.sleep(word_delay_s)
+            yield event(choices=[{"index": 0, "delta": {"content": word}}])
+        yield event(choices=[{"index": 0, "delta": {}, "finish_reason": "stop"}], usage=usage)
+        yield "data: [DONE]\n\n"
+
+    return Starlette(routes=[Route("/chat/completions", complete, methods=["POST"])])
+
+
+def reply_to(body: dict[str, Any]) -> Message:
+    """Tell the desk's three kinds of request apart by their options, and answer accordingly."""
+    messages = body["messages"]
+    question = next(one["content"] for one in reversed(messages) if one["role"] == "user")
+    number = re.search(r"\d+", question)
+    if "response_format" in body:
+        return {"content": json.dumps({"topic": "order" if number else "other"})}
+    if "tools" in body:
+        last = messages[-1]
+        if number and last["role"] == "user":
+            return tool_call("look_up_order", number[0])
+        if number and last["content"].endswith("is lost."):
+            return tool_call("request_refund", number[0])
+        return {"content": "Done."}
+    facts = messages[0]["content"].partition("Facts: ")[2]
+    if facts.startswith("Order"):
+        return {"content": f"Thank you for your patience. {facts}"}
+    return {"content": "Sorry to hear that. What is the number of your order?"}
+
+
+def tool_call(name: str, order: str) -> Message:
+    function = {"name": name, "arguments": json.dumps({"order": int(order)})}
+    return {"tool_calls": [{"id": f"call_{name}", "type": "function", "function": function}]}
