@@ -261,7 +261,7 @@ def _value_of(data: bytes, returns: Any, what: str) -> Any:
 def watched(run: Run, call: Coroutine[Any, Any, T]) -> Coroutine[Any, Any, T]:
     """Return a call that sends, and note it in case the handler forgets to await it."""
     while run.unsent and not _is_unstarted(run.unsent[-1]):
-        run.unsent.pop()
+        del run.unsent[-1]
     run.unsent.append(call)
     return call
 
@@ -275,7 +275,7 @@ async def settle_messages(run: Run, outcome: Outcome) -> Outcome:
     has_finished = isinstance(outcome, Done | Restarted)
     forgotten = [one for one in run.unsent if _is_unstarted(one)]
     if forgotten and has_finished:
-        name = forgotten[0].__name__
+        name = getattr(forgotten[0], "__name__", "send")
         text = f"ctx.{name} was never awaited, so its message was not sent: use `await ctx.{name}`"
         outcome, has_finished = _instead(outcome, Failed(text, retryable=False)), False
     claim = run.held.claim

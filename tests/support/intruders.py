@@ -134,6 +134,9 @@ async def victim(**settings: Any) -> AsyncIterator[tuple[Secured, Known]]:
         await ask(admin, "Tasks/Fail", items=[{**dead, "error": SECRET.decode()}])
         begun = {**held, "key": "pay", "state": EntryState.BEGUN}
         await ask(admin, "Journal/Write", items=[begun])
+        if node.node.server.state_machine.state.level >= 8:
+            await ask(admin, "Mailboxes/Send", mailbox="m", value=SECRET)
+            await ask(admin, "Mailboxes/Receive", mailbox="m", call={**held, "key": "got"})
         await ask(admin, "Scheduling/TakeLimit", **held, name="money", use=1, cost=1)
         nodes = [
             {"name": "first", "task": _task("flow")},
@@ -223,6 +226,7 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
     def definition(name: str, **node: Any) -> Fields:
         return {"definition": {"name": name, "nodes": [{"name": "n", **node}]}}
 
+    call = {"task_id": k.task, "fencing_token": k.token, "key": "k"}
     return [
         ("Sessions/Open", {"ttl_ms": 9_000, "nonce": b"x", "kind": "worker", "queues": ["q"]}),
         ("Sessions/List", {}),
@@ -278,8 +282,8 @@ def other_cases(k: Known) -> list[tuple[str, Fields]]:
         ("Mailboxes/Send", {"group": "mine"}),
         ("Mailboxes/Send", {"topic": "news"}),
         ("Mailboxes/Open", {"mailbox": "m"}),
-        ("Mailboxes/Receive", {"mailbox": "m", "call": {"task_id": "t1", "key": "k"}}),
-        ("Mailboxes/Return", {"mailbox": "m", "call": {"task_id": "t1", "key": "k"}}),
+        ("Mailboxes/Receive", {"mailbox": "m", "call": {**call, "key": "got"}}),
+        ("Mailboxes/Return", {"mailbox": "m", "received_as": "got", "call": call}),
         ("Mailboxes/Reply", {"mailbox": "m", "request_id": 1}),
         ("Mailboxes/GetReply", {"mailbox": "m", "request_id": 1}),
         ("Mailboxes/ListReady", {"mailboxes": ["m"]}),

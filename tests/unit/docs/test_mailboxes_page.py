@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from coord.testing import LocalCluster
-from tests.support.pages import Page
+from tests.support.pages import Page, Shell
 
 
 async def test_the_snippets_run(cluster: LocalCluster) -> None:
@@ -12,6 +12,11 @@ async def test_the_snippets_run(cluster: LocalCluster) -> None:
     assert await guide.shop(client) == ["tea", "milk"]
     assert await guide.announce(client) == 2
     assert await (await guide.add_sugar.submit("bob")).result() == ["free sample", "sugar"]
+
+    await cluster.advance(1)
+    (ann,), run = await client.mailboxes.list("cart/ann"), Shell(client.endpoints).run
+    assert "mailbox 'cart/ann'" in await run(f"coord task explain {ann.task_id}")
+    assert "free sample" in await run(f"coord task journal {ann.task_id}")
 
     answered, ignored = await guide.review.submit("a"), await guide.review.submit("b")
     drafts = [await client.mailboxes.receive("editors") for _ in range(2)]

@@ -261,7 +261,7 @@ async def test_mistakes_get_clear_errors(cluster: LocalCluster) -> None:
     agent = Agent()
 
     @agent.task(retry=Retry(1))
-    async def careless(ctx: Context, how: str) -> None:
+    async def careless(ctx: Context, how: str) -> Result[None]:
         if how == "never awaited":
             ctx.send("m", 1).send  # noqa: B018
         elif how == "cannot be sent":
@@ -270,15 +270,18 @@ async def test_mistakes_get_clear_errors(cluster: LocalCluster) -> None:
             await ctx.receive()
         elif how == "takes the arguments of":
             ctx.restart(1, 2)
+        elif how == "result was rejected.*value":
+            return Result(None, sends=[("m", 1), ("m", bytes(1_100_000))])
         elif how == "hedged":
             await ctx.call(careless.options(hedge_after_ms=1_000), "send")
         else:
             await ctx.send("m", 1)
+        return Result(None)
 
     cluster.work(agent)
     for how in (
         *("never awaited", "cannot be sent", "no mailbox of its own", "takes the arguments of"),
-        "hedged",
+        *("hedged", "result was rejected.*value"),
     ):
         with pytest.raises(TaskFailedError, match=how):
             await (await careless.submit(how)).result()
