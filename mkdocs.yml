@@ -73,6 +73,7 @@ nav:
           - guides/client.md
           - guides/locks.md
           - guides/watches.md
+          - guides/topics.md
           - guides/coordination.md
       - Examples:
           - guides/examples/README.md

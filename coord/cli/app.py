@@ -65,6 +65,8 @@ MODULES: Final = {
     "lease": "keys.lease",
     "board": "keys.board",
     "blob": "keys.blob",
+    "topic": "messages.topic",
+    "mailbox": "messages.mailbox",
     "cluster": "cluster.cluster",
     "leader": "cluster.leader",
     "member": "cluster.member",

@@ -53,6 +53,7 @@ GIVEN = {
     "after": "1",
     "limit": "2",
     "parties": "2",
+    "request_id": "7",
 }
 EXTRA = {
     "coord deployment move": ["--unpin"],
@@ -70,6 +71,8 @@ EXTRA = {
         for action in ("cancel", "retry", "delete")
     },
     "coord task submit": ["--queue", "q"],
+    "coord topic discard": ["--all"],
+    "coord topic redrive": ["--all"],
     "coord user set": ["--no-roles"],
     "coord workflow decide": ["--approve"],
     "coord workflow upgrade": ["--all"],
@@ -176,7 +179,7 @@ def test_wrong_usage_is_one_line_and_exit_code_2(cli: Cli, command: Command) -> 
         one_line(cli(*command.good(name)), 2)
     for option in command.numbers:
         for wrong in ("x", "-99999999999999999999", "99999999999999999999999"):
-            good = command.good(option.removeprefix("--"))
+            good = command.good(option.removeprefix("--").replace("-", "_"))
             words = [*good[: len(command.words)], f"{option}={wrong}", *good[len(command.words) :]]
             assert option in one_line(cli(*words), 2)
     assert cli.client.calls == []
