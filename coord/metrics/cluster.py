@@ -9,6 +9,7 @@ from typing import Final
 from coord.core.backups.state import backups_of
 from coord.core.locks.state import BARRIER, GROUP, PLAIN
 from coord.core.schedules.state import MISSED, SKIPPED, STARTED, schedule_tables
+from coord.core.topics.state import topic_tables
 from coord.core.workflows.state.tables import flow_tables
 from coord.metrics.families import Counter, Family, Gauge, LabelValues, Node
 
@@ -69,6 +70,16 @@ CLUSTER: Final[tuple[Family, ...]] = (
         "Runs of schedules that were started, skipped by the overlap policy, or missed.",
         _schedule_outcomes,
         ("outcome",),
+    ),
+    Gauge(
+        "coord_topics",
+        "Topics, including mailboxes.",
+        lambda node: len(topic_tables(node.state).topics),
+    ),
+    Gauge(
+        "coord_subscriptions",
+        "Subscriptions of topics.",
+        lambda node: len(topic_tables(node.state).subscriptions),
     ),
     Gauge("coord_keys", "Keys in the key-value store.", lambda node: len(node.state.kv)),
     Gauge("coord_key_leases", "Leases on keys.", lambda node: len(node.state.kv.leases)),

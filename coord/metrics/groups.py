@@ -68,7 +68,8 @@ class Group:
 
     `names_after` yields the names in order, starting after a name. `read` returns the row of a
     name at a cluster time, or None if it no longer exists. `cost` estimates that work, in units of
-    about 5 µs. `prepare` is called before `read`, repeatedly until it returns True."""
+    about 5 µs. `prepare` is called before `read`, repeatedly until it returns True. A member
+    gets series of its own only if `may_name` accepts it."""
 
     label: str
     columns: tuple[Column, ...]
@@ -76,6 +77,7 @@ class Group:
     read: Callable[[State, Name, int], Row | None]
     cost: Callable[[State, Name], int]
     prepare: Callable[[State, Name], bool] = lambda state, name: True
+    may_name: Callable[[Name], bool] = lambda name: True
 
 
 class Naming:
@@ -153,7 +155,7 @@ class GroupReader:
                 self._cursor = name
                 if name in self._named or (row := await self._read(node, name, pacer)) is None:
                     continue
-                if len(self._named) < self._naming.max_names and self._naming.allows(name):
+                if self._admits(name):
                     self._named[name], named_rows[name] = None, row
                     continue
                 unnamed.append(row)
@@ -161,6 +163,10 @@ class GroupReader:
                 if work >= WORK_PER_SCRAPE:
                     break
             self._add(unnamed)
+
+    def _admits(self, name: Name) -> bool:
+        has_space = len(self._named) < self._naming.max_names
+        return has_space and self.group.may_name(name) and self._naming.allows(name)
 
     def _begin_pass(self) -> None:
         self._cursor, self._seen, self._combined = None, 0, [None] * len(self._cells)

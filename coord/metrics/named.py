@@ -18,6 +18,7 @@ from coord.core.workflows.state.records import TERMINAL, WorkflowState
 from coord.core.workflows.state.tables import flow_tables
 from coord.metrics.families import bucket_labels
 from coord.metrics.groups import Column, Group, Row
+from coord.metrics.topics import TOPICS
 
 _EXCLUSIVE: Final = (False, False)
 _ARRIVALS_AT_ONCE: Final = 1_000
@@ -204,4 +205,4 @@ LIMITS: Final = Group(
     lambda state, name: 3,
 )
 
-GROUPS: Final = (QUEUES, WORKFLOWS, LIMITS)
+GROUPS: Final = (QUEUES, WORKFLOWS, LIMITS, TOPICS)

@@ -216,6 +216,16 @@ groups:
           summary: "Runs of workflow {{ $labels.workflow }} are failing."
           runbook: docs/operations/alerts.md#coordworkflowsfailing
 
+      - alert: CoordMessagesUnprocessed
+        expr: |
+          max by (job, ns, topic) (coord_topic_dead_letters) > 0
+          or sum by (job, ns, topic) (increase(coord_topic_missed_total[1h])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A subscription of topic {{ $labels.topic }} has dead letters or missed messages."
+          runbook: docs/operations/alerts.md#coordmessagesunprocessed
+
       - alert: CoordBudgetNearlySpent
         expr: max by (job, ns, limit) (coord_limit_budget_used_ratio) > 0.9
         for: 5m

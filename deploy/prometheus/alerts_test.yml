@@ -233,6 +233,20 @@ tests:
         eval_time: 8m
         exp_samples: [{labels: '{alertname="CoordBudgetNearlySpent"}', value: 1}]
 
+  - name: CoordMessagesUnprocessed fires for dead letters and for new misses
+    interval: 1m
+    input_series:
+      - {series: 'coord_topic_dead_letters{job="c", instance="n1", topic="dead"}', values: 2x20}
+      - {series: 'coord_topic_missed_total{job="c", instance="n1", topic="slow"}', values: 0+1x20}
+      - {series: 'coord_topic_dead_letters{job="c", instance="n1", topic="fine"}', values: 0x20}
+      - {series: 'coord_topic_missed_total{job="c", instance="n1", topic="fine"}', values: 7x20}
+    promql_expr_test:
+      - expr: group by (alertname, topic) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="CoordMessagesUnprocessed", topic="dead"}', value: 1}
+          - {labels: '{alertname="CoordMessagesUnprocessed", topic="slow"}', value: 1}
+
   - name: CoordCircuitBreakerOpen fires
     interval: 1m
     input_series:

@@ -47,6 +47,7 @@ def p99(metric: str, by: str = "instance") -> tuple[str, str]:
 
 
 QUEUE, WORKFLOW, LIMIT = "ns, queue", "ns, workflow, state", "ns, limit"
+TOPIC = "ns, topic"
 
 ROWS = {
     "Cluster": (
@@ -79,6 +80,12 @@ ROWS = {
         panel("Limits in use", "short", most("coord_limit_in_use", LIMIT)),
         panel("Blocked limits", "short", most("coord_limit_blocked", LIMIT)),
         panel("Budgets spent", "percentunit", most("coord_limit_budget_used_ratio", LIMIT)),
+    ),
+    "Topics and mailboxes": (
+        panel("Lag", "short", most("coord_topic_lag_messages", TOPIC)),
+        panel("Oldest unacknowledged message", "s", most("coord_topic_lag_seconds", TOPIC)),
+        panel("Acknowledged", "ops", rate("coord_topic_acknowledged_total", TOPIC)),
+        panel("Dead letters", "short", most("coord_topic_dead_letters", TOPIC)),
     ),
     "Coordination": (
         panel("Holders", "short", most("coord_locks_held", "kind")),

@@ -48,6 +48,9 @@ def details(show: Showcase) -> list[str]:
         *(page("locks", kind=kind) for kind in ("semaphore", "election", "group", "barrier")),
         page("lock", kind="semaphore", name="gpus"),
         *("leases", "watchers"),
+        *("topics", "mailboxes", page("topic", name="orders")),
+        page("subscription", topic="orders", name="billing"),
+        page("message", topic="orders", offset=1),
         page("key", name=show.key),
     ]
 

@@ -131,6 +131,34 @@ async def test_workflow_limit_and_lock_metrics(node: Exporting) -> None:
         assert (done.returncode, done.stdout + done.stderr) == (0, "")
 
 
+async def test_topic_metrics_show_lag_and_hide_mailboxes_with_keys(node: Exporting) -> None:
+    topics = node.client.topics
+    await topics.create("t", max_messages=3)
+    await topics.subscribe("t", "fast"), await topics.subscribe("t", "slow")
+    for _ in range(3):
+        await topics.publish("t", b"12")
+    done, dead, _ = await topics.fetch("t", "fast", 3)
+    await topics.ack(done), await topics.reject(dead), await topics.publish("t", b"12")
+    for name in ("support", "support/ada", "support/bob"):
+        await node.client.mailboxes.send(name, "hello")
+
+    found = await node.scrape()
+
+    expected = {
+        "messages": 3,
+        "size_bytes": 6,
+        "in_flight_messages": 1,
+        "dead_letters": 1,
+        "acknowledged_total": 1,
+        "missed_total": 1,
+    }
+    assert {name: found(f"coord_topic_{name}", topic="t") for name in expected} == expected
+    lags = found.by("coord_topic_lag_messages", "topic")
+    assert lags == {"t": 3, "mailbox/support": 1, "(other)": 2}
+    assert 0 <= found("coord_topic_lag_seconds", topic="t") < 600
+    assert (found("coord_topics"), found("coord_subscriptions")) == (4, 5)
+
+
 async def test_requests_are_counted_by_outcome_and_long_polls_are_not_timed(
     node: Exporting,
 ) -> None:

@@ -119,6 +119,8 @@ def paths_of(show: Showcase) -> dict[str, str]:
         "limit": path("limit", name="per-customer"),
         "worker": path("worker", id=show.idle_worker),
         "lock": path("lock", name=show.lock),
+        "topic": path("topic", name="orders"),
+        "subscription": path("subscription", topic="orders", name="billing"),
         "key": path("key", name=show.key),
         **{name: name for name in lists},
         "overview": "",

@@ -249,6 +249,7 @@ async def showcase(endpoints: Any = None, credentials: Any = None) -> AsyncItera
         )
         await show.client.locks.acquire("crm/customer-881", holder="sync_crm", ttl_ms=3_600_000)
         await _primitives(show.client)
+        await _messages(show.client)
         yield show
 
 
@@ -259,6 +260,18 @@ async def _primitives(client: Client) -> None:
         await client.semaphores.acquire("gpus", 8, permits=number + 1, holder=holder)
         await client.groups.join("search", address, holder=holder)
     await client.elections.campaign("scheduler", "10.0.0.1:8080", holder="search-1")
+
+
+async def _messages(client: Client) -> None:
+    topics = client.topics
+    await topics.subscribe("orders", "billing", ordered=True)
+    await topics.subscribe("orders", "search-index")
+    for number, customer in enumerate(("acme", "globex", "acme"), 1):
+        await topics.publish("orders", {"id": number, "customer": customer}, key=customer)
+    paid, declined = await topics.fetch("orders", "billing", 2)
+    await topics.ack(paid)
+    await topics.reject(declined, "card expired")
+    await client.mailboxes.send("support/ticket-7", "Where is my order?")
 
 
 async def _settings(show: Showcase) -> None:

@@ -27,7 +27,7 @@ from coord.web.errors import http_status
 _NAVIGATION: Final = {
     "": {"overview": "o", "runs": "r", "schedules": "s", "approvals": "a"},
     "Capacity": {"queues": "q", "limits": "l", "workers": "w"},
-    "State": {"locks": "c", "keys": "k", "boards": "b", "audit": "u"},
+    "State": {"topics": "t", "locks": "c", "keys": "k", "boards": "b", "audit": "u"},
 }
 _HEADINGS: Final = {
     400: "Invalid request",

@@ -15,6 +15,7 @@ from coord.web.dashboard.pages import (
     runs,
     schedules,
     task,
+    topics,
     workers,
     workflow,
 )
@@ -34,6 +35,7 @@ MODULES = (
     runs,
     schedules,
     task,
+    topics,
     workers,
     workflow,
 )
