@@ -13,11 +13,14 @@ HEADER: Final = "Idempotency-Key"
 MAX_CHARS: Final = 200
 
 _SUBMIT: Final = "/coord.v1.Tasks/Submit"
+_PUBLISH: Final = "/coord.v1.Topics/Publish"
 _OPEN: Final = "/coord.v1.Sessions/Open"
 FIELDS: Final = {
     _SUBMIT: "tasks.idempotency_key",
+    _PUBLISH: "messages.message_id",
     _OPEN: "nonce",
     "/coord.v1.Journal/Fork": "idempotency_key",
+    "/coord.v1.Mailboxes/Send": "message_id",
     "/coord.v1.Waits/Signal": "signal_id",
     "/coord.v1.Workflows/Start": "id",
     "/coord.v1.Workflows/Fork": "new_id",
@@ -37,13 +40,13 @@ def apply_key(method: ApiMethod, request: Any, header: str) -> None:
             HEADER,
         )
     key = _key_in(header)
-    if method.path == _SUBMIT:
-        for index, task in enumerate(request.tasks):
-            task.idempotency_key = task.idempotency_key or (f"{key}#{index}" if index else key)
+    parent, _, name = FIELDS[method.path].rpartition(".")
+    if method.path in (_SUBMIT, _PUBLISH):
+        for index, item in enumerate(getattr(request, parent)):
+            setattr(item, name, getattr(item, name) or (f"{key}#{index}" if index else key))
     elif method.path == _OPEN:
         request.nonce = request.nonce or hashlib.sha256(key.encode()).digest()
     else:
-        parent, _, name = FIELDS[method.path].rpartition(".")
         holder = getattr(request, parent) if parent else request
         setattr(holder, name, getattr(holder, name) or key)
 

@@ -10,8 +10,9 @@ from typing import Any, Final
 from coord.client import Client, TaskHandle
 from coord.client.blobs.large_values import resolved
 from coord.client.blobs.transfer import Owner
+from coord.client.mailboxes.types import TOPIC_PREFIX
 from coord.client.transport.errors import CoordError, DefiniteError, FailedPreconditionError
-from coord.pb import journal_pb2, task_pb2, topic_pb2, workflow_pb2
+from coord.pb import journal_pb2, mailbox_pb2, task_pb2, topic_pb2, workflow_pb2
 from coord.pointers import MARK, MAX_INLINE_BYTES, MAX_VALUE_BYTES, Pointer, is_pointer, pieces
 from coord.web.context import Web
 from coord.web.errors import busy
@@ -48,6 +49,9 @@ def _uploads(request: Any) -> Iterator[tuple[Any, str, dict[str, Any]]]:
         yield from ((one, "outcome", {"task_id": one.task_id}) for one in request.items)
     elif isinstance(request, topic_pb2.PublishRequest):
         yield from ((one, "value", {"topic": one.topic}) for one in request.messages)
+    elif isinstance(request, mailbox_pb2.SendMessageRequest):
+        topic = request.topic or TOPIC_PREFIX + (request.mailbox or request.group)
+        yield request, "value", {"topic": topic}
     elif isinstance(request, workflow_pb2.StartWorkflowRequest):
         yield request, "input", {"definition": request.definition}
 
