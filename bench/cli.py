@@ -34,6 +34,7 @@ QUICK_TIMING = Timing(
     sizes=(1, 3),
     state_tasks=5_000,
     approvals=1_000,
+    mailboxes=2_000,
     log_entries=500,
     kills=2,
     idle_s=3.0,

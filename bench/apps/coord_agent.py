@@ -1,9 +1,14 @@
-"""The agent run for `agentnode run`."""
+"""The agent run, and an agent that waits for a message, for `agentnode run`."""
 
 from __future__ import annotations
 
+import asyncio
+import socket
+
 from agentnode import Agent, Context
 from bench.apps.agent_work import QUEUE, STEPS, reply
+
+LINGER_S = 3.0
 
 agent = Agent()
 
@@ -20,3 +25,12 @@ async def agent_run(ctx: Context, run: str, size: int, suspend: bool = False) ->
     if suspend:
         await ctx.wait("resume")
     return text
+
+
+@agent.task(queue=QUEUE)
+async def listen(ctx: Context, mailbox: str) -> None:
+    """Report a message, which is a loopback port, without a write to the cluster."""
+    port = await ctx.receive(mailbox, returns=int)
+    with socket.socket(type=socket.SOCK_DGRAM) as report:
+        report.sendto(b"!", ("127.0.0.1", port))
+    await asyncio.sleep(LINGER_S)  # so that its completion does not delay the next message

@@ -22,6 +22,7 @@ class Driver(ABC):
 
     - `cycle`: submit, claim and complete `batch` tasks.
     - `fill`: submit `batch` tasks.
+    - `message`: publish one message, fetch one from a subscription, and acknowledge it.
     - `put`, `get`, `txn`: use one key.
     - `lock`: acquire and release one lock without contention.
     - `lease`: grant and revoke one lease on keys.

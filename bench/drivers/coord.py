@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from collections.abc import Callable, Iterator, Sequence
 
 from bench.drivers.base import CHAIN_STEPS, Driver, in_flight, payload
@@ -13,6 +14,7 @@ from coord.client import (
     ClaimedTask,
     Client,
     Compare,
+    Delivery,
     ItemResult,
     Put,
     TaskOptions,
@@ -28,6 +30,7 @@ SLOTS = 1_000_000
 LEASE_MS = 600_000
 STEPS = 5_000  # of one task; a journal has a bound
 WINDOW = 1_000  # of a map
+SUBSCRIPTION = "bench"
 
 
 class CoordDriver(Driver):
@@ -46,6 +49,9 @@ class CoordDriver(Driver):
         await self._client.open_session()
         if job.operation == "limited_cycle":
             await self._client.limits.set(job.name, slots=SLOTS)
+        elif job.operation.startswith("message"):
+            await self._client.topics.create(job.name, drop_acknowledged=True)
+            await self._client.topics.subscribe(job.name, SUBSCRIPTION)
 
     async def close(self) -> None:
         for client in (self._client, *self._others):
@@ -95,6 +101,41 @@ class CoordDriver(Driver):
             return job.batch
 
         return cycle
+
+    def op_message(self, job: Job) -> Operation:
+        topics, data = self._client.topics, payload(job)
+
+        async def message(_: int) -> int:
+            await topics.publish(job.name, data)
+            await topics.ack(await topics.fetch(job.name, SUBSCRIPTION, wait_ms=None))
+            return 1
+
+        return message
+
+    def op_message_combined(self, job: Job) -> Operation:
+        """Acknowledge each message with the caller's next fetch."""
+        topics, data = self._client.topics, payload(job)
+        held: dict[int, list[Delivery]] = {}
+
+        async def message(caller: int) -> int:
+            await topics.publish(job.name, data)
+            done = held.get(caller, ())
+            held[caller] = await topics.fetch(job.name, SUBSCRIPTION, wait_ms=None, ack=done)
+            return 1
+
+        return message
+
+    def op_mailbox(self, job: Job) -> Operation:
+        """Send a message to each of `batch` mailboxes in turn, and receive it."""
+        mailboxes, data, numbers = self._client.mailboxes, payload(job), itertools.count()
+
+        async def mailbox(_: int) -> int:
+            name = f"{job.name}/{next(numbers) % job.batch:08}"
+            await mailboxes.send(name, data)
+            await mailboxes.receive(name)
+            return 1
+
+        return mailbox
 
     def op_fill(self, job: Job) -> Operation:
         specs = [TaskSpec(job.name, payload(job))] * job.batch

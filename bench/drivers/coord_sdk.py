@@ -2,14 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 from contextlib import AsyncExitStack
 
-from bench.apps.coord_agent import agent, agent_run
+from bench.apps.coord_agent import agent, agent_run, listen
 from bench.drivers.agent_runs import checked_runs
 from bench.drivers.base import Driver
 from bench.harness.job import Job
 from bench.harness.load import Operation
+from coord.client import Client, TaskState
+
+SUSPENDED_WITHIN_S = 60.0
+
+
+class _Reports(asyncio.DatagramProtocol):
+    def __init__(self) -> None:
+        self.arrived = asyncio.Event()
+
+    def datagram_received(self, data: bytes, addr: object) -> None:
+        self.arrived.set()
 
 
 class CoordSdkDriver(Driver):
@@ -20,6 +32,22 @@ class CoordSdkDriver(Driver):
 
     async def open(self, job: Job) -> None:
         await self._stack.enter_async_context(agent.connect(job.connect["endpoints"]))
+        if job.operation == "wake":
+            await self._suspend_listeners(job)
+
+    async def _suspend_listeners(self, job: Job) -> None:
+        self._client = await self._stack.enter_async_context(Client(job.connect["endpoints"]))
+        self._transport, self._reports = await asyncio.get_running_loop().create_datagram_endpoint(
+            _Reports, local_addr=("127.0.0.1", 0)
+        )
+        self._stack.callback(self._transport.close)
+        handles = [await listen.submit(f"{job.name}/{number}") for number in range(job.count)]
+        async with asyncio.timeout(SUSPENDED_WITHIN_S):
+            while handles:
+                if (await self._client.tasks.get(handles[-1].task_id)).state is TaskState.SUSPENDED:
+                    handles.pop()
+                else:
+                    await asyncio.sleep(0.05)
 
     async def close(self) -> None:
         await self._stack.aclose()
@@ -34,6 +62,19 @@ class CoordSdkDriver(Driver):
             return await handle.result()
 
         return checked_runs(job, run)
+
+    def op_wake(self, job: Job) -> Operation:
+        """Send a message to each of `count` suspended agents, and wait until its handler has it."""
+        numbers, arrived = itertools.count(), self._reports.arrived
+        port = self._transport.get_extra_info("sockname")[1]
+
+        async def wake(_: int) -> int:
+            arrived.clear()
+            await self._client.mailboxes.send(f"{job.name}/{next(numbers)}", port)
+            await arrived.wait()
+            return 1
+
+        return wake
 
     def op_suspend(self, job: Job) -> Operation:
         """Submit a run that waits for a signal after its last step."""

@@ -31,6 +31,14 @@ CREATE TABLE IF NOT EXISTS task (
   result bytea
 ) WITH (fillfactor = 50);
 CREATE INDEX IF NOT EXISTS task_ready ON task (queue, id) WHERE state = 0;
+CREATE TABLE IF NOT EXISTS message (
+  id bigserial PRIMARY KEY,
+  topic text NOT NULL,
+  attempt int NOT NULL DEFAULT 0,
+  ack_until timestamptz,
+  value bytea NOT NULL
+) WITH (fillfactor = 50);
+CREATE INDEX IF NOT EXISTS message_ready ON message (topic, id) WHERE ack_until IS NULL;
 CREATE TABLE IF NOT EXISTS kv (
   key text PRIMARY KEY, value bytea NOT NULL, version bigint NOT NULL
 ) WITH (fillfactor = 50);
@@ -54,6 +62,15 @@ FROM (SELECT unnest($1::bigint[]) AS id, unnest($2::int[]) AS attempt,
              unnest($3::bytea[]) AS result) done
 WHERE task.id = done.id AND task.attempt = done.attempt AND task.state = 1
 """
+PUBLISH = "INSERT INTO message (topic, value) VALUES ($1, $2) RETURNING id"
+FETCH = """
+UPDATE message SET attempt = attempt + 1, ack_until = now() + interval '30 s'
+WHERE id = (
+  SELECT id FROM message WHERE topic = $1 AND ack_until IS NULL
+  ORDER BY id FOR UPDATE SKIP LOCKED LIMIT 1)
+RETURNING id, attempt, value
+"""
+ACKNOWLEDGE = "DELETE FROM message WHERE id = $1 AND attempt = $2"
 PUT = """
 INSERT INTO kv (key, value, version) VALUES ($1, $2, 1)
 ON CONFLICT (key) DO UPDATE SET value = $2, version = kv.version + 1
@@ -130,6 +147,19 @@ class PostgresDriver(Driver):
             return job.batch
 
         return one if job.batch == 1 else many
+
+    def op_message(self, job: Job) -> Operation:
+        """A topic with one subscription is a single table, whose acknowledged rows are deleted."""
+        data = payload(job)
+
+        async def message(_: int) -> int:
+            await self._fetch(PUBLISH, job.name, data)
+            while not (rows := await self._fetch(FETCH, job.name)):
+                pass  # as in the cycle
+            _expect(await self._execute(ACKNOWLEDGE, rows[0]["id"], rows[0]["attempt"]), 1)
+            return 1
+
+        return message
 
     def op_fill(self, job: Job) -> Operation:
         data = [payload(job)] * job.batch

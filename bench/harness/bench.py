@@ -42,6 +42,7 @@ class Timing:
     sizes: tuple[int, ...] = (3, 5)
     state_tasks: int = 100_000
     approvals: int = 100_000  # workflows that wait for people
+    mailboxes: int = 100_000  # idle ones
     log_entries: int = 10_000  # after the last snapshot, for a restart
     kills: int = 12
     saturation_s: float = 15.0

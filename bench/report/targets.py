@@ -48,6 +48,7 @@ from bench.scenarios import (
 )
 from bench.scenarios.frameworks import langgraph
 from bench.scenarios.keys import watches
+from bench.scenarios.messages import topics
 from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
 
@@ -86,6 +87,10 @@ PACED_P99 = dataclasses.replace(
 IDLE_SCHEDULES = (idle_schedules.NAME, idle_schedules.row(100_000))
 IDLE_WATCHES = ("idle-watches", watches.idle_row(10_000))
 LEASE_EXPIRY = ("lease-expiry", watches.expiry_row(100_000), "pause_ms")
+MESSAGES = Headline("Publish, fetch and acknowledge", topics.MESSAGES, topics.SEPARATE)
+MESSAGES_OF_TASKS = (topics.MESSAGES, topics.SEPARATE, "of_plain")
+WAKE = (topics.WAKE, topics.TO_AGENT, "times_slower")
+IDLE_MAILBOXES = (topics.IDLE, topics.idle_row(100_000))
 LEASES = Headline("Lease grant + revoke, 32 callers", "leases", watches.GRANTS)
 
 Measured = Callable[[Figures], float | None]
@@ -357,6 +362,11 @@ CLAIMS: tuple[Claim, ...] = (
     _value(0, "10,000 idle watches: CPU", (*IDLE_WATCHES, "cpu_percent"), 2, "%"),
     _value(0, "100,000 leases expire together: longest pause", LEASE_EXPIRY, 50, "ms"),
     _ratio(0, LEASES, "etcd", 1),
+    _value(0, "Messages, times the task cycle", MESSAGES_OF_TASKS, 1, "x", at_most=False),
+    _ratio(0, MESSAGES, "postgres", 1),
+    _value(0, "Message to a suspended agent, in durable writes", WAKE, 3, "x"),
+    _value(0, "Memory of an idle mailbox", (*IDLE_MAILBOXES, "bytes_each"), 1_000, "bytes"),
+    _value(0, "100,000 idle mailboxes: CPU", (*IDLE_MAILBOXES, "cpu_percent"), 0.5, "%"),
     _value(
         0, "Cycle with a scrape every 5 s, times that without", SCRAPED, 0.97, "x", at_most=False
     ),

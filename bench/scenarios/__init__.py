@@ -34,6 +34,7 @@ from bench.scenarios import (
 from bench.scenarios.base import Scenario
 from bench.scenarios.frameworks import langgraph
 from bench.scenarios.keys import watches
+from bench.scenarios.messages import topics
 from bench.scenarios.schedules import idle as idle_schedules
 from bench.scenarios.web import dashboard
 
@@ -66,6 +67,7 @@ SCENARIOS: dict[str, Scenario] = {
         streams.SCENARIO,
         idle_schedules.SCENARIO,
         *watches.SCENARIOS,
+        *topics.SCENARIOS,
         steps.SCENARIO,
         counts.SCENARIO,
         tls.SCENARIO,

@@ -36,6 +36,8 @@ class CoordSystem(System):
                 "awaited",
                 "limited_cycle",
                 "step",
+                "message",
+                "mailbox",
                 "chain",
                 "map",
                 "ask",
@@ -166,10 +168,10 @@ class CoordSystem(System):
             yield {"queue": queue}
 
     @contextmanager
-    def agent_worker(self, directory: Path) -> Iterator[None]:
+    def agent_worker(self, directory: Path, slots: int = RUNS_IN_FLIGHT) -> Iterator[None]:
         argv = [
             *(sys.executable, "-m", "agentnode", "run", "bench.apps.coord_agent:agent"),
-            *("--slots", str(RUNS_IN_FLIGHT), "--log-level", "warning"),
+            *("--slots", str(slots), "--log-level", "warning"),
         ]
         env = {"COORD_ENDPOINTS": self.connect()["endpoints"], "PYTHONPATH": str(ROOT)}
         worker = Child(argv, directory / "worker.log", env=env)

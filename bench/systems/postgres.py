@@ -49,7 +49,7 @@ class PostgresSystem(System):
     setting."""
 
     name = "postgres"
-    operations = frozenset({"cycle", "fill", "put", "get", "txn", "lock"})
+    operations = frozenset({"cycle", "fill", "put", "get", "txn", "lock", "message"})
     standbys = STANDBYS
     replicated = True
 

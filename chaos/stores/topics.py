@@ -117,7 +117,8 @@ class MemoryTopics:
         deliveries = []
         for one in (await _poll(ready, wait_ms))[:max_messages]:
             one.attempt, one.ready_at = one.attempt + 1, now() + ack_wait_ms / 1_000
-            fields = asdict(one.message) | {"subscription": subscription, "token": 0}
+            fields = asdict(one.message)
+            fields.update(subscription=subscription, token=0)
             deliveries.append(Delivery(**fields, attempt=one.attempt, ack_wait_ms=ack_wait_ms))
         return deliveries
 
