@@ -174,6 +174,8 @@ class Client:
         """End the session and close all connections. Calls in flight fail immediately with
         ClientClosedError, or with OutcomeUnknownError if they may have taken effect. Closing again
         has no effect."""
+        if not self._core.closed and self._core.made_after_forks == forks():
+            await self.topics._stop_consumers()  # first, because it needs the session
         if self._core.closed:
             return
         self._core.closed = True

@@ -60,6 +60,12 @@ Continues = Callable[[State, str, Any], bool]
 way. A full cluster accepts such commands for as long as its reserve lasts."""
 
 
+Exists = Callable[[State, str, Any], bool]
+"""A function that returns whether a command in a namespace only finds a record of fixed size, or
+changes its settings. No quota refuses such a command, although one that creates the record
+`grows`."""
+
+
 class Trim(NamedTuple):
     """How a command is cut down to what builds know that are below a level: `take_out` removes the
     fields that came with it. Whoever is at a lower level does not see them, in whatever request.
@@ -149,6 +155,7 @@ class CommandSpec(NamedTuple):
     cost: Cost | None = None
     grows: Grows | None = None
     continues: Continues | None = None
+    exists: Exists | None = None
     # Only for commands and fields that older feature levels know, or must not see.
     legacy_digest: Mix | None = None
     trims: tuple[Trim, ...] = ()

@@ -134,6 +134,8 @@ class StateQuota:
         full = [one for one in limited if one.alarm]
         if not full or (spec.grows is not None and not spec.grows(command)):
             return None
+        if spec.exists is not None and spec.exists(state, namespace, command):
+            return None
         if spec.continues is not None and spec.continues(state, namespace, command):
             full = [one for one in full if one.exhausted]
         return _exceeded(full[0]) if full else None

@@ -196,7 +196,7 @@ class Model:
             if new.expected_offset not in (None, last):
                 raise Refused("OFFSET_MISMATCH")
             if 0 < topic.settings["max_bytes"] < len(new.value):
-                raise Refused("INVALID_ARGUMENT")
+                raise Refused("TOO_LARGE")
             last += 1
             log.append(Stored(last, new.value, new.key, now_ms))
             if topic.settings["reject_when_full"] and topic.exceeds_limits(log):

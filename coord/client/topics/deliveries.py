@@ -15,7 +15,7 @@ from coord.client.topics.convert import ack_of, deliveries_from, with_values
 from coord.client.topics.methods import ACKNOWLEDGE, FETCH
 from coord.client.topics.polling import next_wait_ms
 from coord.client.topics.types import Delivery
-from coord.client.transport.errors import StaleFencingTokenError
+from coord.client.transport.errors import CoordError, StaleFencingTokenError
 from coord.client.transport.retry import Deadline, end_of_wait
 from coord.pb import topic_pb2 as pb
 
@@ -144,7 +144,12 @@ class Deliveries:
         while wait_ms := next_wait_ms(end):
             deadline = self._core.deadline(timeout_ms, wait_ms=wait_ms)
             build = partial(_waiting_fetch, source, max_messages, wait_ms)
-            reply = await self._core.writer.write(FETCH, build, deadline, wait_ms=wait_ms)
+            try:
+                reply = await self._core.writer.write(FETCH, build, deadline, wait_ms=wait_ms)
+            except CoordError as error:
+                if error.reason != "SEQUENCE_FORGOTTEN":
+                    raise
+                continue  # a busy client has given up the sequence of this wait
             if reply.deliveries:
                 return deliveries_from(*source, reply)
         return []

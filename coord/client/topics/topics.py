@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import builtins
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence
 from contextlib import aclosing
@@ -49,6 +50,7 @@ class Topics:
             self._send, of_one=(PermissionDeniedError,)
         )
         self._deliveries = Deliveries(core)
+        self._consumers: builtins.list[Consumer] = []
 
     async def create(
         self,
@@ -282,9 +284,15 @@ class Topics:
         the loop ends early, by an exception or `break`, the current message is nacked, so call
         `ack` before you break."""
         consumer = Consumer(self._deliveries, Source(topic, subscription), prefetch, timeout_ms)
-        async with aclosing(consumer.run()) as deliveries:
-            async for delivery in deliveries:
-                yield delivery
+        self._consumers.append(consumer)
+        try:
+            while True:
+                yield await consumer.next()
+        finally:
+            try:
+                await consumer.leave()
+            finally:
+                self._consumers.remove(consumer)
 
     async def ack(
         self, deliveries: Delivery | Iterable[Delivery], *, timeout_ms: int | None = None
@@ -420,6 +428,12 @@ class Topics:
         )
         duplicates = set(reply.duplicates)
         return [Published(offset, at in duplicates) for at, offset in enumerate(reply.offsets)]
+
+    async def _stop_consumers(self) -> None:
+        """Python finalizes a loop that ended by `break` or an exception only later, often after the
+        client has closed."""
+        if self._consumers:
+            await asyncio.gather(*[one.leave() for one in self._consumers])
 
     async def _close(self) -> None:
         await self._publisher.close()

@@ -63,7 +63,9 @@ def _too_large(values: Values) -> str:
 
 
 def _with_advice(metadata: Metadata) -> Metadata:
-    return (("advice", _ADVICE[dict(metadata)["bound"]]), *metadata)
+    """Other domains use TOO_LARGE too, with their own sentence and without a `bound`."""
+    advice = _ADVICE.get(dict(metadata).get("bound", ""))
+    return metadata if advice is None else (("advice", advice), *metadata)
 
 
 def _key_value_size(pair: KeyValue) -> int:

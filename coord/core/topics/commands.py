@@ -158,7 +158,7 @@ PUT: Final = CommandSpec(
     ),
     validate=_validate_put,
     grows=always,
-    continues=_exists,
+    exists=_exists,
 )
 
 

@@ -148,7 +148,7 @@ SUBSCRIBE: Final = CommandSpec(
     access=Access("coord.v1.Topics/Subscribe", _WORKS, topic_of),
     validate=_validate_subscribe,
     grows=always,
-    continues=_is_subscribed,
+    exists=_is_subscribed,
 )
 
 

@@ -53,7 +53,7 @@ def topic_full(topic: str, unit: str, limit: int, used: int) -> Rejected:
 
 def message_too_large(topic: str, size: int, limit: int) -> Rejected:
     facts = (("limit", str(limit)), ("of", _ONE_MESSAGE), ("size", str(size)), ("topic", topic))
-    return refuse(Reason.INVALID_ARGUMENT, ("field", "value"), *facts)
+    return refuse(Reason.TOO_LARGE, ("field", "value"), *facts)
 
 
 def id_conflict(topic: str, message_id: str) -> Rejected:
@@ -138,7 +138,7 @@ SENTENCES: Final[Mapping[Case, Sentence]] = {
     (Reason.OFFSET_OUT_OF_RANGE, _AHEAD): _ahead,
     Reason.OFFSET_MISMATCH: _mismatch,
     Reason.TOPIC_FULL: _full,
-    (Reason.INVALID_ARGUMENT, _ONE_MESSAGE): _too_large,
+    (Reason.TOO_LARGE, _ONE_MESSAGE): _too_large,
     (Reason.IDEMPOTENCY_CONFLICT, _MESSAGE_ID): _conflict,
     (Reason.INVALID_ARGUMENT, _ORDERED): _fixed,
 }

@@ -11,13 +11,16 @@ import pytest
 
 from coord.client import (
     Client,
+    ClientClosedError,
     Delivery,
     InvalidArgumentError,
     NewMessage,
     NotFoundError,
     StaleFencingTokenError,
     SubscriptionInfo,
+    session,
 )
+from coord.client.topics.consumer import Consumer
 from coord.rpc.services.context import Backend
 from coord.testing import LocalCluster
 from tests.support.blobs import checked_state
@@ -298,3 +301,51 @@ async def test_consume_acknowledges_extends_and_gives_back() -> None:
         await topics.delete("t")
         with pytest.raises(NotFoundError):
             await consuming
+
+
+async def test_a_waiting_fetch_outlasts_many_other_writes_of_its_client(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(session, "WINDOW", 4)
+    async with LocalCluster() as cluster:
+        await prepare(cluster, "")
+        waiting = asyncio.create_task(fetch(cluster, None))
+        await cluster.settle()
+        for topic in "ooooot":
+            await cluster.client.topics.publish(topic, b"")
+        assert [(one.offset, one.attempt) for one in await waiting] == [(1, 1)]
+
+
+async def test_closing_the_client_settles_what_its_loops_hold() -> None:
+    async with LocalCluster() as cluster:
+        await prepare(cluster, "----")
+        async with Client() as client:
+            deliveries = client.topics.consume("t", "s", prefetch=4)
+            async for delivery in deliveries:
+                if delivery.offset == 2:
+                    break
+        with pytest.raises(ClientClosedError):
+            await anext(deliveries)
+        seen = await info(cluster)
+        assert (seen.acknowledged, seen.in_flight) == (1, 0)
+        assert [(one.offset, one.attempt) for one in await fetch(cluster)] == [(3, 1), (4, 1)]
+
+
+async def test_consume_skips_a_prefetched_message_that_another_consumer_has_taken(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def blocked(self: Consumer) -> None:
+        """Extend nothing, like a process that is stopped."""
+
+    monkeypatch.setattr(Consumer, "_keep_extending", blocked)
+    async with LocalCluster() as cluster:
+        topics = cluster.client.topics
+        await prepare(cluster, "-a-a", ordered=True, ack_wait_ms=3_000)
+        async with aclosing(topics.consume("t", "s", prefetch=4)) as deliveries:
+            assert (await anext(deliveries)).offset == 1
+            await cluster.advance(5)
+            taken = await topics.fetch("t", "s", 2)
+            await topics.ack(taken)
+            following = [await anext(deliveries), await anext(deliveries)]
+        assert offsets(taken) == [1, 2]
+        assert [(one.offset, one.attempt) for one in following] == [(3, 1), (4, 1)]

@@ -25,6 +25,7 @@ from coord.client import (
 from coord.client.topics.methods import READ_TOPIC
 from coord.core.topics.state import topic_tables
 from coord.pointers import MAX_INLINE_BYTES, pointer_to
+from coord.runtime import state_quota
 from coord.testing import LocalCluster
 from tests.support.blobs import assert_no_blobs, checked_state
 from tests.support.rpc import local_node
@@ -100,8 +101,9 @@ async def test_retention_by_count_size_and_age() -> None:
         assert await offsets(cluster) == [2, 3, 4, 5]
         assert not await topics.create("t", max_bytes=25)
         assert await offsets(cluster) == [4, 5]
-        with pytest.raises(InvalidArgumentError, match="retains only 25"):
+        with pytest.raises(InvalidArgumentError, match="retains only 25") as raised:
             await topics.publish("t", bytes(26))
+        assert raised.value.reason == "TOO_LARGE"
         await cluster.advance(30)
         await topics.publish("t", b"")
         await cluster.advance(30)
@@ -238,6 +240,28 @@ async def test_a_full_cluster_rejects_messages_but_lets_consumers_free_space() -
         assert not await topics.subscribe("t", "s")
         await topics.ack(await topics.fetch("t", "s"))
         assert await topics.publish("t", b"more") == (2, False)
+
+
+async def test_a_restarted_consumer_drains_its_topic_when_the_reserve_is_used_up(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(state_quota, "MIN_RESERVE_BYTES", 0)
+    async with LocalCluster() as cluster:
+        await cluster.client.topics.subscribe("t", "s")
+        await cluster.client.topics.publish_many(
+            [NewMessage("t", bytes([n]) * 700_000) for n in (1, 2)]
+        )
+        await cluster.client.cluster.set_disk_quota(1 << 20)
+        assert (await cluster.client.cluster.quota()).usage[1].exhausted
+        async with Client() as restarted:
+            topics = restarted.topics
+            for new in (topics.create("other"), topics.subscribe("t", "other")):
+                with pytest.raises(ResourceExhaustedError):
+                    await new
+            assert not await topics.create("t", drop_acknowledged=True)
+            assert not await topics.subscribe("t", "s", max_pending=9)
+            await topics.ack(await topics.fetch("t", "s", 9))
+            assert await topics.publish("t", b"more") == (3, False)
 
 
 async def test_rights_apply_to_each_topic_and_each_caller() -> None:
