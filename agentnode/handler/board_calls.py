@@ -34,7 +34,7 @@ from agentnode.replay.scope import current_step
 from agentnode.replay.threads import BlockingCall, OnLoop
 from coord.client import BoardAuthor, BoardEntry
 from coord.client.boards.requests import BoardRequests, Write, Written, written_in
-from coord.client.boards.values import Condition, Update, decoded, encode
+from coord.client.boards.values import Condition, Update, check_text, decoded, encode
 from coord.client.journal_types import JournalCall
 
 T = TypeVar("T")
@@ -239,8 +239,7 @@ class BoardCalls:
 
     def _call(self, what: str, key: str, arguments: Sequence[Any], origin: Origin) -> Call:
         """Return a call whose journal entry shows the key."""
-        if not isinstance(key, str):
-            raise TypeError(f"a board key must be text, not {type(key).__name__}")
+        check_text("a board key", key)
         scope = [self._name, self._workflow_id]
         call = command_of(f"board.{what}", [*scope, key, *arguments], None, origin)
         name, _, hashed = call.identity.rpartition(":")

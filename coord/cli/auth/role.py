@@ -60,11 +60,9 @@ async def set_role(
     """Make a role, or replace all that it allows.
 
     Verbs are read, submit, work, write, manage, start (for workflows) and use (for limits). Things
-    are queue, key, lock, limit, worker, session, workflow, topic, board, cluster, security and
-    backup.
-    Names are one
-    name, a prefix (a-*), or a range that excludes its end (a..b). A rule without names covers
-    all."""
+    are queue, key, lock, limit, worker, session, workflow, topic, board, schedule, cluster,
+    security and backup. Names are one name, a prefix (a-*), or a range that excludes its end
+    (a..b). A rule without names covers all."""
     rules = [rule for text in allow for rule in Rule.parse(text)]
     async with cli.client() as client:
         await client.auth.put_role(name, rules, expected_revision=revision)

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 from coord.client.blobs.large_values import upload_value
 from coord.client.blobs.transfer import DELETE_BLOB
 from coord.client.boards.types import BoardAuthor, BoardEntry
+from coord.client.boards.values import check_text
 from coord.client.context import ClientContext
 from coord.client.journal import call_message, recorded_entry
 from coord.client.journal_types import JournalCall, JournalEntry
@@ -84,6 +85,10 @@ class BoardRequests:
     task_id: str = ""
     fencing_token: int = 0
 
+    def __post_init__(self) -> None:
+        check_text("a board's name", self.board)
+        check_text("a workflow id", self.workflow_id)
+
     @property
     def _address(self) -> dict[str, Any]:
         lease = {"task_id": self.task_id, "fencing_token": self.fencing_token}
@@ -91,6 +96,7 @@ class BoardRequests:
 
     async def read(self, key: str) -> BoardEntry:
         """Return the entry of a key."""
+        check_text("a board key", key)
         for _ in range(_RESTARTS):
             with _unless_replaced():
                 return await self._read(key)
@@ -152,6 +158,7 @@ class BoardRequests:
         return None
 
     async def _send(self, write: Write, call: JournalCall | None) -> pb.WriteBoardResponse:
+        check_text("a board key", write.key)
         scope = {"board": self.board, "workflow_id": self.workflow_id}
         target = scope if call is None else {"task_id": call.task_id}
         value = await upload_value(self.core, write.value, self.timeout_ms, **target)

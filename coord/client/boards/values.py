@@ -13,11 +13,13 @@ import random
 import typing
 from collections.abc import Callable
 from dataclasses import replace
+from types import NoneType
 from typing import Any, Final
 
 from coord.client.boards.types import BoardEntry
 
 _PAUSE_S: Final = (0.002, 0.25)
+_SCALARS: Final = (str, bytes, int, float, NoneType)  # which no function can change in place
 
 
 def encode(key: str, value: object, returns: Any = Any) -> bytes:
@@ -78,7 +80,14 @@ class Update:
     def apply(self, old: BoardEntry) -> bytes:
         """Return the value to store in place of a stored entry."""
         value = self.result(old.value) if old.version else copy.deepcopy(self._default)
-        data = encode(self._key, self._change(value), self._returns)
+        new = self._change(value)
+        if new is None and self._returns in (Any, NoneType) and not isinstance(value, _SCALARS):
+            raise TypeError(
+                f"the update of board key {self._key!r} returned None, which would erase its"
+                f" {type(value).__name__}: return the new value, or allow None with a type such as"
+                " `returns=list | None`"
+            )
+        data = encode(self._key, new, self._returns)
         self.result(data)  # the caller must get no error once the value is written
         return data
 
@@ -113,6 +122,13 @@ def check_version(name: str, version: object) -> int:
             f" {version!r:.60}"
         )
     return version
+
+
+def check_text(name: str, text: object) -> str:
+    """Return a name or a key. Raises TypeError if it is not text."""
+    if not isinstance(text, str):
+        raise TypeError(f"{name} must be text, not {type(text).__name__}")
+    return text
 
 
 def _check_plain(function: object, what: str) -> None:

@@ -22,6 +22,7 @@ from coord.core.blobs.store import BlobStore
 
 BOARDS_LEVEL: Final = 8
 BOARD_SIGNAL: Final = "$board:"  # begins the name of the signal of a watch
+BOARD_CALL: Final = "board."  # begins the journal key of every call of `ctx.board`
 ALL_KEYS: Final = ""
 ENTRY_US: Final = 8  # the cost of copying an entry
 
@@ -275,6 +276,11 @@ class BoardStore:
             del self.watching[watch.task]
             self.keep_watches(watch.task)
         return watch
+
+    def remove_watches(self, task: int) -> None:
+        """Remove all watches of a task, which has at most `max_board_watches`."""
+        for at in sorted(self.watching.get(task, {}).values()):
+            self.remove_watch(at)
 
     def task_ended(self, task: int) -> None:
         """Have the watches of a task removed."""

@@ -41,6 +41,8 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
     queue.cache_misses_total += 1
     if queue.deleting or (commit is not None and not _can_repeat(commit)):
         return
+    if task.flow is not None and tables.flows.may_have_used_board(task):
+        return
     key: EntryKey = (call[0], call[1], call[2], call[3], version_in(task.needs))
     expires_at_ms = ctx.now_ms + task.options.cache_ms
     if key in cache.entries:  # a short `cache_ms` does not shorten what another task asked for
@@ -60,9 +62,9 @@ def keep_result(ctx: Context, tables: TaskTables, task: Task, commit: Commit | N
 
 def _can_repeat(commit: Commit) -> bool:
     """Return whether a commit only describes the result, and does nothing else."""
-    if commit.children or commit.signals or commit.releases or len(commit.items) > MAX_ITEMS:
+    if commit.children or commit.signals or commit.releases or commit.has_mail:
         return False
-    return not [item for item in commit.items if item.limits]
+    return len(commit.items) <= MAX_ITEMS and not [item for item in commit.items if item.limits]
 
 
 def _content_of(tables: TaskTables, task: Task) -> int:

@@ -57,6 +57,7 @@ def restart_task(
     kept = [one for one in old if one.state == _SIGNAL and not one.signal.startswith(_OF_CALLS)]
     kept += output
     _remove_blobs(tables, task, old, kept)
+    tasks.boards.remove_watches(task.serial)
     _release_children(tables, task, old[0].token if old and old[0].key == RESTART_KEY else 0)
     take_upload(ctx, tasks.blobs, state, task.serial, OUTCOME)
     detail = json.dumps({"form": restart.form})

@@ -164,6 +164,10 @@ class Flows(Protocol):
         """Return the digest of what a new task works on; b"" if it cannot use the result cache."""
         ...
 
+    def may_have_used_board(self, task: Task) -> bool:
+        """Return whether a task may have read or changed a board, which no digest covers."""
+        ...
+
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is claimed with, in addition to its own payload."""
         ...

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, replace
 from datetime import date
+from types import SimpleNamespace
 
 import pytest
 
@@ -25,6 +26,7 @@ from coord.client import (
 )
 from coord.client.boards.requests import Write
 from coord.client.journal_types import JournalCall
+from coord.metrics.cluster import CLUSTER
 from coord.testing import LocalCluster, crash_everywhere
 from tests.support.blobs import assert_no_blobs, checked_state
 
@@ -216,6 +218,45 @@ async def test_a_retried_and_a_forked_task_watch_again(cluster: LocalCluster) ->
     assert [task.result for task in done] == [b'"1"'] * 2
 
 
+async def test_a_restart_writes_again_and_ends_the_old_watches(cluster: LocalCluster) -> None:
+    own = Agent()
+
+    @own.task()
+    async def turns(ctx: Context, turn: int = 0) -> list[int]:
+        board = ctx.board.named("b")
+        total = await board.update("n", lambda n: n + 1, 0)
+        stop = asyncio.ensure_future(board.watch(f"stop-{turn}"))
+        await ctx.sleep(1_000)
+        if turn < 2:
+            ctx.restart(turn + 1)
+        return [total, (await stop).value]
+
+    cluster.work(own)
+    handle = await turns.submit()
+    await cluster.advance(5)
+    assert rows(cluster) == [1, 1, 0, 1, 0]
+    await cluster.client.boards.named("b").set("stop-2", 9)
+    assert await handle.result() == [3, 9]
+
+
+async def test_the_metrics_count_boards_keys_bytes_and_watches(cluster: LocalCluster) -> None:
+    def figures() -> list[float]:
+        node = SimpleNamespace(state=checked_state(cluster))
+        return [one.read(node) for one in CLUSTER if one.name.startswith("coord_board")]
+
+    cluster.work(agent)
+    boards, handle = cluster.client.boards, await await_key.submit()
+    for name, key in ("ax", "ay", "bx"):
+        await boards.named(name).set(key, bytes(10_000))
+    await cluster.advance(1)
+    assert figures() == [2, 3, pytest.approx(31_000, abs=1_000), 1]
+    await cluster.client.tasks.cancel(handle.task_id)
+    for name in "ab":
+        await boards.named(name).clear()
+    await cluster.advance(1)
+    assert figures() == [0] * 4
+
+
 async def test_a_fork_copies_the_board_and_a_purge_removes_it(cluster: LocalCluster) -> None:
     cluster.work(agent)
     boards, handle = cluster.client.boards, await counting.start(1, id="w", retention_ms=60_000)
@@ -283,6 +324,7 @@ async def test_a_retry_reads_again_only_what_did_not_fit(cluster: LocalCluster) 
 async def test_bad_input_names_its_cause_and_changes_nothing(cluster: LocalCluster) -> None:
     board = cluster.client.boards.named("b")
     await board.set("raw", b"\xff")
+    await board.set("list", [1])
     before = await board.list(returns=bytes)
     for call, kind, words in (
         (board.get("raw"), ValueError, "returns=bytes"),
@@ -292,6 +334,10 @@ async def test_bad_input_names_its_cause_and_changes_nothing(cluster: LocalClust
         (board.compare_and_set("raw", None, 1), TypeError, "version of an entry"),
         (board.update("k", lambda _: b"\xff"), ValueError, "returns=bytes"),
         (board.update("k", lambda _: "x", returns=int), ValueError, "cannot be stored"),
+        (board.update("list", lambda items: items.append(2)), TypeError, "erase its list"),
+        (board.update("k", lambda seen: seen.update(a=1), {}), TypeError, "erase its dict"),
+        (board.set(7, 1), TypeError, "key must be text, not int"),
+        (board.get(None), TypeError, "key must be text"),
         (board.update("k", asyncio.sleep), TypeError, "plain function"),
         (board.watch("k", timeout_ms=60_000), DeadlineError, "board key 'k'"),
         (cluster.client.boards.named("").get("k"), CoordError, "board or workflow_id"),
@@ -300,6 +346,10 @@ async def test_bad_input_names_its_cause_and_changes_nothing(cluster: LocalClust
         with pytest.raises(kind, match=words):
             await call
     assert await board.list(returns=bytes) == before
+    assert await board.update("list", lambda _: None, returns=list | None) is None
+    assert await board.update("k", lambda _: None, "owner") is None
+    with pytest.raises(TypeError, match="name must be text, not int"):
+        cluster.client.boards.named(7)
 
 
 async def test_misuse_in_a_task_names_the_remedy(cluster: LocalCluster) -> None:

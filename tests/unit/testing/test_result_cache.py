@@ -199,6 +199,42 @@ async def test_a_node_that_adds_nodes_is_not_cached(cluster) -> None:
     assert app.calls == ["planner", "a", "planner"]
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_node_that_uses_a_board_is_not_cached(cluster, restarts: bool) -> None:
+    agent = Agent()
+
+    @agent.task()
+    async def write(ctx: Context, number: int) -> None:
+        await ctx.board.set("k", number)
+
+    @agent.task(cache_ms=hours(1))
+    async def read(ctx: Context, found: int = 0) -> int:
+        if not found:
+            found = await ctx.board.get("k")
+            if restarts:
+                ctx.restart(found)
+        return found
+
+    @agent.workflow()
+    def flow(number: int):
+        return read.node().after(write.node(number))
+
+    cluster.work(agent)
+    assert [await (await flow.start(number)).result() for number in (1, 2)] == [1, 2]
+
+
+async def test_a_result_with_messages_is_not_cached(cluster) -> None:
+    agent = Agent()
+
+    @agent.task(cache_ms=hours(1))
+    async def bill() -> Result[int]:
+        return Result(1, sends=[("audit", "billed")])
+
+    cluster.work(agent)
+    assert [await is_hit(bill), await is_hit(bill)] == [False, False]
+    assert (await cluster.client.topics.info("mailbox/audit")).messages == 2
+
+
 async def test_a_large_result_outlives_its_task(cluster) -> None:
     agent = Agent()
 

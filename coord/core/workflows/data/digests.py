@@ -9,6 +9,8 @@ from typing import Any, Final
 
 from coord.core.base.context import Context
 from coord.core.base.values import Ref, Value, key_of
+from coord.core.boards.store import BOARD_CALL
+from coord.core.journal.state import RESTART_KEY
 from coord.core.tasks.records import Task
 from coord.core.tasks.spec import PayloadForm
 from coord.core.workflows.data.inputs import MAX_INPUT_RESULTS, Before, Input, input_of_task
@@ -48,6 +50,15 @@ def digest_of_input(ctx: Context, tables: FlowTables, task: Task) -> bytes:
     # What a task commits with its result depends on its place.
     role = (graph.nodes[place].map is not None, items_wanted(tables, workflow, place))
     return b"n" + key_of(ascii((role, arguments)).encode())
+
+
+def may_have_used_board(tables: FlowTables, task: Task) -> bool:
+    """Return whether the journal of a task has a call of a board, or may have had one before a
+    restart emptied it."""
+    journal = tables.journals.journals.get(task.serial)
+    if journal is None:
+        return False
+    return RESTART_KEY in journal.steps or any([key.startswith(BOARD_CALL) for key in journal.steps])
 
 
 def _stand_in(value: Value) -> bytes:

@@ -10,7 +10,7 @@ from coord.core.tasks.causes import stored_error_text
 from coord.core.tasks.flows import Commit, Halt, TaskPlace
 from coord.core.tasks.records import Lease, Task
 from coord.core.tasks.states import TaskState
-from coord.core.workflows.data.digests import digest_of_input
+from coord.core.workflows.data.digests import digest_of_input, may_have_used_board
 from coord.core.workflows.data.inputs import input_size
 from coord.core.workflows.definitions.model import Child
 from coord.core.workflows.errors import node_not_open, workflow_ended
@@ -194,6 +194,10 @@ class Hooks:
     def digest_of_input(self, ctx: Context, task: Task) -> bytes:
         """Return the digest of what a new task works on; b"" if it cannot use the result cache."""
         return digest_of_input(ctx, self._tables, task)
+
+    def may_have_used_board(self, task: Task) -> bool:
+        """Return whether a task may have read or changed a board."""
+        return may_have_used_board(self._tables, task)
 
     def input_size(self, level: int, task: Task) -> int:
         """Return the bytes that a task is handed out with."""
