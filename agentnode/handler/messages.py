@@ -275,6 +275,8 @@ async def settle_messages(run: Run, outcome: Outcome) -> Outcome:
     has_finished = isinstance(outcome, Done | Restarted)
     forgotten = [one for one in run.unsent if _is_unstarted(one)]
     if forgotten and has_finished:
+        for call in forgotten:
+            call.close()  # or Python warns again, whenever it collects the run
         name = getattr(forgotten[0], "__name__", "send")
         text = f"ctx.{name} was never awaited, so its message was not sent: use `await ctx.{name}`"
         outcome, has_finished = _instead(outcome, Failed(text, retryable=False)), False

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import inspect
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from datetime import date
@@ -256,14 +257,13 @@ async def test_an_invalid_message_can_be_skipped(cluster: LocalCluster) -> None:
     assert number == 7
 
 
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 async def test_mistakes_get_clear_errors(cluster: LocalCluster) -> None:
-    agent = Agent()
+    agent, forgotten = Agent(), []
 
     @agent.task(retry=Retry(1))
     async def careless(ctx: Context, how: str) -> Result[None]:
         if how == "never awaited":
-            ctx.send("m", 1).send  # noqa: B018
+            forgotten.append(ctx.send("m", 1))
         elif how == "cannot be sent":
             await ctx.send("m", object())
         elif how == "no mailbox of its own":
@@ -285,6 +285,7 @@ async def test_mistakes_get_clear_errors(cluster: LocalCluster) -> None:
     ):
         with pytest.raises(TaskFailedError, match=how):
             await (await careless.submit(how)).result()
+    assert inspect.getcoroutinestate(forgotten[0]) == inspect.CORO_CLOSED
     assert await drain(cluster, "m") == []
 
 
