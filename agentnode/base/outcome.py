@@ -168,8 +168,9 @@ def _group_meaning(
 
 def members_of(error: BaseException) -> Iterator[BaseException]:
     """Yield the exceptions in a group and its nested groups, or else the exception itself."""
-    if isinstance(error, BaseExceptionGroup):
-        for member in error.exceptions:
+    # `isinstance` would read `__class__`, which a handler's exception may override.
+    if issubclass(type(error), BaseExceptionGroup):
+        for member in cast("BaseExceptionGroup[BaseException]", error).exceptions:
             yield from members_of(member)
     else:
         yield error

@@ -20,6 +20,7 @@ OUTCOMES: Final = {
     "task committed": "completed",
     "task failed": "failed",
     "task waits": "suspended",
+    "task restarted": "restarted",
     "task given back": "released",
     "task passed on": "released",
     "task parked": "released",
@@ -41,8 +42,8 @@ class WorkerMetrics:
         self._connected = self._gauge("connected", "1 while the worker is connected to a node.")
         self._attempts = Counter(
             "coord_worker_attempts_total",
-            "Attempts by outcome: completed, failed, suspended, released (returned to the queue "
-            "without counting), dropped (the lease was lost) or unknown.",
+            "Attempts by outcome: completed, failed, suspended, restarted, released (returned to "
+            "the queue without counting), dropped (the lease was lost) or unknown.",
             ("queue", "type", "outcome"),
             registry=registry,
         )

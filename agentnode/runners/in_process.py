@@ -120,7 +120,7 @@ def _outcome_of(error: BaseException, handler: Handler, held: HeldTask) -> Outco
     if type(error) is PayloadMismatchError and (claim.payload_form or claim.workflow is not None):
         return Unhandled(bounded(str(error)))
     members = list(members_of(error))
-    if isinstance(members[0], TaskRestarting) and len(members) == 1:
+    if type(members[0]) is TaskRestarting and len(members) == 1:
         return _restarted(members[0], handler)
     return from_exception(error, handler.permanent)
 

@@ -710,7 +710,7 @@ COMMENTS: dict[str, str] = {
     "coord.v1.Role.mod_revision": "0 for built-in roles.",
     "coord.v1.Rule": "Allows `verb` on resources of one kind whose names are in a range.",
     "coord.v1.Rule.end": "The exclusive end of the range; empty = unbounded.",
-    "coord.v1.Rule.thing": "queue, key, lock, limit, worker, session, workflow, topic, board, cluster, security or backup.",
+    "coord.v1.Rule.thing": "queue, key, lock, limit, worker, session, workflow, topic, board, schedule, cluster, security or backup.",
     "coord.v1.Rule.verb": "read, submit, work, write, manage, start (for a workflow) or use (for a limit).",
     "coord.v1.Run.attempt": "The number of a task's last attempt.",
     "coord.v1.Run.error": "The last error, which for a completed task is that of an earlier attempt. List returns only the start of its first line.",

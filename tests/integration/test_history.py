@@ -52,6 +52,9 @@ async def test_values_outlive_the_state_and_a_restart_until_they_are_evicted(
             task_id, payload = await finish_large(client, number)
         await eventually(lambda: not len(values.inventory))
         await eventually(lambda: values.used_bytes - values.reusable_bytes < 1 << 20)
+        # The values just adopted count first; the next tick evicts for them.
+        kept = server.history
+        await eventually(lambda: kept.usage.database_bytes + kept.value_bytes <= 1 << 20)
         status = await client.history.status()
         assert status.used_bytes <= 1 << 20
         assert [gap.reason for gap in status.gaps] == ["evicted"]

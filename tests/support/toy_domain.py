@@ -154,7 +154,7 @@ COUNTERS: Final = Domain(
     due={EXPIRY: expire},
     rebuild=rebuild,
     check=check,
-    tables=lambda limits, parts: Table("counters", encode, decode_row, place=1_000),
+    tables=lambda limits, parts: Table("counters", encode, decode_row, place=9_000),
     size=lambda counters: len(counters) * COUNTER_BYTES,
     replies={900: ReplyKind(Counted)},
     steps=Steps(mark, check_step),

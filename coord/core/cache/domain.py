@@ -24,7 +24,7 @@ from coord.core.cache.entries import count_entry, remove_entry, remove_span, spa
 from coord.core.cache.hits import digest_of_payload, offer
 from coord.core.cache.state import (
     CACHE_LEVEL,
-    EXPIRY_TIMER,
+    RETENTION_TIMER,
     ROW_BYTES,
     ResultCache,
     candidate_key,
@@ -188,7 +188,7 @@ def _check(state: State) -> None:
     sizes: Counter[tuple[str, str]] = Counter()
     for key, entry in cache.entries.items():
         invariant(key[:2] in state.queues, "a cached result has a queue", key)
-        armed = cache.timers.deadline_of(EXPIRY_TIMER, key)
+        armed = cache.timers.deadline_of(RETENTION_TIMER, key)
         invariant(armed == entry.expires_at_ms, "timer of a cached result", key)
         source = state.tasks.get(entry.source)
         invariant(source is None or source.state is COMPLETED, "only results are cached", key)

@@ -13,7 +13,7 @@ from coord.core.base.context import Context
 from coord.core.base.names import Name
 from coord.core.blobs.store import DELETED
 from coord.core.cache.state import (
-    EXPIRY_TIMER,
+    RETENTION_TIMER,
     Entry,
     EntryKey,
     call_of,
@@ -118,9 +118,9 @@ def count_entry(tables: TaskTables, key: EntryKey, entry: Entry, change: int) ->
     if entry.content != DELETED:
         tables.blobs.borrow(entry.content, change)
     if change > 0:
-        cache.timers.arm(EXPIRY_TIMER, key, entry.expires_at_ms)
+        cache.timers.arm(RETENTION_TIMER, key, entry.expires_at_ms)
     else:
-        cache.timers.disarm(EXPIRY_TIMER, key)
+        cache.timers.disarm(RETENTION_TIMER, key)
 
 
 def remove_entry(ctx: Context, tables: TaskTables, key: EntryKey) -> int:

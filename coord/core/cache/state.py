@@ -14,7 +14,7 @@ from coord.core.tasks.records import Task
 from coord.pointers import is_pointer, parse
 
 CACHE_LEVEL: Final = 8
-EXPIRY_TIMER: Final = 415  # ident: the key of the entry; among `ResultCache.timers`
+RETENTION_TIMER: Final = 415  # ident: the key of the entry; among `ResultCache.timers`
 ROW_BYTES: Final = 250  # of a candidate or a job
 _ENTRY_BYTES: Final = 900
 _PART_BYTES: Final = 150  # of a fact or an item

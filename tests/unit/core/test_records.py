@@ -15,6 +15,7 @@ from coord.core.base.request import Done
 from coord.core.batch import Reply
 from coord.core.cluster.commands import LevelRaised
 from coord.core.domains import DOMAINS, REGISTRY
+from coord.core.journal.calls import Recorded
 from coord.core.kv.keys import KeyValue
 from coord.core.kv.reads import KvRangeReply
 from coord.core.kv.transactions import KvTxnReply
@@ -88,7 +89,7 @@ def test_reply_survives_as_row(reply: Reply) -> None:
 def test_every_reply_of_a_domain_has_a_number() -> None:
     """All named tuples beside its commands are replies, or parts of them. Those of a match are
     never kept: each of its claims keeps a reply of its own."""
-    shared = {ItemOutcome, KeyValue, KvRangeReply, NodeChanged}  # defined below the commands
+    shared = {ItemOutcome, KeyValue, KvRangeReply, NodeChanged, Recorded}  # defined elsewhere
     assert shared <= {kind.made for domain in DOMAINS for kind in domain.replies.values()}
     for domain in DOMAINS:
         if not domain.commands:

@@ -58,7 +58,7 @@ def may_have_used_board(tables: FlowTables, task: Task) -> bool:
     journal = tables.journals.journals.get(task.serial)
     if journal is None:
         return False
-    return RESTART_KEY in journal.steps or any([key.startswith(BOARD_CALL) for key in journal.steps])
+    return bool([key for key in journal.steps if key == RESTART_KEY or key.startswith(BOARD_CALL)])
 
 
 def _stand_in(value: Value) -> bytes:

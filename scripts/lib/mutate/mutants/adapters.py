@@ -43,13 +43,13 @@ MUTANTS: Final[tuple[Mutant, ...]] = (
         "coord/integrations/a2a.py",
         "client.kv.txn([is_current], writes",
         "client.kv.txn([], writes",
-        "tests/adapters/a2a_adapter",
+        "tests/adapters/a2a_adapter/test_store.py",
     ),
     mutant(
         "read-only-mcp-server-can-write",
         "coord/integrations/mcp/tools.py",
         "tools.signal] if allow_writes else []",
         "tools.signal]",
-        "tests/adapters/mcp_adapter",
+        "tests/adapters/mcp_adapter/test_server.py",
     ),
 )
